@@ -1,6 +1,7 @@
 ---
 # Raises a load on each pair, or on -e pair=broker-a, until the latency limit is passed, and reports the rate to plan
-# with. The report and its plot go into the directory capacity_keep of the controller. With --check it only plans.
+# with. It then does the same through each gRPC proxy, and reports the workers that -e capacity_rate=N needs.
+# The report and its plot go into the directory capacity_keep of the controller. With --check it only plans.
 - name: Measure the capacity
   # The load takes a core, so it comes from a host without a broker if there is one.
   hosts: >-
@@ -21,6 +22,8 @@
       nameservers: "{{ nameserver_addresses }}"
       program: "{{ broker_program }}"
       pair: "{{ pair | default('') }}"
+      proxy: "{{ capacity_proxy | default('') }}"
+      rate: "{{ capacity_rate | default('') }}"
       p99_ms: "{{ capacity_p99_ms | default('') | broker_trio.cluster.play_amount('capacity_p99_ms') }}"
       size: "{{ capacity_size | default('') | broker_trio.cluster.play_amount('capacity_size') }}"
       step_seconds: "{{ capacity_step_seconds | default('') | broker_trio.cluster.play_amount('capacity_step_seconds') }}"

@@ -16,6 +16,12 @@ from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.parse.words import read_list
 from broker_trio.ops.capacity import report
 from broker_trio.ops.capacity.plot import draw_plot
+from broker_trio.ops.capacity.proxy_report import (
+    ProxyCapacity,
+    describe_proxy,
+    evaluate_proxy,
+    proxy_tree,
+)
 from broker_trio.ops.capacity.run import CapacityOptions, CapacityPlan, CapacityRun, make_plan
 from broker_trio.ops.capacity.steps import P99_MS_MAX, LoadStep
 from broker_trio.ops.connection.run import run
@@ -23,6 +29,7 @@ from broker_trio.ops.errors import Failure
 
 SIZE_MAX: Final = 1 << 20
 BYTES_MAX: Final = 1 << 40
+RATE_MAX: Final = 100_000_000
 
 
 @click.command()
@@ -32,6 +39,19 @@ BYTES_MAX: Final = 1 << 40
     metavar="NAME",
     multiple=True,
     help="A broker name to measure; may be repeated. Default: all, one after the other.",
+)
+@click.option(
+    "--proxy",
+    "proxies",
+    metavar="NAME",
+    multiple=True,
+    help="A gRPC proxy to measure after the pairs; may be repeated. Default: all.",
+)
+@click.option("--no-proxies", is_flag=True, help="Measure only the pairs.")
+@click.option(
+    "--rate",
+    type=click.IntRange(1, RATE_MAX),
+    help="The messages a second to size the proxies for. Default: the pairs' rate to plan with.",
 )
 @click.option(
     "--p99-ms",
@@ -62,7 +82,7 @@ BYTES_MAX: Final = 1 << 40
     type=Amount(Quantity.SECONDS, 1, 86_400),
     default=180.0,
     show_default=True,
-    help="The time for each pair.",
+    help="The time for each pair and each proxy.",
 )
 @click.option(
     "--max-bytes",
@@ -80,13 +100,23 @@ BYTES_MAX: Final = 1 << 40
 )
 @confirmed_command  # fmt: skip
 def capacity(
-    *, pairs: tuple[str, ...], plot_path: Path | None, confirmation: Confirmation, **values: Any
+    *,
+    pairs: tuple[str, ...],
+    proxies: tuple[str, ...],
+    no_proxies: bool,
+    rate: int | None,
+    plot_path: Path | None,
+    confirmation: Confirmation,
+    **values: Any,
 ) -> None:
     """Find the rate to plan with, and what limits it.
 
     It raises a load on a topic of its own until the p99 of a send passes the limit, and then
-    deletes that topic. It asks first if the cluster has other clients.
+    deletes that topic. It does the same through each gRPC proxy, and names the workers that a rate
+    needs. It asks first if the cluster has other clients.
     """
+    if no_proxies and (proxies or rate):
+        raise click.UsageError("--no-proxies cannot be combined with --proxy or --rate")
     options = CapacityOptions(**values)
     if options.step_s >= options.seconds_max:
         problem = f"{options.step_s:g} leaves no step within --max-seconds {options.seconds_max:g}"
@@ -96,7 +126,10 @@ def capacity(
         raise click.BadParameter(problem, param_hint="--plot")
     target = confirmation.target
     names = read_list(",".join(pairs))
-    plan = run(target, lambda cluster: make_plan(cluster, target, names, options))
+    proxy_names = None if no_proxies else read_list(",".join(proxies))
+    plan = run(target, lambda cluster: make_plan(cluster, target, names, proxy_names, options))
+    if rate and not plan.proxies:
+        raise Failure("--rate sizes proxies, but the nameservers list none", "broker-trio doctor")
     if not confirmation.dry_run or (plan.other_clients and not confirmation.yes):
         click.echo(report.describe_plan(plan), err=True)
     if plan.other_clients:
@@ -104,12 +137,18 @@ def capacity(
         confirmation.ask(question, {**report.plan_tree(plan), "question": question})
     if confirmation.dry_run:
         confirmation.print_result(report.plan_tree(plan), None, report.describe_plan(plan))
-    else:
-        measure(plan, plot_path, confirmation)
+        return
+    results = measure(plan, rate, plot_path, confirmation)
+    # A cluster has proxies by default, so they fail the command only for those who ask about them.
+    failed = [one.name for one in results if one.sizing is None or one.measurement.problem]
+    if failed and (proxies or rate):
+        raise Failure(f"the measurement has failed for proxy {', '.join(failed)}")
 
 
-def measure(plan: CapacityPlan, plot_path: Path | None, confirmation: Confirmation) -> None:
-    """Print what was measured, also if the run fails or is interrupted."""
+def measure(
+    plan: CapacityPlan, rate: int | None, plot_path: Path | None, confirmation: Confirmation
+) -> list[ProxyCapacity]:
+    """Print what was measured, also if the run fails or is interrupted. Return the proxies."""
     p99_ms_max = plan.options.p99_ms_max
 
     def show_step(pair: str, step: LoadStep) -> None:
@@ -124,11 +163,18 @@ def measure(plan: CapacityPlan, plot_path: Path | None, confirmation: Confirmati
             raise
         failure = error
     results = [report.evaluate(each, p99_ms_max) for each in running.measurements]
-    summary = report.summarize(results, p99_ms_max)
+    rate = rate or sum(result.planned for result in results)
+    proxies = [evaluate_proxy(each, p99_ms_max, rate) for each in running.proxy_measurements]
+    summary = [
+        *report.summarize(results, p99_ms_max),
+        *(line for proxy in proxies for line in describe_proxy(proxy, p99_ms_max)),
+        report.describe_written([*results, *(proxy.search for proxy in proxies)]),
+    ]
     trees = [report.result_tree(result, p99_ms_max) for result in results]
     suggested = report.suggest_p99_ms(results, p99_ms_max)
     tree = report.plan_tree(plan)
     tree |= {"pairs": trees, "summary": summary, "suggested_p99_ms": suggested}
+    tree["proxies"] = [proxy_tree(proxy, p99_ms_max) for proxy in proxies]
     # This line is not in the summary, because the playbook names its variable instead.
     hint = f"if your applications accept slower sends, measure again with --p99-ms {suggested}"
     confirmation.print_result(tree, None, *summary, *([hint] if suggested else []))
@@ -141,6 +187,7 @@ def measure(plan: CapacityPlan, plot_path: Path | None, confirmation: Confirmati
         raise failure
     if without := [result.name for result in results if not result.capacity]:
         raise Failure(f"no rate to plan with was found for {', '.join(without)}")
+    return proxies
 
 
 async def run_until_signal(running: CapacityRun, cluster: Cluster) -> None:

@@ -3,4 +3,6 @@
 safety ─▶ run ─┬─▶ steps: the next rate ─▶ load, and readings of both replicas ─┐
                └────────────────────────────◀───────────────────────────────────┘
                    └─▶ verdict ─▶ report, plot
+
+Each gRPC proxy then gets the same search with `proxy_load`, and `proxy_report` sizes its workers.
 """

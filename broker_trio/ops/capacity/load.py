@@ -16,7 +16,7 @@ import trio
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.message import PullSysFlag
 from broker_trio.ops.capacity.steps import LoadFigures
-from broker_trio.ops.drill.flood import BROKEN, STORED, build_send
+from broker_trio.ops.drill.flood import BROKEN, MESSAGE_BYTES, STORED, build_send
 from broker_trio.ops.errors import Failure, sole_error
 from broker_trio.ops.latency import Latency
 from broker_trio.ops.pace import Pace
@@ -29,11 +29,11 @@ from broker_trio.wire.frames.serialize import encode
 NAME: Final = "broker-trio-capacity"  # The topic and its consumer group have this name.
 PRODUCERS: Final = 8
 QUEUES: Final = 8
-SENDS_PREPARED: Final = 64  # Each producer repeats so many, with different keys.
+SENDS_PREPARED: Final = 64  # Each producer cycles through these, which have different keys.
 PULLED_MAX: Final = 32
 HOLD_MS: Final = 15_000
 TICK_S: Final = 0.005
-BACKLOG_S: Final = 1.0  # A step is cut short when the sends of so long a time wait.
+BACKLOG_S: Final = 1.0  # A step is cut short when the waiting sends exceed this time's worth.
 BACKLOG_BYTES_MAX: Final = 64 << 20
 CONNECT_S: Final = 10.0
 DRAIN_S: Final = 10.0
@@ -57,6 +57,49 @@ async def receive_responses(stream: ByteStream) -> AsyncGenerator[list[Command],
 
 
 @final
+class StepMeter:
+    """Counts the sends of one step, and measures the load generator itself."""
+
+    def __init__(self, rate: int, size: int, p99_ms_max: float) -> None:
+        self.latency = Latency()
+        self.acknowledged = self.failed = 0
+        self.was_cut_short = False
+        self._rate = rate
+        self._backlog_s = max(BACKLOG_S, 2 * p99_ms_max / 1_000)
+        self._backlog_max = min(rate * self._backlog_s, BACKLOG_BYTES_MAX / size)
+        self._lag = Latency()
+        self._began = trio.current_time()
+        self._cpu_before_s = process_use().cpu_s
+
+    def note_backlog(self, in_flight: int, late_s: float) -> None:
+        """Cut the step short if sends pile up, at the server or in this process."""
+        self.was_cut_short |= in_flight > self._backlog_max or late_s > self._backlog_s
+
+    async def measure_own_lag(self) -> None:
+        """A timer shows this process's own delays, whereas a write may also wait for the server."""
+        while True:
+            due = trio.current_time() + TICK_S
+            await trio.sleep_until(due)
+            self._lag.add(trio.current_time() - due, expected_s=TICK_S)
+
+    def summarize(self, unread: int) -> LoadFigures:
+        latency = self.latency.milliseconds()
+        elapsed_s = trio.current_time() - self._began
+        return LoadFigures(
+            rate=self._rate,
+            elapsed_s=round(elapsed_s, 3),
+            acknowledged=self.acknowledged,
+            failed=self.failed,
+            unread=unread,
+            was_cut_short=self.was_cut_short,
+            p50_ms=latency.get("p50", 0.0),
+            p99_ms=latency.get("p99", 0.0),
+            generator_lag_ms=self._lag.milliseconds().get("p99", 0.0),
+            generator_cpu_ratio=round((process_use().cpu_s - self._cpu_before_s) / elapsed_s, 2),
+        )
+
+
+@final
 class PacedLoad:
     """The load on one master. In each step, the consumer reads only that step's messages."""
 
@@ -67,27 +110,24 @@ class PacedLoad:
         self._address = address
         self._sign: Sign = sign or (lambda command: command)
         self._size = size
-        self._backlog_s = max(BACKLOG_S, 2 * p99_ms_max / 1_000)
+        self._p99_ms_max = p99_ms_max
         self._ends = [0] * QUEUES
         body = b"." * size
         self._sends = [
             self._sign(build_send(NAME, number % QUEUES, f"UNIQ_KEY\x01{number:032X}\x02", body))
             for number in range(SENDS_PREPARED)
         ]
-        self.sent = 0  # It counts all steps.
-        self._reset()
+        self.sent = 0  # Messages sent in all steps.
+        self.message_bytes = size + MESSAGE_BYTES
+        self._reset(rate=0)
 
-    def _reset(self) -> None:
+    def _reset(self, rate: int) -> None:
         self._offsets = list(self._ends)  # The backlog of a higher rate must not fail a lower one.
-        self._due: dict[int, float] = {}  # It has the sends in flight, by their `opaque`.
-        self._latency = Latency()
-        self._lag = Latency()
-        self._acknowledged = self._failed = 0
-        self._was_cut_short = False
+        self._due: dict[int, float] = {}  # Due times of the sends in flight, by their `opaque`.
+        self._meter = StepMeter(rate, self._size, self._p99_ms_max)
 
     async def run_step(self, rate: int, seconds: float) -> LoadFigures:
         """Send at most `rate * seconds` messages. Raises `Failure`."""
-        self._reset()
         try:
             async with AsyncExitStack() as stack:
                 with trio.fail_after(CONNECT_S):
@@ -97,25 +137,13 @@ class PacedLoad:
                         )
                         for _ in range(PRODUCERS + 1)
                     ]
-                began = trio.current_time()
-                cpu_before_s = process_use().cpu_s
+                self._reset(rate)
                 await self._exchange(streams, rate, seconds)
-                cpu_ratio = (process_use().cpu_s - cpu_before_s) / (trio.current_time() - began)
+                figures = self._meter.summarize(sum(map(self._count_unread, range(QUEUES))))
         except* (*BROKEN, trio.TooSlowError) as errors:
             error = sole_error(errors)
             raise Failure(f"a connection to {self._address} failed: {error!r}") from error
-        latency = self._latency.milliseconds()
-        return LoadFigures(
-            rate=rate,
-            acknowledged=self._acknowledged,
-            failed=self._failed,
-            unread=sum(map(self._count_unread, range(QUEUES))),
-            was_cut_short=self._was_cut_short,
-            p50_ms=latency.get("p50", 0.0),
-            p99_ms=latency.get("p99", 0.0),
-            generator_lag_ms=self._lag.milliseconds().get("p99", 0.0),
-            generator_cpu_ratio=round(cpu_ratio, 2),
-        )
+        return figures
 
     def _count_unread(self, queue_id: int) -> int:
         return max(self._ends[queue_id] - self._offsets[queue_id], 0)
@@ -125,7 +153,7 @@ class PacedLoad:
         began = trio.current_time()
         async with trio.open_nursery() as readers:
             readers.start_soon(self._consume, consumer)
-            readers.start_soon(self._measure_own_lag)
+            readers.start_soon(self._meter.measure_own_lag)
             for stream in producers:
                 readers.start_soon(self._read_receipts, stream)
             with trio.move_on_at(began + seconds + DRAIN_S) as waiting:
@@ -133,7 +161,7 @@ class PacedLoad:
                     for number, stream in enumerate(producers):
                         pace = Pace(rate / PRODUCERS, began + number / rate, catch_up=True)
                         count = int(rate * seconds) // PRODUCERS
-                        writers.start_soon(self._produce, stream, pace, count, rate)
+                        writers.start_soon(self._produce, stream, pace, count)
                 while self._due:  # noqa: ASYNC110 - an event would cost every response a check
                     await trio.sleep(TICK_S)
             if waiting.cancelled_caught:
@@ -143,21 +171,20 @@ class PacedLoad:
                 )
             readers.cancel_scope.cancel()
 
-    async def _produce(self, stream: ByteStream, pace: Pace, count: int, rate: int) -> None:
-        backlog_max = min(rate * self._backlog_s, BACKLOG_BYTES_MAX / self._size)
+    async def _produce(self, stream: ByteStream, pace: Pace, count: int) -> None:
         sends = cycle(self._sends)
         due = pace.take(trio.current_time())
-        while count and not self._was_cut_short:
+        while count and not self._meter.was_cut_short:
             await trio.sleep_until(due)
             now = trio.current_time()
             frames = []
-            while count and due <= now and not self._was_cut_short:
+            while count and due <= now and not self._meter.was_cut_short:
                 send = next(sends)
                 self.sent += 1
                 send.opaque = self.sent  # The signature does not cover it.
                 frames.append(encode(send))
                 self._due[send.opaque] = due
-                self._was_cut_short = len(self._due) > backlog_max or now - due > self._backlog_s
+                self._meter.note_backlog(len(self._due), now - due)
                 due = pace.take(now)
                 count -= 1
             if frames:
@@ -172,13 +199,13 @@ class PacedLoad:
 
     def _count_receipt(self, response: Command, now: float) -> None:
         if response.code == ResponseCode.SUCCESS:
-            self._acknowledged += 1
+            self._meter.acknowledged += 1
             self._ends[int(response.ext["queueId"])] = int(response.ext["queueOffset"]) + 1
         elif response.code in TOO_SLOW:
-            self._failed += 1
+            self._meter.failed += 1
         else:
             raise Failure(f"a send to {self._address} got code {response.code}: {response.remark}")
-        self._latency.add(now - self._due.pop(response.opaque))
+        self._meter.latency.add(now - self._due.pop(response.opaque))
 
     async def _consume(self, stream: ByteStream) -> None:
         await stream.send(b"".join(map(self._encode_pull, range(QUEUES))))
@@ -211,10 +238,3 @@ class PacedLoad:
             "expressionType": "TAG",
         }
         return encode(self._sign(Command(RequestCode.PULL_MESSAGE, queue_id, ext=header)))
-
-    async def _measure_own_lag(self) -> None:
-        """A timer shows this process's own delays, whereas a write may also wait for the master."""
-        while True:
-            due = trio.current_time() + TICK_S
-            await trio.sleep_until(due)
-            self._lag.add(trio.current_time() - due, expected_s=TICK_S)

@@ -1,4 +1,4 @@
-"""Turns two metrics pages of a replica, from before and after a step, into that step's figures."""
+"""Turns two metrics pages of a server, from before and after a step, into that step's figures."""
 
 import math
 import re
@@ -9,9 +9,10 @@ from typing import Final, NamedTuple
 from prometheus_client.parser import text_string_to_metric_families
 
 from broker_trio.model.errors import RemoteProtocolError
-from broker_trio.ops.capacity.steps import ReplicaFigures
+from broker_trio.ops.capacity.steps import ProxyFigures, ReplicaFigures
 
 CPU: Final = "process_cpu_seconds_total"
+WORKER_CPU: Final = "brokertrio_proxy_worker_cpu_seconds_total"
 LOOP_LAG: Final = "brokertrio_event_loop_lag_seconds_bucket"
 FLUSH: Final = "brokertrio_store_flush_duration_seconds_bucket"
 REPLICATION_WAIT: Final = "brokertrio_replication_wait_seconds_bucket"
@@ -20,6 +21,7 @@ QUOTA: Final = "brokertrio_quota_refused_total"
 SLAVE_BEHIND: Final = "brokertrio_replication_lag_messages"
 LABEL_OF: Final = {
     CPU: "",
+    WORKER_CPU: "worker",
     LOOP_LAG: "le",
     FLUSH: "le",
     REPLICATION_WAIT: "le",
@@ -95,6 +97,20 @@ def compare_readings(before: MetricsReading, after: MetricsReading) -> ReplicaFi
         replication_wait_ms=p99_ms(REPLICATION_WAIT),
         refused_for_disk=int(growth(REFUSED).get("busy", 0)),
         slave_behind=int(max(after.samples[SLAVE_BEHIND].values(), default=0)),
+    )
+
+
+def compare_proxy_readings(
+    before: MetricsReading, after: MetricsReading, load_s: float
+) -> ProxyFigures:
+    """Return a proxy's figures for a load that lasted `load_s` between the two readings."""
+    later = after.samples[WORKER_CPU]
+    used = [later.get(worker, at) - at for worker, at in before.samples[WORKER_CPU].items()]
+    return ProxyFigures(
+        workers=len(later),
+        cpu_s=round(sum(used), 2),
+        busiest_cpu_ratio=round(min(max(used) / load_s, 1.0), 2),
+        loop_lag_ms=compare_readings(before, after).loop_lag_ms,
     )
 
 

@@ -20,6 +20,7 @@ CAUSE_NAMES: Final = {
     Bottleneck.DISK: "the master's disk",
     Bottleneck.STALLS: "stalls of the master",
     Bottleneck.SLAVE: "the slave",
+    Bottleneck.PROXY: "the proxy",
     Bottleneck.GENERATOR: "the load generator",
 }
 ADVICE: Final = {
@@ -79,7 +80,7 @@ class PairCapacity:
         if cause is Bottleneck.UNKNOWN:
             return "no cause was observed"
         text = f"limited by {CAUSE_NAMES[cause]}"
-        if cause is Bottleneck.GENERATOR:
+        if cause in (Bottleneck.GENERATOR, Bottleneck.PROXY):
             return text
         replica = self.measurement.pair.replicas[-1 if cause is Bottleneck.SLAVE else 0]
         return f"{text} ({replica.name} on {host_of(replica.address)})"
@@ -93,8 +94,10 @@ def evaluate(measurement: PairMeasurement, p99_ms_max: float) -> PairCapacity:
 
 def describe_plan(plan: CapacityPlan) -> str:
     options = plan.options
+    names = [pair.name for pair in plan.pairs]
+    names += [f"proxy {proxy.name}" for proxy in plan.proxies if not proxy.problem]
     return (
-        f"plan: raise a load on {', then '.join(pair.name for pair in plan.pairs)} until the p99 "
+        f"plan: raise a load on {', then '.join(names)} until the p99 "
         f"of a send passes {options.p99_ms_max:g} ms; for each at most {options.seconds_max:g} s "
         f"and {size_text(plan.bytes_max)}, in messages of {size_text(options.size)} to {NAME}"
     )
@@ -114,7 +117,8 @@ def describe_step(pair: str, step: LoadStep, p99_ms_max: float) -> str:
     return f"{pair} at {load.rate:,} messages a second: {outcome}"
 
 
-def describe_result(result: PairCapacity, p99_ms_max: float) -> list[str]:
+def describe_findings(result: PairCapacity, p99_ms_max: float) -> list[str]:
+    """Return the indented lines below a headline."""
     findings = []
     if result.capacity:
         findings.append(f"at {result.capacity:,} the p99 was within {p99_ms_max:g} ms")
@@ -126,19 +130,25 @@ def describe_result(result: PairCapacity, p99_ms_max: float) -> list[str]:
     lines = ["; ".join(findings)]
     if verdict := result.verdict:
         lines.append(f"{result.limit_text}: {verdict.evidence}")
-    return [result.headline, *(f"  {line}" for line in lines)]
+    return [f"  {line}" for line in lines]
 
 
 def summarize(results: Sequence[PairCapacity], p99_ms_max: float) -> list[str]:
-    lines = [line for result in results for line in describe_result(result, p99_ms_max)]
+    lines = []
+    for result in results:
+        lines += [result.headline, *describe_findings(result, p99_ms_max)]
     lines += dict.fromkeys(ADVICE[result.verdict.cause] for result in results if result.verdict)
     if len(results) > 1:
         total = f"together: {sum(result.planned for result in results):,} messages a second"
         if have_common_hosts(results):
             total += ", but only if they share no core or disk: each was measured alone"
         lines.append(total)
+    return lines
+
+
+def describe_written(results: Sequence[PairCapacity]) -> str:
     written = size_text(sum(result.measurement.written_bytes for result in results))
-    return [*lines, f"up to {written} stay in the commit logs until retention deletes them"]
+    return f"up to {written} stay in the commit logs until retention deletes them"
 
 
 def suggest_p99_ms(results: Sequence[PairCapacity], p99_ms_max: float) -> int | None:

@@ -1,47 +1,60 @@
-"""Measures one pair after the other, on a topic that exists only meanwhile.
+"""Measures each pair and then each proxy, on a topic that exists only meanwhile.
 
 One process could not saturate several pairs at once. A step begins only if it fits into the time
 and the bytes that are left, and the disks are watched while it runs.
 """
 
-from collections.abc import Callable, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, field
-from typing import Final, Literal, final
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Final, Literal, Protocol, final
 
 import trio
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.problems import NoSuchBroker, NoSuchGroup
 from broker_trio.client.errors import ClientError, NoRoute
-from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.parse.sizes import size_text
 from broker_trio.model.settings.placement import RESERVE_TIME, RESERVED_SETTING
 from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.capacity import safety
 from broker_trio.ops.capacity.load import NAME, QUEUES, PacedLoad
+from broker_trio.ops.capacity.proxies import (
+    LoadedProxy,
+    ProxyFailure,
+    find_proxies,
+    read_proxy_metrics,
+)
 from broker_trio.ops.capacity.readings import (
     MetricsReading,
+    compare_proxy_readings,
     compare_readings,
     has_hit_quota,
-    read_page,
 )
 from broker_trio.ops.capacity.safety import LoadedPair
-from broker_trio.ops.capacity.steps import LoadStep, choose_next_rate
+from broker_trio.ops.capacity.steps import LoadFigures, LoadStep, choose_next_rate, find_bounds
 from broker_trio.ops.connection.target import ClusterTarget
-from broker_trio.ops.drill.flood import MESSAGE_BYTES
 from broker_trio.ops.errors import Failure
 
 POLL_S: Final = 0.5
 PAUSE_S: Final = 0.5  # The slave and the disks come to rest between two steps.
+WORKERS_REPORT_S: Final = 0.6  # A proxy learns the CPU time of its workers twice a second.
 
 SearchEnd = Literal["limit", "time", "bytes", "stopped"]
 
 
+class StepLoad(Protocol):
+    sent: int  # Messages sent in all steps.
+    message_bytes: int  # The most that one message takes of a disk.
+
+    async def run_step(self, rate: int, seconds: float) -> LoadFigures: ...
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CapacityOptions:
-    """What is asked for. The time and the bytes count for each pair."""
+    """What is asked for. The time counts for each pair and proxy, and the bytes for each pair."""
 
     p99_ms_max: float
     size: int
@@ -58,6 +71,7 @@ class CapacityPlan:
     pairs: list[LoadedPair]
     bytes_max: int
     other_clients: list[str]
+    proxies: Sequence[LoadedProxy] = ()
 
 
 @dataclass(slots=True)
@@ -70,10 +84,26 @@ class PairMeasurement:
     written_bytes: int = 0  # This is an upper bound.
 
 
+@dataclass(slots=True)
+class ProxyMeasurement:
+    """The steps through one proxy to a pair. `problem` says why they are missing or have ended."""
+
+    proxy: LoadedProxy
+    search: PairMeasurement
+    problem: str = ""
+
+
 async def make_plan(
-    cluster: Cluster, target: ClusterTarget, names: Sequence[str], options: CapacityOptions
+    cluster: Cluster,
+    target: ClusterTarget,
+    names: Sequence[str],
+    proxy_names: Sequence[str] | None,
+    options: CapacityOptions,
 ) -> CapacityPlan:
-    """Check the named pairs, or all, and change nothing. Raises `Failure` or `ClientError`."""
+    """Check the named pairs and proxies, or all, and change nothing.
+
+    With None for `proxy_names`, no proxy is measured. Raises `Failure` or `ClientError`.
+    """
     known = sorted({replica.broker_name for replica in await cluster.admin.brokers.replicas()})
     if not known:
         raise Failure("no broker is registered", "broker-trio cluster list")
@@ -86,7 +116,9 @@ async def make_plan(
     ]
     rooms = {pair.name: min(replica.room_bytes for replica in pair.replicas) for pair in pairs}
     bytes_max = safety.choose_bytes_per_pair(rooms, options.bytes_max)
-    return CapacityPlan(options, pairs, bytes_max, await safety.find_other_clients(cluster))
+    proxies = [] if proxy_names is None else await find_proxies(cluster, target, proxy_names)
+    others = await safety.find_other_clients(cluster)
+    return CapacityPlan(options, pairs, bytes_max, others, proxies)
 
 
 @final
@@ -97,33 +129,26 @@ class CapacityRun:
         self, target: ClusterTarget, plan: CapacityPlan, on_step: Callable[[str, LoadStep], None]
     ) -> None:
         self.measurements: list[PairMeasurement] = []
+        self.proxy_measurements: list[ProxyMeasurement] = []
         self._target = target
         self._plan = plan
         self._on_step = on_step
 
     async def run(self, cluster: Cluster) -> None:
-        """Measure one pair after the other, and clean up even if cancelled.
+        """Measure one pair or proxy after the other, and clean up even if cancelled.
 
         Raises `Failure` or `ClientError`, perhaps in an exception group.
         """
         await safety.refuse_existing_topic(cluster)  # A person may have taken long to confirm.
         for pair in self._plan.pairs:
-            measurement = PairMeasurement(pair)
-            self.measurements.append(measurement)
-            try:
-                with trio.CancelScope(shield=True):  # The deletion must not overtake the creation.
-                    await set_up(cluster, pair)
-                async with trio.open_nursery() as nursery:
-                    nursery.start_soon(self._watch_disks, cluster, pair)
-                    measurement.ended_by = await self._search(cluster, measurement)
-                    nursery.cancel_scope.cancel()
-            finally:
-                with trio.CancelScope(shield=True):  # Each request has its own deadline.
-                    await clean_up(cluster, pair)
+            await self._measure_pair(cluster, pair)
+        for proxy in self._plan.proxies:
+            await self._measure_proxy(cluster, proxy)
 
-    async def _search(self, cluster: Cluster, measurement: PairMeasurement) -> SearchEnd:
+    async def _measure_pair(self, cluster: Cluster, pair: LoadedPair) -> None:
         options = self._plan.options
-        pair = measurement.pair
+        measurement = PairMeasurement(pair)
+        self.measurements.append(measurement)
         credentials = cluster.calls.credentials
         load = PacedLoad(
             self._target.connecting,
@@ -132,24 +157,96 @@ class CapacityRun:
             options.size,
             options.p99_ms_max,
         )
-        message_bytes = options.size + MESSAGE_BYTES
+        take_step = partial(self._take_step, cluster, pair, load)
+        async with self._prepare(cluster, pair):
+            measurement.ended_by = await self._search(pair.name, measurement, load, take_step)
+
+    async def _measure_proxy(self, cluster: Cluster, proxy: LoadedProxy) -> None:
+        """Send through it to the fastest pair, which is the least likely to limit the rate."""
+        options = self._plan.options
+        rates = {
+            one.pair: find_bounds(one.steps, options.p99_ms_max)[0] for one in self.measurements
+        }
+        pair = max(rates, key=rates.__getitem__)
+        search = PairMeasurement(pair)
+        problem = proxy.problem if rates[pair] else "no pair passed any rate"
+        measurement = ProxyMeasurement(proxy, search, problem)
+        self.proxy_measurements.append(measurement)
+        if problem:
+            return
+        # It needs the packages of the extra proxy, without which pairs can still be measured.
+        from broker_trio.ops.capacity.proxy_load import ProxyLoad  # noqa: PLC0415
+
+        load = ProxyLoad(
+            self._target.connecting,
+            proxy.address,
+            cluster.calls.credentials,
+            options.size,
+            options.p99_ms_max,
+        )
+        take_step = partial(self._take_proxy_step, cluster, pair, proxy, load)
+        async with self._prepare(cluster, pair):
+            try:
+                search.ended_by = await self._search(f"proxy {proxy.name}", search, load, take_step)
+            except ProxyFailure as error:
+                measurement.problem = str(error)
+
+    @asynccontextmanager
+    async def _prepare(self, cluster: Cluster, pair: LoadedPair) -> AsyncIterator[None]:
+        """Keep the topic and its group on the pair, and watch its disks meanwhile."""
+        try:
+            with trio.CancelScope(shield=True):  # The deletion must not overtake the creation.
+                await set_up(cluster, pair)
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._watch_disks, cluster, pair)
+                yield
+                nursery.cancel_scope.cancel()
+        finally:
+            with trio.CancelScope(shield=True):  # Each request has its own deadline.
+                await clean_up(cluster, pair)
+
+    def _count_written_bytes(self, pair: LoadedPair) -> int:
+        searches = [*self.measurements, *(one.search for one in self.proxy_measurements)]
+        return sum(search.written_bytes for search in searches if search.pair == pair)
+
+    async def _search(
+        self,
+        name: str,
+        measurement: PairMeasurement,
+        load: StepLoad,
+        take_step: Callable[[int], Awaitable[LoadStep]],
+    ) -> SearchEnd:
+        options = self._plan.options
+        bytes_left = self._plan.bytes_max - self._count_written_bytes(measurement.pair)
         deadline = trio.current_time() + options.seconds_max
         while rate := choose_next_rate(measurement.steps, options.p99_ms_max):
             if trio.current_time() + options.step_s > deadline:
                 return "time"
-            if (load.sent + rate * options.step_s) * message_bytes > self._plan.bytes_max:
+            if (load.sent + rate * options.step_s) * load.message_bytes > bytes_left:
                 return "bytes"
             try:
-                step = await self._take_step(cluster, pair, load, rate)
+                step = await take_step(rate)
             finally:
-                measurement.written_bytes = load.sent * message_bytes
+                measurement.written_bytes = load.sent * load.message_bytes
             measurement.steps.append(step)
-            self._on_step(pair.name, step)
+            self._on_step(name, step)
             await trio.sleep(PAUSE_S)
         return "limit"
 
+    async def _take_proxy_step(
+        self, cluster: Cluster, pair: LoadedPair, proxy: LoadedProxy, load: StepLoad, rate: int
+    ) -> LoadStep:
+        before = await read_proxy_metrics(proxy, self._target.identity)
+        step = await self._take_step(cluster, pair, load, rate)
+        await trio.sleep(WORKERS_REPORT_S)
+        after = await read_proxy_metrics(proxy, self._target.identity)
+        figures = compare_proxy_readings(before, after, step.load.elapsed_s)
+        if figures.cpu_s <= 0:
+            raise ProxyFailure("its CPU time did not grow during a step; it may have restarted")
+        return replace(step, proxy=figures)
+
     async def _take_step(
-        self, cluster: Cluster, pair: LoadedPair, load: PacedLoad, rate: int
+        self, cluster: Cluster, pair: LoadedPair, load: StepLoad, rate: int
     ) -> LoadStep:
         before = await self._read_metrics(pair)
         figures = await load.run_step(rate, self._plan.options.step_s)
@@ -174,16 +271,10 @@ class CapacityRun:
         )
 
     async def _read_metrics(self, pair: LoadedPair) -> list[MetricsReading]:
-        readings = []
-        for replica in pair.replicas:
-            page = await safety.fetch_metrics(replica, self._target.identity)
-            try:
-                readings.append(read_page(page, trio.current_time()))
-            except RemoteProtocolError as error:
-                raise Failure(
-                    f"{replica.http_address}/metrics of {replica.name} cannot be read: {error}"
-                ) from error
-        return readings
+        return [
+            await safety.read_metrics(replica.name, replica.http_address, self._target.identity)
+            for replica in pair.replicas
+        ]
 
     async def _watch_disks(self, cluster: Cluster, pair: LoadedPair) -> None:
         """The load takes at most half of the room, so it stops here only if others write too."""

@@ -10,9 +10,11 @@ import trio
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.view import PairView, label
 from broker_trio.client.admin.statistics import Summary
+from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.names import CANARY_GROUP
 from broker_trio.model.parse.sizes import size_text
 from broker_trio.ops.capacity.load import NAME
+from broker_trio.ops.capacity.readings import MetricsReading, read_page
 from broker_trio.ops.connection.identity import CommandIdentity
 from broker_trio.ops.doctor.cluster_facts import find_http_address
 from broker_trio.ops.errors import Failure, SafetyRefusal
@@ -78,15 +80,19 @@ async def fetch_facts(cluster: Cluster, name: str, address: str) -> HostFacts:
     return response[0]
 
 
-async def fetch_metrics(replica: LoadedReplica, identity: CommandIdentity) -> str:
-    result = await http_get(replica.http_address, "/metrics", identity)
+async def read_metrics(name: str, http_address: str, identity: CommandIdentity) -> MetricsReading:
+    """Fetch and parse a server's metrics. Raises `Failure`."""
+    result = await http_get(http_address, "/metrics", identity)
     if result is None or result.status != HTTPStatus.OK:
         outcome = "did not respond" if result is None else f"gave status {result.status}"
         raise Failure(
-            f"{replica.http_address}/metrics of {replica.name} {outcome}; the measurement needs "
+            f"{http_address}/metrics of {name} {outcome}; the measurement needs "
             f"that port, and an account that may read metrics"
         )
-    return result.body.decode(errors="replace")
+    try:
+        return read_page(result.body.decode(errors="replace"), trio.current_time())
+    except RemoteProtocolError as error:
+        raise Failure(f"{http_address}/metrics of {name} cannot be read: {error}") from error
 
 
 async def find_replicas(cluster: Cluster, view: PairView) -> dict[str, str]:
@@ -121,7 +127,7 @@ async def inspect_pair(cluster: Cluster, pair: str, identity: CommandIdentity) -
                 f"so its metrics cannot be read from here"
             )
         replica = LoadedReplica(name, address, http_address, compute_room(facts))
-        await fetch_metrics(replica, identity)
+        await read_metrics(name, http_address, identity)
         replicas.append(replica)
         flush_modes.append(facts.flush)
     return LoadedPair(pair, tuple(replicas), flush_modes[0] == "SYNC_FLUSH", view.above)
@@ -156,7 +162,7 @@ async def find_other_clients(cluster: Cluster) -> list[str]:
     groups = {
         f"{member.kind} group {member.group}"
         for member in members
-        if not member.group.startswith(CANARY_GROUP)
+        if not member.group.startswith(CANARY_GROUP) and member.group != NAME
     }
     busy = [f"traffic at {name}" for name in masters if after[name] != before[name]]
     return [*busy, *sorted(groups)]

@@ -31,10 +31,21 @@ class ReplicaFigures:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ProxyFigures:
+    """What a proxy reported of one step."""
+
+    workers: int
+    cpu_s: float  # Of all workers together.
+    busiest_cpu_ratio: float  # Of one worker; 1 for a whole core.
+    loop_lag_ms: float = 0.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LoadFigures:
     """What the load generator saw of one step. A latency counts from when its send was due."""
 
     rate: int
+    elapsed_s: float = 0.0
     acknowledged: int = 0
     failed: int = 0
     unread: int = 0  # The consumer lacked so many acknowledged messages at the end.
@@ -52,6 +63,7 @@ class LoadStep:
     load: LoadFigures
     master: ReplicaFigures
     slave: ReplicaFigures | None = None
+    proxy: ProxyFigures | None = None  # Only for a load through a proxy.
     saturation: float = 0.0
     waits_for_flush: bool = True
 
@@ -65,7 +77,7 @@ class LoadStep:
         if load.p99_ms > p99_ms_max:
             return f"the p99 was {load.p99_ms:,.0f} ms"
         if load.failed:
-            return f"{load.failed:,} sends failed"
+            return f"{load.failed:,} {'calls' if self.proxy else 'sends'} failed"
         if load.was_cut_short:
             return "sends piled up"
         if self.is_slave_behind:

@@ -12,6 +12,8 @@ queued in front of the master, which either was saturated or held them back for 
 High CPU usage alone proves nothing, because a master uses a whole core long before its limit.
 Nor does a late event loop: a master that is late while it has time to spare has stalled, as it does
 on a busy host.
+
+A proxy is a fifth place. It reports no saturation, so its CPU usage has to stand in for that.
 """
 
 from dataclasses import dataclass
@@ -33,6 +35,7 @@ class Bottleneck(StrEnum):
     STALLS = "master_stalls"
     DISK = "disk"
     SLAVE = "slave"
+    PROXY = "proxy"
     GENERATOR = "load_generator"
     UNKNOWN = "unknown"
 
@@ -73,6 +76,7 @@ def split_delay(step: LoadStep) -> dict[Bottleneck, float]:
         Bottleneck.CPU if is_out_of_cpu(step) else Bottleneck.STALLS: lag_ms,
         Bottleneck.DISK: max(flushes_ms - lag_ms, 0.0),
         Bottleneck.SLAVE: slave_ms,
+        Bottleneck.PROXY: min(2 * step.proxy.loop_lag_ms, latency_ms) if step.proxy else 0.0,
     }
 
 
@@ -93,7 +97,18 @@ def find_cause(step: LoadStep, p99_ms_max: float) -> Bottleneck:
             return Bottleneck.CPU
         if delays[Bottleneck.STALLS] >= HELD_BACK_MS:
             return Bottleneck.STALLS
-    if not is_slow and step.load.generator_cpu_ratio >= BUSY_CPU_RATIO:  # Its consumer is behind.
+    return find_full_core(step, is_slow=is_slow)
+
+
+def find_full_core(step: LoadStep, *, is_slow: bool) -> Bottleneck:
+    """Return the process in front of the master that had no CPU time left, if there was one.
+
+    A direct send costs the generator little, so there its full core explains only a late consumer.
+    """
+    generator_ratio = step.load.generator_cpu_ratio
+    if step.proxy and step.proxy.busiest_cpu_ratio >= max(generator_ratio, BUSY_CPU_RATIO):
+        return Bottleneck.PROXY
+    if generator_ratio >= BUSY_CPU_RATIO and (step.proxy or not is_slow):
         return Bottleneck.GENERATOR
     return Bottleneck.UNKNOWN
 
@@ -137,4 +152,9 @@ def describe_evidence(step: LoadStep, cause: Bottleneck) -> str:
         Bottleneck.DISK: disk,
         Bottleneck.SLAVE: slave,
     }
+    if step.proxy is not None:
+        texts[Bottleneck.PROXY] = (
+            f"the proxy ran {step.proxy.loop_lag_ms:,.0f} ms late, and its busiest worker used "
+            f"{step.proxy.busiest_cpu_ratio:.0%} of a core"
+        )
     return texts.get(cause) or "; ".join(texts.values())

@@ -193,6 +193,13 @@ def listed_proxies(facts: Iterable[HostFacts | None]) -> list[ProxyView]:
     return list({(view.name, view.address): view for view in views}.values())
 
 
+async def fetch_proxies(cluster: Cluster, nameservers: Iterable[str]) -> list[ProxyView]:
+    """The proxies that the responding nameservers list, including silent ones."""
+    hosts = cluster.admin.hosts
+    asked = await ask_each({one: one for one in nameservers}, lambda at: hosts.facts(at, now_ms))
+    return listed_proxies(response[0] for response in asked.answers.values() if response)
+
+
 async def _proxies(
     connect: "Connect", timeout_s: float, nameservers: list[NameserverSeen]
 ) -> tuple[ProxySeen, ...]:
@@ -304,7 +311,7 @@ async def _http(
     return await try_port(connect, timeout_s, "HTTP", http_address) if http_address else None
 
 
-def find_http_address(address: str, facts: HostFacts) -> str:
+def find_http_address(address: str, facts: HostFacts | ProxyView) -> str:
     """Return the HTTP address of the server at `address`, or "" if this host cannot use it."""
     host, _, port = facts.http_address.rpartition(":")
     if not port or port == "0":

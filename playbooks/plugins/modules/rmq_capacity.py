@@ -7,7 +7,7 @@ job's directory while it waits, and the job ends the command when that has not h
 
 DOCUMENTATION = r"""
 module: rmq_capacity
-short_description: Measure the rate that each pair carries, and what limits it
+short_description: Measure the rate that each pair and proxy carries, and what limits it
 description:
   - Raises a load on a topic of its own, and deletes that topic afterwards. Its messages take disk space until retention deletes them.
   - An option that is not set has the default of the command.
@@ -19,10 +19,12 @@ options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   pair: {description: Broker names with commas between them., type: str}
+  proxy: {description: Names of proxies with commas between them; C(none) measures only the pairs., type: str}
+  rate: {description: The messages a second to size the proxies for., type: str}
   p99_ms: {description: The latency limit of a send., type: str}
   size: {description: The size of a message's body., type: str}
   step_seconds: {description: How long each rate is held., type: str}
-  max_seconds: {description: The time for each pair., type: str}
+  max_seconds: {description: The time for each pair and each proxy., type: str}
   max_bytes: {description: What each pair may store., type: str}
   even_with_clients: {description: Measure although the cluster has other clients., type: bool, default: false}
   patience: {description: Seconds to wait without progress., type: int, default: 900}
@@ -74,7 +76,7 @@ from ..module_utils.rmq_cli import OPTIONS, CommandResult, parsed
 from ..module_utils.rmq_jobs import JobFailed, read_end, run_job, watch_log
 from ..module_utils.rmq_waiting import RESUME, Wait
 
-PASSED_ON = ("pair", "p99_ms", "size", "step_seconds", "max_seconds", "max_bytes")
+PASSED_ON = ("pair", "rate", "p99_ms", "size", "step_seconds", "max_seconds", "max_bytes")
 ABANDONED_S = 30
 POLL_S = 0.5
 REFUSED = 3
@@ -85,6 +87,8 @@ def build_command(module):
     words = [params["program"], "bench", "capacity", "--json"]
     words += ["--nameserver=" + ";".join(params["nameservers"])]
     words += ["--%s=%s" % (key.replace("_", "-"), params[key]) for key in PASSED_ON if params[key]]
+    if params["proxy"]:
+        words += ["--no-proxies" if params["proxy"] == "none" else "--proxy=" + params["proxy"]]
     return words + ["--yes"] * params["even_with_clients"] + ["--dry-run"] * module.check_mode
 
 
@@ -149,6 +153,7 @@ def main():
         argument_spec={
             **OPTIONS,
             **{name: {"type": "str"} for name in PASSED_ON},
+            "proxy": {"type": "str"},
             "even_with_clients": {"type": "bool", "default": False},
             "patience": {"type": "int", "default": 900},
             **RESUME,

@@ -12,7 +12,6 @@ from typing import Final
 import msgspec
 import trio
 
-from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import status_of
 from broker_trio.client.admin.pairs.view import label
@@ -20,7 +19,7 @@ from broker_trio.client.admin.statistics import Summary
 from broker_trio.client.errors import ClientError
 from broker_trio.model.addresses import host_of
 from broker_trio.model.pair import MemberStatus
-from broker_trio.ops.doctor.cluster_facts import listed_proxies
+from broker_trio.ops.doctor.cluster_facts import fetch_proxies
 from broker_trio.ops.drill.catalogue import OF_THE_HOST, RECOVERY_S, TOPIC, Drill, fault_seconds
 from broker_trio.ops.drill.modes import drill_of, mode_of
 from broker_trio.ops.drill.records import DrillRun, DrillSafetyCheck, whom
@@ -28,7 +27,6 @@ from broker_trio.ops.drill.run.monitoring import firing
 from broker_trio.ops.drill.run.observer import shown_at
 from broker_trio.ops.drill.safety_checks import StateBefore, roles, safety_checks_of
 from broker_trio.ops.errors import Failure, NobodyReached
-from broker_trio.ops.text import now_ms
 from broker_trio.remoting.client import Unreachable
 from broker_trio.runtime.clock import RealClock
 
@@ -120,9 +118,7 @@ async def beside(cluster: Cluster, drill: Drill, run: DrillRun) -> list[str]:
 
 async def proxies_of(cluster: Cluster, nameservers: tuple[str, ...]) -> list[str]:
     """The addresses of the gRPC proxies that send heartbeats."""
-    hosts = cluster.admin.hosts
-    asked = await ask_each({one: one for one in nameservers}, lambda at: hosts.facts(at, now_ms))
-    views = listed_proxies(response[0] for response in asked.answers.values() if response)
+    views = await fetch_proxies(cluster, nameservers)
     return [view.address for view in views if not view.is_silent]
 
 

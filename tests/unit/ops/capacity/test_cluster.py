@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -22,7 +23,8 @@ from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 PROGRAM = str(Path(sys.executable).with_name("broker-trio"))
-ONE = ("bench", "capacity", "--pair=broker-a", "--step-seconds=1")
+WITH_PROXY = ("bench", "capacity", "--pair=broker-a", "--step-seconds=1")
+ONE = (*WITH_PROXY, "--no-proxies")
 PATIENT = "--p99-ms=2000"  # No busy machine passes this limit at the first rates.
 
 
@@ -48,6 +50,16 @@ class LocalCluster:
             words, env=os.environ | self.variables, text=True, stdin=subprocess.DEVNULL,
             **{"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, **options},
         )  # fmt: skip
+
+    def start_proxy(self):
+        """`up` starts it at its first connection."""
+        host, port = self.ready["proxies"][0]["address"].split(":")
+        with socket.create_connection((host, int(port))):
+            wait_for(
+                lambda: "then proxy" in self.run(*WITH_PROXY, "--dry-run", code=None).output,
+                "the proxy's heartbeat",
+                60,
+            )
 
     def is_clean(self):
         return NAME not in self.run("topic", "list").stdout + self.run("group", "list").stdout
@@ -92,7 +104,10 @@ def run_cluster(directory, *options, **variables):
 
 @pytest.fixture(scope="module")
 def started(tmp_path_factory):
-    with run_cluster(tmp_path_factory.mktemp("capacity"), "--pairs=2", "--takeover=manual") as made:
+    directory = tmp_path_factory.mktemp("capacity")
+    proxy = {"BROKER_TRIO_PROXY__HTTP__ADDRESS": "127.0.0.1:0", "BROKER_TRIO_PROXY__WORKERS": "2"}
+    with run_cluster(directory, "--pairs=2", "--takeover=manual", **proxy) as made:
+        made.start_proxy()
         yield made
 
 
@@ -131,7 +146,7 @@ def test_each_pair_is_measured_within_its_bytes(cluster, tmp_path):
     before = stored()
     report = cluster.json(
         "bench", "capacity", PATIENT, "--step-seconds=1", "--max-bytes=2MiB",
-        f"--plot={tmp_path}/plot.svg",
+        f"--plot={tmp_path}/plot.svg", "--no-proxies",
     )  # fmt: skip
     found = [(one["pair"], one["capacity"], one["ended_by"]) for one in report["pairs"]]
     assert found == [("broker-a", 500, "bytes"), ("broker-b", 500, "bytes")]
@@ -140,6 +155,27 @@ def test_each_pair_is_measured_within_its_bytes(cluster, tmp_path):
     assert step["load"]["acknowledged"] == 496
     assert min(step["master"]["replication_wait_ms"], step["slave"]["loop_lag_ms"]) > 0
     assert "broker-b: plan with at least 350" in (tmp_path / "plot.svg").read_text()
+
+
+def test_proxy_is_sized_within_the_bytes_that_its_pair_has_left(cluster):
+    def stored():
+        return int(cluster.json("cluster", "info", "broker-a")["commitLogMaxOffset"])
+
+    before = stored()
+    report = cluster.json(*WITH_PROXY, PATIENT, "--max-bytes=2MiB", "--rate=50000")
+    (pair,), (proxy,) = report["pairs"], report["proxies"]
+    assert (proxy["capacity"], proxy["ended_by"], proxy["problem"]) == (250, "bytes", None)
+    assert stored() - before <= pair["written_bytes"] + proxy["written_bytes"] <= 2 << 20
+    sizing = proxy["sizing"]
+    assert (sizing["workers"], sizing["rate"], sizing["is_extrapolated"]) == (2, 50_000, True)
+    assert 50 < sizing["cpu_us_per_message"] < 20_000
+
+
+def test_unmeasured_proxy_fails_only_a_command_that_asks_about_proxies(cluster):
+    words = (*WITH_PROXY, PATIENT, "--max-bytes=400KiB")
+    assert ": not measured" in cluster.run(*words).stdout
+    assert "has failed for proxy" in cluster.run(*words, "--rate=1000", code=1).stderr
+    assert "no proxy named edge" in cluster.run(*words, "--proxy=edge", code=1).stderr
 
 
 def test_no_step_begins_after_the_time_is_up(cluster):
@@ -213,12 +249,14 @@ def test_other_clients_are_not_loaded_without_consent(cluster, tmp_path):
             assert not (tmp_path / "kept").exists()
 
             bounds = "capacity_step_seconds=1 capacity_max_bytes=2MiB capacity_p99_ms=2000"
-            accepted = cluster.start_playbook(tmp_path, "confirm=shop", bounds)
+            accepted = cluster.start_playbook(tmp_path, "confirm=shop progress_seconds=1", bounds)
             output = accepted.communicate(timeout=120)[0]
         finally:
             consumer.terminate()
     assert accepted.returncode == 0, output
     assert "broker-a: plan with at least 350 messages a second" in output
+    assert "[ns1] broker-a at " in output  # a line of progress
+    assert "350 messages a second need about " in output
     plot = Path(output.rpartition("plot: ")[2].strip())
     assert plot.read_text().startswith("<svg")
     assert json.loads(plot.with_name("report.json").read_text())["pairs"][0]["capacity"] == 500

@@ -72,7 +72,7 @@ def test_result_is_a_lower_bound_unless_the_pair_was_the_limit():
 @pytest.mark.parametrize(("host", "has_warning"), [("a", True), ("b", False)])
 def test_sum_of_pairs_on_one_host_comes_with_a_warning(host, has_warning):
     results = [make_result(search(2_000)), make_result(search(2_000), "broker-b", host)]
-    total = summarize(results, LIMIT_MS)[-2]
+    total = summarize(results, LIMIT_MS)[-1]
     assert total.startswith("together: 2,800 messages a second")
     assert has_warning == ("share no core or disk" in total)
 

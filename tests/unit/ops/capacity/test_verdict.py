@@ -1,10 +1,12 @@
 """The verdict names the cause that the figures show, and none if they show none."""
 
+from dataclasses import replace
+
 import pytest
 
 from broker_trio.ops.capacity.steps import ReplicaFigures
 from broker_trio.ops.capacity.verdict import judge_step
-from tests.unit.ops.capacity.steps import LIMIT_MS, make_step
+from tests.unit.ops.capacity.steps import FULL_PROXY, HALF_PROXY, LIMIT_MS, make_step
 
 BUSY_LOOP = {"loop_lag_ms": 14, "flush_ms": 16, "replication_wait_ms": 35}
 SLOW_DISK = {"flush_ms": 45, "replication_wait_ms": 95}
@@ -26,6 +28,7 @@ CASES = {
     "master_stalls": {
         "an idle master on a busy host": make_step(120, master=LATE | IDLE, saturation=0.08),
         "a full core beside a low saturation": make_step(120, master=LATE, saturation=0.08),
+        "half saturated on a shared host": make_step(120, master=LATE, saturation=0.49),
         "saturated on a fraction of a core": make_step(
             900, master=LATE | {"cpu_ratio": 0.2}, saturation=0.95
         ),
@@ -51,13 +54,19 @@ CASES = {
             90, master=SLOW_DISK, waits_for_flush=False
         ),
     },
+    "proxy": {
+        "one of its workers is full": make_step(200, proxy=FULL_PROXY),
+        "it runs late": make_step(200, proxy=replace(HALF_PROXY, loop_lag_ms=90)),
+    },
     "load_generator": {
+        "it is fuller than the proxy": make_step(200, proxy=FULL_PROXY, generator_cpu_ratio=1.0),
         "it is late beside a busy master": make_step(
             90, generator_lag_ms=40, master=BUSY_LOOP, saturation=0.9
         ),
         "its consumer is behind": make_step(30, unread=9_000, generator_cpu_ratio=0.99),
     },
     "unknown": {
+        "the proxy has time to spare": make_step(200, proxy=HALF_PROXY),
         "a full core alone proves nothing": make_step(200),
         "nor does saturation on an idle one": make_step(200, master=IDLE, saturation=1),
         "a single broker has no slave to blame": make_step(90, master=SLOW_SLAVE, slave=None),

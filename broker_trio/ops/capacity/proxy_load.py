@@ -1,0 +1,233 @@
+"""Sends, receives and acknowledges through one gRPC proxy at a fixed rate for one step.
+
+It calls as the official clients do: each send and each ack is a call, and a client's calls share
+one connection. As in load.py, a send leaves when it is due, and its latency counts from that time.
+"""
+
+from contextlib import AsyncExitStack, aclosing
+from itertools import count, cycle, islice
+from typing import Final, final
+
+import trio
+
+from broker_trio.client.access.credentials import Credentials
+from broker_trio.ops.capacity.load import CONNECT_S, NAME, PRODUCERS, TICK_S, StepMeter
+from broker_trio.ops.capacity.proxies import ProxyFailure
+from broker_trio.ops.capacity.steps import LoadFigures
+from broker_trio.ops.drill.flood import MESSAGE_BYTES
+from broker_trio.ops.errors import sole_error
+from broker_trio.ops.pace import Pace
+from broker_trio.proxy.grpc.client import (
+    BROKEN,
+    RESPONSE_BYTES_MAX,
+    ClientCall,
+    ProxyConnection,
+    build_metadata,
+)
+from broker_trio.proxy.grpc.schema import Proto, pb
+from broker_trio.proxy.status import StatusCode
+from broker_trio.remoting.client import Connect
+
+CONSUMERS: Final = 4
+RECEIVED_MAX: Final = 16
+POLL_S: Final = 10
+CALL_S: Final = 15.0
+DRAIN_S: Final = 30.0
+INVISIBLE_S: Final = 3_600  # A message whose ack failed must not return in a later step.
+TOPIC_AGAIN_S: Final = 0.2
+JOURNAL_BYTES: Final = 640  # A pop and an ack add less than this to the commit log.
+RESOURCE: Final = pb.Resource(name=NAME)
+TOO_SLOW: Final = frozenset(
+    {
+        StatusCode.TOO_MANY_REQUESTS,
+        StatusCode.HA_NOT_AVAILABLE,
+        StatusCode.PROXY_TIMEOUT,
+        StatusCode.MASTER_PERSISTENCE_TIMEOUT,
+        StatusCode.SLAVE_PERSISTENCE_TIMEOUT,
+    }
+)
+
+
+def build_receive(poll_s: int) -> Proto:
+    return pb.ReceiveMessageRequest(
+        group=RESOURCE,
+        message_queue={"topic": RESOURCE},
+        filter_expression={"type": pb.FilterType.TAG, "expression": "*"},
+        batch_size=RECEIVED_MAX,
+        invisible_duration={"seconds": INVISIBLE_S},
+        long_polling_timeout={"seconds": poll_s},
+    )
+
+
+@final
+class LoadClient:
+    """One producer or consumer, with its connection."""
+
+    def __init__(self, connection: ProxyConnection, name: str, account: Credentials | None) -> None:
+        self.connection = connection
+        self.has_output = trio.Event()
+        self._name = name
+        self._call_ids = count()
+        self._account = account
+
+    def build_metadata(self) -> dict[str, str]:
+        """Clients give each call an id, whose decoding costs the proxy more than a known header."""
+        call_id = {"x-mq-request-id": f"{next(self._call_ids):036x}"}
+        return build_metadata(self._name, self._account, CALL_S) | call_id
+
+    def start(self, method: str, request: Proto) -> ClientCall:
+        self.has_output.set()
+        return self.connection.calls.start(method, self.build_metadata(), request)
+
+    async def write(self) -> None:
+        while True:
+            await self.has_output.wait()
+            self.has_output = trio.Event()
+            if data := self.connection.calls.data_to_send():
+                await self.connection.stream.send(data)
+
+
+@final
+class ProxyLoad:
+    """The load on one proxy. A step ends only when all its messages are consumed."""
+
+    def __init__(
+        self,
+        connect: Connect,
+        address: str,
+        account: Credentials | None,
+        size: int,
+        p99_ms_max: float,
+    ) -> None:
+        self.sent = 0  # Messages sent in all steps.
+        self.message_bytes = size + MESSAGE_BYTES + JOURNAL_BYTES
+        self._connect = connect
+        self._address = address
+        self._account = account
+        self._body = b"." * size
+        self._p99_ms_max = p99_ms_max
+        self._receive = build_receive(POLL_S)
+        self._reset(rate=0)
+
+    def _reset(self, rate: int) -> None:
+        self._due: dict[ClientCall, float] = {}  # Due times of the sends in flight.
+        self._consumed = 0  # Acks that have their response.
+        self._meter = StepMeter(rate, len(self._body), self._p99_ms_max)
+
+    @property
+    def _unread(self) -> int:
+        return max(self._meter.acknowledged - self._consumed, 0)
+
+    async def run_step(self, rate: int, seconds: float) -> LoadFigures:
+        """Send at most `rate * seconds` messages. Raises `ProxyFailure`."""
+        try:
+            async with AsyncExitStack() as stack:
+                with trio.fail_after(CONNECT_S):
+                    clients = [await self._open(stack, n) for n in range(CONSUMERS + PRODUCERS)]
+                for consumer in clients[:CONSUMERS]:
+                    await self._start_group(consumer)
+                self._reset(rate)
+                figures = await self._exchange(clients, rate, seconds)
+        except* (*BROKEN, trio.TooSlowError, ProxyFailure) as errors:
+            error = sole_error(errors)
+            if isinstance(error, ProxyFailure):
+                raise ProxyFailure(str(error)) from error
+            raise ProxyFailure(f"a connection to {self._address} failed: {error!r}") from error
+        return figures
+
+    async def _open(self, stack: AsyncExitStack, number: int) -> LoadClient:
+        stream = await stack.enter_async_context(aclosing(await self._connect(self._address)))
+        response_bytes_max = RESPONSE_BYTES_MAX + RECEIVED_MAX * len(self._body)
+        connection = ProxyConnection(stream, self._address, response_bytes_max)
+        return LoadClient(connection, f"{NAME}@{number}", self._account)
+
+    async def _start_group(self, consumer: LoadClient) -> None:
+        """Receive until the proxy knows the new topic. A group starts at its first receive."""
+        problem = "no response"
+        with trio.move_on_after(CONNECT_S):
+            while True:
+                first, *_ = await consumer.connection.call(
+                    "ReceiveMessage", consumer.build_metadata(), build_receive(0)
+                )
+                if first.status.code in (StatusCode.OK, StatusCode.MESSAGE_NOT_FOUND):
+                    return
+                problem = f"status {first.status.code}: {first.status.message}"
+                await trio.sleep(TOPIC_AGAIN_S)
+        raise ProxyFailure(f"ReceiveMessage at {self._address} got {problem}")
+
+    async def _exchange(self, clients: list[LoadClient], rate: int, seconds: float) -> LoadFigures:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._meter.measure_own_lag)
+            for client in clients:
+                nursery.start_soon(client.write)
+                nursery.start_soon(self._read, client)
+            for consumer in clients[:CONSUMERS]:
+                consumer.start("ReceiveMessage", self._receive)
+            await self._produce(clients[CONSUMERS:], rate, seconds)
+            unread = await self._drain(rate)
+            nursery.cancel_scope.cancel()
+        return self._meter.summarize(unread)
+
+    async def _produce(self, producers: list[LoadClient], rate: int, seconds: float) -> None:
+        request = pb.SendMessageRequest()
+        properties = request.messages.add(topic=RESOURCE, body=self._body).system_properties
+        properties.message_type = pb.MessageType.NORMAL
+        pace = Pace(rate, trio.current_time(), catch_up=True)
+        for producer in islice(cycle(producers), int(rate * seconds)):
+            now = trio.current_time()
+            due = pace.take(now)
+            if due > now:
+                await trio.sleep_until(due)
+            self.sent += 1
+            properties.message_id = f"{self.sent:032X}"
+            self._due[producer.start("SendMessage", request)] = due
+            self._meter.note_backlog(len(self._due), now - due)
+            if self._meter.was_cut_short:
+                return
+
+    async def _drain(self, rate: int) -> int:
+        """Wait for sends and consumers. Return what was unread when the last send had ended."""
+        with trio.move_on_after(DRAIN_S):
+            while self._due:  # noqa: ASYNC110 - an event would cost every response a check
+                await trio.sleep(TICK_S)
+            unread = self._unread
+            while self._unread:  # noqa: ASYNC110
+                await trio.sleep(TICK_S)
+            return unread
+        raise ProxyFailure(
+            f"{DRAIN_S:g} s after a step of {rate:,} messages a second, {len(self._due):,} sends "
+            f"had no response, and {self._unread:,} messages were not consumed"
+        )
+
+    async def _read(self, client: LoadClient) -> None:
+        connection = client.connection
+        while True:
+            for call in connection.calls.receive_data(await connection.stream.receive()):
+                self._count_call(client, call)
+            client.has_output.set()  # HTTP/2 may owe a reply, or have room for a waiting request.
+
+    def _count_call(self, client: LoadClient, call: ClientCall) -> None:
+        responses = call.decode_responses()
+        status = responses[0].status
+        if status.code in TOO_SLOW:
+            self._meter.failed += 1
+        elif status.code not in (StatusCode.OK, StatusCode.MESSAGE_NOT_FOUND):
+            raise ProxyFailure(
+                f"{call.method} at {self._address} got status {status.code}: {status.message}"
+            )
+        if call.method == "SendMessage":
+            self._meter.acknowledged += status.code == StatusCode.OK
+            self._meter.latency.add(trio.current_time() - self._due.pop(call))
+        elif call.method == "AckMessage":
+            self._consumed += 1
+        else:
+            self._acknowledge(client, responses)
+            client.start("ReceiveMessage", self._receive)
+
+    def _acknowledge(self, consumer: LoadClient, responses: list[Proto]) -> None:
+        for response in responses:
+            if response.HasField("message"):
+                found = response.message.system_properties
+                ack = pb.AckMessageRequest(group=RESOURCE, topic=RESOURCE)
+                ack.entries.add(message_id=found.message_id, receipt_handle=found.receipt_handle)
+                consumer.start("AckMessage", ack)
