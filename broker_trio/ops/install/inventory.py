@@ -100,6 +100,14 @@ class NewCluster:
     balancer_sources: tuple[str, ...] = ()
     canaries: tuple[str, ...] = ()  # without any, the monitors get them
 
+    @property
+    def dedicated_proxies(self) -> list[str]:
+        """The hosts that run a proxy and nothing else."""
+        others = {*self.nameservers, *self.monitors, *self.canaries, self.balancer}.union(
+            *self.brokers
+        )
+        return [host for host in self.proxies if host not in others]
+
 
 def read_name(text: str) -> str:
     """The name of a cluster or a user. Raises `ValueError`, like the readers below."""
@@ -211,6 +219,8 @@ def summary(cluster: NewCluster) -> list[str]:
             "one broker on each host uses one core: "
             "for hosts with N cores, run init with --pairs N and a new directory"
         )
+    if cluster.dedicated_proxies:
+        lines.append(f"proxies with a worker for each core: {', '.join(cluster.dedicated_proxies)}")
     if cluster.balancer:
         lines += _balancer_lines(cluster)
     elif any(len(hosts) == 2 for hosts in cluster.brokers):
@@ -292,6 +302,8 @@ def _hosts_text(cluster: NewCluster) -> str:
         for address in hosts:
             variables = [] if address in listed else [f"ansible_host: {json.dumps(address)}"]
             listed.add(address)
+            if address in cluster.dedicated_proxies:
+                variables.append("grpc_proxy_worker_per_core: true")
             hosted = replicas[address] if group == "brokers" else []
             lines += _host_lines(names[address], variables, hosted)
     return "\n".join(lines) + "\n"

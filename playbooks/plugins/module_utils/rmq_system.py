@@ -3,6 +3,7 @@
 import glob
 import hashlib
 import json
+import os
 import platform
 import re
 
@@ -109,6 +110,8 @@ def system_facts(module, python, addresses):
     return {
         "os": os_of(text_in("/etc/os-release") or text_in("/usr/lib/os-release")),
         "cpu": platform.machine(),
+        "cores": len(os.sched_getaffinity(0)),
+        "memory_bytes": os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"),
         "pythons": pythons(module, python),
         "lacks": [name for name in PROGRAMS if not module.get_bin_path(name)],
         "firewall": firewall(module, addresses),

@@ -35,7 +35,7 @@ RETURN = r"""
 facts:
   description:
     - python, systemd, clock, release, previous, releases, bundles, units, taken, volumes, stores, witness.
-    - os, cpu, pythons, firewall, selinux; C(lacks) are missing programs; C(serves) has the Pythons and CPUs of each bundle.
+    - os, cpu, cores, memory_bytes, pythons, firewall, selinux; C(lacks) are missing programs; C(serves) has the Pythons and CPUs of each bundle.
     - C(foreign) are files of I(protected) and C(occupied) directories of I(paths) that belong to somebody else.
     - Of I(protected), C(packages) are installed, C(replaceable) have no foreign file, and C(links) has the target of each link.
     - C(stores) have a commit log; C(stores_begun) also has those that never got a message.

@@ -245,3 +245,12 @@ def test_wrong_piped_answer_does_not_shift_the_later_ones(tmp_path: Path) -> Non
 def test_broker_option_may_have_spaces_around_its_comma(tmp_path: Path) -> None:
     done = init(tmp_path / "shop", "--nameservers=10.0.0.1", "--broker=10.0.0.2 , 10.0.0.3")
     assert "master 10.0.0.2, slave 10.0.0.3" in done.stdout
+
+
+def test_only_a_proxy_on_its_own_host_gets_a_worker_for_each_core(tmp_path: Path) -> None:
+    proxies = "--proxies=10.0.0.1,10.0.0.7,10.0.0.8"
+    init(tmp_path, *SMALL, "--name=shop", "--monitors=10.0.0.8", proxies)
+    lines = (tmp_path / "hosts.yml").read_text().splitlines()
+    assert [line.strip() for line in lines if "worker" in line] == [
+        'proxy1: {ansible_host: "10.0.0.7", grpc_proxy_worker_per_core: true}'
+    ]

@@ -15,6 +15,7 @@ from tests.unit.playbooks.rendered import Rendered
 RELEASE, OLD = "0.8.0-0a", "0.7.0-0a"
 OWN_HOST = "[proxies]\nedge ansible_host=10.20.0.41 grpc_proxy_names=mq.example.org\n"
 TARGETS = "lookup('ansible.builtin.template', role_path ~ '/templates/broker-trio.json.j2')"
+PER_CORE = {"grpc_proxy_worker_per_core": True}
 f = filters()
 
 
@@ -157,3 +158,24 @@ def test_host_without_a_server_gets_a_node_exporter(directory, tmp_path, group):
     assert "10.20.0.51:9100" in str(targets)
     assert hosts.say("lone", "base", "needs_own_node_exporter")
     assert not hosts.say("ns1", "base", "needs_own_node_exporter")
+
+
+@pytest.mark.parametrize(
+    ("variables", "cores", "memory_mib", "workers"),
+    [
+        ({}, 8, 16_000, 1),
+        (PER_CORE, 8, 16_000, 8),
+        (PER_CORE, 8, 1_900, 4),
+        (PER_CORE, 2, 400, 1),
+        (PER_CORE, 96, 200_000, 64),
+        (PER_CORE | {"grpc_proxy_settings": {"workers": 3}}, 8, 16_000, 3),
+    ],
+)
+def test_workers_follow_the_cores_only_if_asked_and_within_memory(
+    variables: dict[str, object], cores: int, memory_mib: int, workers: int
+) -> None:
+    facts = {"cores": cores, "memory_bytes": memory_mib << 20}
+    host = {"inventory_hostname": "p", "ansible_host": "127.0.0.1", "host_now": {"facts": facts}}
+    groups = {"nameservers": ["p"], "brokers": []}
+    text = f.stateless_toml({"p": host | variables}, groups, "p", "proxy")
+    assert load(ProxyConfig, text, {}, check).workers == workers

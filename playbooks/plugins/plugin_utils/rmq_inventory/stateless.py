@@ -10,11 +10,13 @@ from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from broker_trio.model.parse.addresses import join_address
+from broker_trio.proxy.config import WORKERS_MAX
 
 from ...module_utils.rmq_features import has_console_and_proxy
 from ...module_utils.rmq_secured import known_as
 from .canary import canary_auth_section
 from .instances import (
+    Facts,
     Groups,
     HostVars,
     address_of,
@@ -33,6 +35,7 @@ from .servers import merged, to_toml
 from .variables import Variables, option
 
 NAME = re.compile(r"[\w.-]+")
+WORKER_BYTES = 448 << 20  # A proxy's worker when both of its default buffers are full.
 
 
 class ServerKind(NamedTuple):
@@ -119,6 +122,8 @@ def stateless_toml(hostvars: HostVars, groups: Groups, host: str, kind: str) -> 
     elif kind == "proxy":
         cluster = option(variables, "cluster_name")
         tree |= {"name": host, "cluster_name": cluster, "http": {"address": mine["http"]}}
+        if option(variables, "grpc_proxy_worker_per_core"):
+            tree["workers"] = _count_workers(facts_of(hostvars, host))
     else:
         tree.get("auth", {}).pop("inner_file", None)  # a console signs with people's accounts
         names = [host, str(variables.get("ansible_host") or "")]
@@ -127,6 +132,12 @@ def stateless_toml(hostvars: HostVars, groups: Groups, host: str, kind: str) -> 
         tree["hosts"] = list(dict.fromkeys(filter(NAME.fullmatch, names)))
     text = to_toml(merged(tree, option(variables, f"{SERVERS[kind].role}_settings")))
     return f"# Written by broker-trio's playbooks: change the inventory instead.\n{text}"
+
+
+def _count_workers(facts: Facts) -> int:
+    """Return one for each core, but no more than the host's memory holds under overload."""
+    fitting: int = min(facts["cores"], facts["memory_bytes"] // WORKER_BYTES, WORKERS_MAX)
+    return max(fitting, 1)
 
 
 def _names_of_proxies(hostvars: HostVars, groups: Groups) -> dict[str, str]:

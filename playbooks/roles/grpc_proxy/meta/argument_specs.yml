@@ -12,6 +12,10 @@ argument_specs:
         elements: str
         default: []
         description: DNS names that clients use, such as that of a load balancer; they go into the host's certificate.
+      grpc_proxy_worker_per_core:
+        type: bool
+        default: false
+        description: Run a worker for each core of the host, as far as its memory has 448 MiB for each. `init` sets it for hosts that run only a proxy.
       grpc_proxy_settings:
         type: dict
         default: {}
