@@ -247,7 +247,9 @@ class Subscription:
                 "ordered=True hands out a queue's messages one by one: no batches"
             )
         aiter(self)
-        return Batches(partial(self._in_flight.next_batch, size, wait_s))
+        return Batches(
+            partial(self._in_flight.next_batch, size, wait_s), self._in_flight.settle_batch
+        )
 
     async def each(self, handler: Callable[[Delivered], object]) -> None:
         """Call `handler` for every message, in `concurrency` tasks at once.

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from enum import Enum
 from types import TracebackType
-from typing import NamedTuple, Protocol, Self, TypeVar, final
+from typing import Final, NamedTuple, Protocol, Self, TypeVar, final
 
 from broker_trio.client.arguments import read_number, read_text
 from broker_trio.client.causes import describe_error, shorten_cause
@@ -59,6 +59,8 @@ class Outcome(NamedTuple):
     def delayed(self, seconds: float) -> "Outcome":
         return self._replace(level=level_covering(seconds), delay_s=seconds)
 
+
+PLAIN_ACK: Final = Outcome(Verdict.ACKNOWLEDGED)  # Shared, because nearly all messages end so.
 
 Result = TypeVar("Result")
 
@@ -148,7 +150,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
                 "ack() without a block belongs on the event loop: from a thread use "
                 "loop.call_soon_threadsafe(message.ack), or the blocking client's handling()"
             )
-        self._choose(Outcome(Verdict.ACKNOWLEDGED))
+        self._choose(PLAIN_ACK)
 
     def reject(self, cause: str = "") -> None:
         """Make it a dead letter, which keeps at most 200 characters of `cause`."""
@@ -222,10 +224,10 @@ class Delivered(Received, HandledInBlock[Outcome]):
         if self._around is not None:
             trace = None if error is None else error.__traceback__
             self._around.__exit__(None if error is None else type(error), error, trace)
-        chosen = self.chosen
-        if chosen is None:
-            chosen = Outcome(Verdict.ACKNOWLEDGED if error is None else Verdict.RETRY)
         self._left = True
+        if self.chosen is None and error is None:
+            return PLAIN_ACK
+        chosen = self.chosen or Outcome(Verdict.RETRY)
         return chosen._replace(error=error, cause=_cause_text(chosen.cause, error))
 
     def settle(self, outcome: Outcome) -> bool:

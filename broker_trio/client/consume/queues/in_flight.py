@@ -15,7 +15,7 @@ cancellation is logged a moment later, and only if the subscription has outlived
 """
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
@@ -27,7 +27,7 @@ from broker_trio.client.consume.membership import Membership
 from broker_trio.client.consume.pop.held import HeldLeases
 from broker_trio.client.consume.pop.lease import HeldLease
 from broker_trio.client.consume.queues.crash_guard import CrashGuard
-from broker_trio.client.consume.queues.delivered import Delivered, Outcome, Verdict
+from broker_trio.client.consume.queues.delivered import PLAIN_ACK, Delivered, Outcome, Verdict
 from broker_trio.client.consume.queues.handler_gate import HandlerGate
 from broker_trio.client.consume.queues.inbox import Taken
 from broker_trio.client.consume.queues.process_queue import ProcessQueue
@@ -237,6 +237,25 @@ class InFlightMessages:
                 self._guard.end(message.held, error)
             if self._gate.holder is not None:
                 self._gate.notify()
+        return dropped
+
+    def settle_batch(self, messages: Sequence[Delivered], outcomes: list[Outcome]) -> bool:
+        """Like `settle` for each message, but plain acks wake their queue only once."""
+        changed: dict[ProcessQueue, None] = {}  # a set would wake them in a random order
+        dropped = True
+        for message, outcome in zip(messages, outcomes, strict=True):
+            source = message.source
+            is_plain = outcome is PLAIN_ACK and not self._traced and not message.held.is_repeat
+            if is_plain and isinstance(source, ProcessQueue):
+                if self._handed_out.pop(id(message), None) is not None:  # else it was overdue
+                    source.resolve(message.record.queue_offset)
+                    changed[source] = None
+                dropped = False
+            else:
+                dropped &= self.settle(message, outcome)
+        for queue in changed:
+            self._wake_after_change(queue)
+        self._gate.notify()
         return dropped
 
     def _apply_outcome(self, message: Delivered, outcome: Outcome) -> None:

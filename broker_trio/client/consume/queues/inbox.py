@@ -12,7 +12,9 @@ pause ends.
 
 from collections import deque
 from collections.abc import Iterator
-from typing import NamedTuple, final
+from typing import final
+
+import msgspec
 
 from broker_trio.client.consume.pop.lease import HeldLease
 from broker_trio.client.consume.queues.process_queue import (
@@ -24,7 +26,7 @@ from broker_trio.client.consume.queues.process_queue import (
 from broker_trio.model.route import MessageQueue
 
 
-class Taken(NamedTuple):
+class Taken(msgspec.Struct, frozen=True):
     """A message for a handler, and the queue that it came from, or its lease."""
 
     source: ProcessQueue | HeldLease
@@ -105,19 +107,24 @@ class Inbox:
 
     def take(self, now: float) -> Taken | None:
         """The next message in turn; None if no queue has one ready."""
+        if self._resting:
+            self._end_pauses(now)
+        while self._line:
+            held = self._line.popleft()
+            found = held.take(now)
+            if found is not None and held.waiting and not held.ordered:
+                self._line.append(held)
+            else:
+                self._in_line.discard(id(held))
+            if found is not None:
+                return Taken(held, found)
+        return None
+
+    def _end_pauses(self, now: float) -> None:
         for queue in [queue for queue in self._resting if self._queues[queue].resume <= now]:
             self._resting.discard(queue)
             self._queues[queue].resume = 0.0
             self.mark(self._queues[queue])
-        while self._line:
-            held = self._line.popleft()
-            self._in_line.discard(id(held))
-            found = held.take(now)
-            if found is not None:
-                if not held.ordered:
-                    self.mark(held)
-                return Taken(held, found)
-        return None
 
     def restore(self, taken: Taken) -> None:
         """Undo `take`: no handler has got the message."""

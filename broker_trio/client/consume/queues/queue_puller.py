@@ -57,7 +57,7 @@ class QueuePuller:
         self._failing = False
         self._is_idle = False  # whether the last pull found no message
         self._replica = MASTER_ID
-        self._room = anyio.Event()
+        self._room: anyio.Event | None = None  # only while it waits for room
 
     async def run(self) -> None:
         """Pull until `scope` is cancelled."""
@@ -122,6 +122,7 @@ class QueuePuller:
             self._room = anyio.Event()
             with anyio.move_on_after(None if member.options.broadcast else FULL_S) as waiting:
                 await self._room.wait()
+            self._room = None
             if waiting.cancelled_caught:
                 await self._follow_reset(held)
             return
@@ -161,8 +162,9 @@ class QueuePuller:
 
     def poke(self, held: ProcessQueue) -> None:
         """A message of the queue was settled: there may be room again."""
-        if not self._room.is_set() and self._member.inbox.has_room(held):
+        if self._room is not None and self._member.inbox.has_room(held):
             self._room.set()
+            self._room = None
 
     async def _pull(self, held: ProcessQueue) -> Pulled:
         member = self._member
