@@ -51,7 +51,7 @@ class ProxyList:
         if host in EVERY_ADDRESS:
             host = request.session.peer_address.rpartition(":")[0]
         name, address = key = header.name[:CHARS_MAX], host + colon + port
-        self._heard.pop(key, None)
+        _, before = self._heard.pop(key, (0.0, ProxyView(name, address)))
         if header.stopping:
             return Response()
         now = self._forget_silent()
@@ -65,7 +65,8 @@ class ProxyList:
             address,
             header.version[:CHARS_MAX],
             tls_expiries_s=expiries,
-            http_address=(header.http_address or "")[:CHARS_MAX],
+            # Each worker sends heartbeats, but only the first serves HTTP.
+            http_address=(header.http_address or before.http_address)[:CHARS_MAX],
         )
         self._heard[key] = now, view
         return Response()

@@ -87,3 +87,13 @@ async def test_drill_account_may_send_and_is_deleted(autojump_clock, rocketmq):
                 async with aclosing(proxy_sender(mq, plan, signer)) as sender:
                     assert (await sender.send(b"x", "k")).cause == cause
         assert account.user not in [one.name for one in await admin.accounts.all()]
+
+
+def test_heartbeat_of_a_further_worker_keeps_the_http_address():
+    listed = listing.ProxyList(Mock(monotonic=lambda: 0.0))
+    for http_address in ("p:8083", None):
+        header = ProxyHeartbeatRequestHeader(
+            name="p", address="p:8081", version="1", http_address=http_address
+        )
+        listed.routes()[0].handle(Mock(), header)
+    assert [view.http_address for view in listed.views()] == ["p:8083"]
