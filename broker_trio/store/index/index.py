@@ -218,12 +218,12 @@ class Index:
                 await trio.sleep(LINGER_S)
             try:
                 self._drain()
+                if self.changed_count > CHANGED_MAX:
+                    await self.flush()
             except OSError as error:
                 if error.errno not in NO_SPACE:
                     raise
                 await trio.sleep(NO_SPACE_RETRY_S)
-            if self.changed_count > CHANGED_MAX:
-                await self.flush()
             await trio.lowlevel.checkpoint()
 
     # -- flushing ---------------------------------------------------------------------------------

@@ -1,5 +1,6 @@
 """The key index: its bytes, its rules, what a crash leaves of it, and how keys are found."""
 
+import errno
 import random
 import struct
 
@@ -221,6 +222,25 @@ async def test_full_disk_loses_no_key() -> None:
     with pytest.raises(OSError, match="No space"):
         await index.flush()
     disk.capacity_bytes = 1 << 20
+    await index.flush(settle=True)
+    assert files(disk) == await scratch(entries)
+
+
+async def test_full_disk_during_an_early_flush_does_not_stop_indexing(
+    monkeypatch, autojump_clock, nursery
+):
+    monkeypatch.setattr("broker_trio.store.index.index.CHANGED_MAX", 0)
+    disk, entries = SimDisk(random.Random(1)), log_of(40)
+    index = Index(disk, TINY)
+    disk.faults.fail("write", path=INDEX_JOURNAL_PATH, number=errno.ENOSPC, times=None)
+    nursery.start_soon(index.run)
+    index.put_all(entries[:20])
+    await trio.sleep(10)
+    assert index.changed_count > 0
+    disk.faults.clear()
+    index.put_all(entries[20:])
+    await trio.sleep(10)
+    assert index.changed_count == 0
     await index.flush(settle=True)
     assert files(disk) == await scratch(entries)
 
