@@ -80,14 +80,14 @@ class Suspects:
     async def wait(self, begin: int, end: int, problem: str) -> bool:
         """Report a range, and wait until it is repaired or given up; False if neither will happen.
 
-        Raises `Refused` after `repair_wait_s`.
+        Raises `Refused` after `repair_wait_s`, or if a request finds the list full.
         """
         if not self.is_served:
             return False
-        suspect = self.add(SuspectRange(begin, end, problem))
-        if suspect is None:
+        while (suspect := self.add(SuspectRange(begin, end, problem))) is None:
             await trio.sleep(CROWDED_WAIT_S)
-            return True
+            if repair_wait_s.get() < inf:
+                raise self._refusal(begin, f"{SUSPECTS_MAX:,} other repairs are waiting")
         return await self.wait_for(suspect)
 
     async def wait_for(self, suspect: SuspectRange) -> bool:
@@ -97,8 +97,11 @@ class Suspects:
             await suspect.decided.wait()
             return not suspect.is_skipped
         obstacle = "its repair is running" if suspect.finding is None else suspect.finding.obstacle
-        raise Refused(
+        raise self._refusal(suspect.begin, obstacle)
+
+    def _refusal(self, offset: int, obstacle: str) -> Refused:
+        return Refused(
             ResponseCode.SYSTEM_BUSY,
-            f"the commit log in {self._root} is damaged at offset {suspect.begin}, and "
+            f"the commit log in {self._root} is damaged at offset {offset}, and "
             f"{obstacle}: broker-trio verify",
         )
