@@ -176,7 +176,7 @@ class RequestCode(IntEnum):
     SWITCH_TIMER_ENGINE = 5001
     DELETE_TOPIC_IN_BROKER_LIST = 5002
     DELETE_SUBSCRIPTION_GROUP_LIST = 5003
-    PAIR_CONFIRM = 26_001  # ours, as all to 26_005: records of pairs, see wire/bodies/pair.py
+    PAIR_CONFIRM = 26_001  # ours, as all to 26_005: pairs and their epochs, see wire/bodies/pair.py
     PAIR_RECORD = 26_002
     PAIR_STATUS = 26_003
     PAIR_ORDER = 26_004
@@ -218,7 +218,8 @@ class RequestCode(IntEnum):
     LIST_LEASES = 26_403  # ours: the popped messages of a queue that are not acknowledged
     LIST_LITE_TOPICS = 26_410  # ours: a page of a parent's lite topics, see wire/lite/listing.py
     PROXY_HEARTBEAT = 26_420  # ours: a proxy is there, see namesrv/proxies.py
-    REPORT_HANDLING = 26_430  # ours: finds fatal messages, see broker/consume/crashes.py
+    # ours: finds messages that crash consumers, see broker/consume/crashes.py
+    REPORT_HANDLING = 26_430
     POP_MESSAGE = 200050
     ACK_MESSAGE = 200051
     PEEK_MESSAGE = 200052

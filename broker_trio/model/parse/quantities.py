@@ -1,10 +1,10 @@
 """Reads a value for an option, a setting or a variable that holds a number in a fixed unit.
 
     Quantity.HOURS.read("2 days")       48
-    Quantity.HOURS.read("48")           48      a bare number has the unit of its place
+    Quantity.HOURS.read("48")           48      a bare number is in the quantity's own unit
     Quantity.PER_SECOND.read("2k")      2000
 
-Each such place declares its `Quantity`, and has no parser of its own.
+Each option, setting and variable declares its `Quantity`, and has no parser of its own.
 """
 
 from enum import Enum
@@ -36,13 +36,13 @@ class Quantity(Enum):
             return read_ratio(value)
         number = find_number(value)
         if self is Quantity.PERCENT and number is not None and 0 < number < 1:
-            number = None  # 0.85 is a share here too, as everywhere else.
+            number = None  # 0.85 means 85%, as it does for a ratio.
         if number is None:
             number = self._read_with_unit(str(value).strip())
         return int(number) if float(number).is_integer() else number
 
     def read_whole(self, value: object) -> int:
-        """Like `read`, for a place that takes no fraction of its unit."""
+        """Like `read`, but raise `ValueError` unless the result is a whole number."""
         number = self.read(value)
         if not isinstance(number, int):
             raise ValueError(f"{value!r} is not a whole number of {self.value}")  # noqa: TRY004

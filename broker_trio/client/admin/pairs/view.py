@@ -33,11 +33,12 @@ UNREACHED_S: Final = 1.0  # A master that restarts refuses a probe or two.
 
 
 class PairView(NamedTuple):
-    """Holds the statuses by address. `silent` says why other addresses gave none.
+    """The statuses of a pair's replicas and nameservers (`witnesses`), by address.
 
-    `classic` holds the slaves of an Apache master, which have no epoch records. `integrity` is
-    filled by `Stores.add_reports`. No safety check reads it, so damage never blocks its remedy.
-    `hosts` holds the host of each NAME/ID, where an inventory has names for them.
+    `silent` says why other addresses gave no status. `classic` holds the slaves of an Apache
+    master, which have no epoch records. `integrity` is filled by `Stores.add_reports`. No safety
+    check reads it, so damage never blocks its remedy. `hosts` holds the host of each NAME/ID, where
+    an inventory has names for them.
     """
 
     broker_name: str
@@ -88,7 +89,7 @@ class PairView(NamedTuple):
 
     @property
     def knowing(self) -> int:
-        """Count the nameservers that answered and still have their epoch records."""
+        """Count the nameservers that responded and still have their epoch records."""
         return sum(not status.forgot for status in self.witnesses.values())
 
     @property
@@ -126,7 +127,7 @@ class PairView(NamedTuple):
         return replica_on_host(name, addresses[name]) if addresses.get(name) else name
 
     def describe(self, status: MemberStatus) -> str:
-        """Return NAME/ID and host of a replica. A text does so where it first names it."""
+        """Return "broker-a/1 on mq-2", the form in which a text first mentions a replica."""
         return self.locate(label(status))
 
     def find(self, wanted: str) -> MemberStatus | None:
@@ -206,10 +207,11 @@ def above_the_floor(view: PairView, target: MemberStatus) -> PairSafetyCheck:
 
 
 def most_advanced(view: PairView, target: MemberStatus) -> PairSafetyCheck:
-    """Require that no member which answers holds more than the target.
+    """Require that no member which responds holds more than the target.
 
-    A member that settled the target's own proposal follows it already, and so has nothing more.
-    What a synchronous master that is shut off has beyond its slave, it has not acknowledged.
+    A member that settled the target's own proposal follows it already, and so has nothing more. A
+    synchronous master that is shut off (`is_master_shut_off`) is ignored too, because it never
+    acknowledged what its slave lacks.
     """
     is_sync = kept_of(target).settled.min == 2
     shut_off = view.owner if is_sync and is_master_shut_off(view) else None
@@ -238,7 +240,7 @@ def rank(status: MemberStatus) -> tuple[Epoch, int]:
 
 
 def who_cannot_connect(view: PairView) -> str:
-    """Say so if most nameservers hear a master but can no longer connect to it, or return ""."""
+    """Describe a master that most nameservers hear from but cannot connect to, or return ""."""
     found = [
         one.probes.master
         for one in view.witnesses.values()
@@ -298,7 +300,8 @@ def _hears_master(nameserver: MemberStatus) -> bool:
 def master_is_gone(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     """Require that no other master may write. A healthy master needs a switchover instead.
 
-    One that only others see causes a warning, since clients may be as unable to reach it as we are.
+    A master that other servers reach but we do not causes only a warning, since clients may not
+    reach it either.
     """
     if seen := who_sees_master(view):
         return PairSafetyCheck("the master is unreachable from here", True, f"but {seen}")
