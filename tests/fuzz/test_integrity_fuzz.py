@@ -248,7 +248,7 @@ def make_forging_peer(rng, store, forgeries):
 
     config = BrokerConfig(store=CONFIG)
     peer = OtherReplica(config, disk=None, network=None, entropy=None, keys=None)
-    peer.role = SimpleNamespace(epochs=[])
+    peer.attach_role(SimpleNamespace(epochs=[]))
     peer._ask = ask
     return peer
 

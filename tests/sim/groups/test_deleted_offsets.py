@@ -99,4 +99,4 @@ async def test_deleted_topic_that_never_had_a_message_leaves_no_next_offset(worl
     queues = [pair.parts(name).store.queues for name in "ab"]
     assert [one.next_offset("empty", 0) for one in queues] == [0, 0]
     await ask(pair, (RequestCode.DELETE_TOPIC_IN_BROKER, {"topic": "empty"}))
-    assert ["empty" in one._next for one in queues] == [False, False]
+    assert ["empty" in one._next.topics for one in queues] == [False, False]
