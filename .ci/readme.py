@@ -1,6 +1,8 @@
-"""Types the README's commands into a shell, in the fresh clone that is its argument.
+"""Types the README's commands into a shell, in the fresh clone that is its first argument.
 
     start the local cluster ─▶ send and consume ─▶ Ctrl-C ─▶ run the tests
+
+Further arguments name groups of tests, which run afterwards in the same environment.
 
 Whatever CI wants to know beyond the exit codes, it reads from the output: a variable or an option
 of its own would make this another run than the one that users get.
@@ -94,3 +96,5 @@ def main() -> None:
     try_local_cluster(commands, clone)
     if skips := unexcused_skips(run_to_the_end(commands.test, clone)):
         sys.exit("\n".join(["a group may skip nothing:", *skips]))
+    for group in sys.argv[2:]:
+        run_to_the_end(f"uv run pytest -q --group {group}", clone)

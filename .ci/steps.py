@@ -22,7 +22,7 @@ import machine
 from machine import PIN_VARIABLES, ROOT, Missing
 from passes import git, pass_file
 
-from tests.groups import BY_NAME, FAILURE, GATE, GROUPS, OLDEST_PYTHON, Group, Kind, Need
+from tests.groups import BY_NAME, FAILURE, GATE, GROUPS, MEDIUM, OLDEST_PYTHON, Group, Kind, Need
 from tests.speed import measure_slowness
 
 GATE_S: Final = 25 * 60
@@ -113,7 +113,9 @@ def readme_command(group: Group, clone: Path, shell: Path, python: str) -> Comma
     unset = [f"--unset={name}" for name in os.environ if NOT_OF_USERS.fullmatch(name)]
     assignments = [f"{name}={value}" for name, value in variables.items()]
     program = "import sys; sys.path[:0] = ['.ci']; import readme; readme.main()"
-    return Command(["env", *unset, *assignments, sys.executable, "-u", "-c", program, str(clone)])
+    # On the default Python, the gate runs the medium tests as a group of their own.
+    arguments = [str(clone), MEDIUM] if group.python else [str(clone)]
+    return Command(["env", *unset, *assignments, sys.executable, "-u", "-c", program, *arguments])
 
 
 def prepare_simulations(first_seed: str, mixed_seeds: int) -> Command:

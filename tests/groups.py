@@ -1,6 +1,6 @@
 """Divides all checks and tests into groups, for .ci/run and for `pytest --group NAME`.
 
-    a test ─▶ without a slow mark ─▶ FAST, the README's command
+    a test ─▶ without a slow mark ─▶ FAST, the README's command; with the mark `medium`, MEDIUM
            └▶ with one ─▶ the first group that names its path ─▶ else the last, which takes the rest
 
 So a new test runs in CI without a line here. `seconds` are estimates for a good machine.
@@ -12,11 +12,15 @@ from enum import Enum, auto
 from typing import Final
 
 FAST: Final = "fast"
+MEDIUM: Final = "medium"
+"""A mark and its group in the gate: tests that need nothing but more CPU time than FAST has."""
 FAILURE: Final = "failed in this group:"
 """Printed at once, because a group that is interrupted may never get to pytest's summary."""
 DOES_NOT_APPLY: Final = "does not apply: "
 """Begins the reason for skipping a test that is about another Python, system or build."""
 SLOW_MARKS: Final = ("slow", "fuzz", "interop", "fleet", "bench")
+SLOW_DIRECTORIES: Final = ("tests/interop", "tests/fleet")
+"""All their tests have a slow mark, so the README's command does not import them."""
 PYTHONS: Final = ("3.11", "3.12", "3.13", "3.14", "3.15")
 OLDEST_PYTHON: Final = PYTHONS[0]
 
@@ -108,7 +112,8 @@ def _on_hosts(name: str, seconds: int, files: str, workers: int = 1) -> Group:
 
 GROUPS: Final = (
     Group("check", 60, (Need.ACTIONLINT,), kind=Kind.CHECK),
-    Group(FAST, 170, NATIVE, kind=Kind.README),
+    Group(FAST, 90, NATIVE, kind=Kind.README),
+    Group(MEDIUM, 80, NATIVE, ("tests/sim/", "tests/"), workers=2),
     Group("fast-3.12-without-native", 200, (Need.MICROMAMBA,), kind=Kind.README, python="3.12"),
     Group("fast-3.13", 170, CONDA, kind=Kind.README, python="3.13"),
     Group("fast-3.14-newest", 170, CONDA, kind=Kind.README, python="3.14", is_pinned=False),
@@ -175,6 +180,7 @@ GATE: Final = tuple(
     for name in (
         "check",
         FAST,
+        MEDIUM,
         "regressions",
         "sim",
         "java",
@@ -191,8 +197,10 @@ OF_SLOW_TESTS: Final = {group.name: group for group in GROUPS if group.kind is K
 def group_of(node_id: str, marks: Collection[str]) -> str | None:
     """The name of the group that runs a test, or None."""
     if not any(mark in marks for mark in SLOW_MARKS):
-        return FAST
+        return MEDIUM if MEDIUM in marks else FAST
     for group in OF_SLOW_TESTS.values():
+        if group.name == MEDIUM:
+            continue
         if node_id.startswith(group.paths) and (not group.mark or group.mark in marks):
             return group.name
     return None

@@ -7,7 +7,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.groups import DOES_NOT_APPLY, FAILURE, OF_SLOW_TESTS, SLOW_MARKS, Group, group_of
+from tests.groups import (
+    DOES_NOT_APPLY,
+    FAILURE,
+    FAST,
+    OF_SLOW_TESTS,
+    SLOW_DIRECTORIES,
+    SLOW_MARKS,
+    Group,
+    group_of,
+)
 
 FAST_MARKS = " and ".join(f"not {mark}" for mark in SLOW_MARKS)
 WORKERS_MAX = 8  # each collects all tests, which more of them do not make up for
@@ -18,6 +27,13 @@ COLLECTED = pytest.StashKey[list[pytest.Item]]()
 
 def marks_of(item: pytest.Item) -> set[str]:
     return {mark.name for mark in item.iter_markers()}
+
+
+def chosen_group(config: pytest.Config) -> str | None:
+    """The group of `--group`, or FAST for the README's command, which chooses no tests itself."""
+    option = config.option
+    is_plain = option.markexpr == FAST_MARKS and not (option.file_or_dir or option.keyword)
+    return option.group or (FAST if is_plain else None)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -38,14 +54,15 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, object, object
             option.numprocesses = workers
             option.dist = "loadfile"
             option.loadscopereorder = False
-    is_whole = option.markexpr == FAST_MARKS and not (option.file_or_dir or option.keyword)
-    if is_whole and option.numprocesses is None and not is_worker:
+    if chosen_group(config) == FAST and option.numprocesses is None and not is_worker:
         option.numprocesses, option.maxprocesses, option.dist = "auto", WORKERS_MAX, "worksteal"
     return (yield)
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """A group imports only its own files."""
+    if chosen_group(config) == FAST:
+        return any(collection_path == config.rootpath / name for name in SLOW_DIRECTORIES) or None
     if config.option.group and collection_path.is_file():
         name = collection_path.relative_to(config.rootpath).as_posix()
         paths = OF_SLOW_TESTS[config.option.group].paths
@@ -60,10 +77,11 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 @pytest.hookimpl(trylast=True)  # after tests/interop has marked its tests
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if name := config.option.group:
+    if name := chosen_group(config):
         is_mine = {item: group_of(item.nodeid, marks_of(item)) == name for item in items}
         config.hook.pytest_deselected(items=[item for item in items if not is_mine[item]])
         items[:] = [item for item in items if is_mine[item]]
+    if name in OF_SLOW_TESTS:
         items.sort(key=lambda item: position_in(OF_SLOW_TESTS[name], item))
 
 

@@ -23,8 +23,10 @@ from tests.groups import (
     GATE,
     GROUPS,
     LOSS_TESTS,
+    MEDIUM,
     OF_SLOW_TESTS,
     PYTHONS,
+    SLOW_DIRECTORIES,
     Need,
     group_of,
 )
@@ -33,14 +35,32 @@ from tests.selection import COLLECTED, FAST_MARKS, marks_of
 ROOT = Path(__file__).parents[2]
 
 
+@pytest.mark.medium
 def test_every_collected_test_belongs_to_a_group(pytestconfig):
-    """`uv run pytest` collects the slow tests too. A group without a test is a slip as well."""
+    """The group `medium` collects all tests. A group without a test is a slip as well."""
     found = {
         item.nodeid: group_of(item.nodeid, marks_of(item)) for item in pytestconfig.stash[COLLECTED]
     }
     assert [test for test, group in found.items() if group is None] == []
-    if not (pytestconfig.option.file_or_dir or pytestconfig.option.group):
+    never_run = [
+        test for test, group in found.items() if group == FAST and test.startswith(SLOW_DIRECTORIES)
+    ]
+    assert never_run == []
+    if not pytestconfig.option.file_or_dir:
         assert set(found.values()) == {FAST, *OF_SLOW_TESTS}
+
+
+def test_medium_test_is_in_the_gate_unless_it_is_also_slow():
+    test = "tests/sim/test_new.py::test_it"
+    assert group_of(test, {MEDIUM}) == MEDIUM
+    assert BY_NAME[MEDIUM] in GATE
+    assert group_of(test, {MEDIUM, "slow"}) == "sim-slow"
+
+
+@pytest.mark.parametrize(("name", "added"), [(FAST, []), ("fast-3.13", [MEDIUM])])
+def test_other_pythons_run_the_medium_tests_too(name, added, tmp_path):
+    words = steps.readme_command(BY_NAME[name], tmp_path, tmp_path, "python3").words
+    assert words[words.index(str(tmp_path)) + 1 :] == added
 
 
 def test_readme_command_deselects_only_grouped_tests(pytestconfig):
@@ -229,7 +249,7 @@ def test_gate_stops_at_its_first_failed_group(repository, monkeypatch, capsys):
     repository.failing = {"fast"}
     assert steps.report(steps.run_tests(steps.parse_arguments(), repository.root)) == 1
     assert repository.started == ["check", "fast"]
-    assert "not run: regressions, sim, " in capsys.readouterr().out
+    assert "not run: medium, regressions, sim, " in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("directory", ["fleet", "interop", "sim"])
