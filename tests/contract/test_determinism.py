@@ -92,6 +92,7 @@ def test_seeds_differ() -> None:
     assert len({run(seed).trace for seed in range(5)}) == 5
 
 
+@pytest.mark.medium
 def test_a_fresh_process_with_other_hashes_agrees() -> None:
     """A new interpreter with another PYTHONHASHSEED replays the same trace."""
     program = "import runpy, sys; print(runpy.run_path(sys.argv[1])['run'](3).trace)"

@@ -4,6 +4,8 @@ import re
 import shlex
 from pathlib import Path
 
+import pytest
+
 from tests.unit.cli.secured import secured
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -15,6 +17,7 @@ def blocks(page, language, nameserver):
     return re.findall(rf"```{language}\n(.*?)```", text, re.DOTALL)
 
 
+@pytest.mark.medium
 def test_examples_send_with_the_account_that_the_commands_created(tmp_path, monkeypatch):
     """Each command ends as the page says."""
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))

@@ -58,6 +58,7 @@ async def fragments(blocks: list[str], url: str) -> None:
                     await value
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
 @pytest.mark.parametrize(
     "section",

@@ -4,6 +4,8 @@ import re
 import shlex
 from pathlib import Path
 
+import pytest
+
 from tests.unit.cli.live import live
 from tests.unit.client.admin.cluster import Running
 
@@ -29,6 +31,7 @@ async def give_up(cluster: Running) -> None:
         await cluster.kill_off("billing", message_id, cause="timeout of the bank")
 
 
+@pytest.mark.medium
 def test_every_command_of_the_page_works() -> None:
     """Each ends as the page says."""
     commands = lines()

@@ -4,6 +4,8 @@ import resource
 from contextlib import ExitStack
 from urllib.request import urlopen
 
+import pytest
+
 from broker_trio.model.codes import ResponseCode
 from tests.hostile import asks
 from tests.interop import raw
@@ -25,6 +27,7 @@ main()
 SETTINGS = {"topics.topics_max": 50, "topics.groups_max": 50, "pull.held_pulls_max": 0}
 
 
+@pytest.mark.medium
 def test_ten_times_each_limit_is_refused_by_name_and_sends_go_on(tmp_path):
     """800 descriptors leave room for 100 connections."""
     port = take_port()

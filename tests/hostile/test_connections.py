@@ -35,6 +35,7 @@ async def test_other_protocols_and_broken_frames_are_closed_at_once(world, serve
         assert stats.buffered_bytes == 0
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("server", SERVERS)
 @simulated(1)
 async def test_silent_cut_and_dripping_connections_are_closed_in_time(world, server):
@@ -91,6 +92,7 @@ async def test_silent_cut_and_dripping_connections_are_closed_in_time(world, ser
         ]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("server", SERVERS)
 @simulated(1)
 async def test_connections_past_the_limits_are_closed_and_others_served(world, server):

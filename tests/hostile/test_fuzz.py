@@ -120,6 +120,7 @@ def fuzzed(
     return simulate(seed, scenario).value
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("server", SERVERS)
 def test_random_frames(server):
     """Some thousand frames: many kinds of responses, no escape, and the good client is served."""

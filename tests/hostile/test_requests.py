@@ -21,6 +21,9 @@ from tests.hostile.servers import SERVERS, Peer, Target, attacked
 from tests.hostile.variants import Hostile, made, plausible, storm
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
+
 SPECIFIED = frozenset(
     {0, 1, 2, 3, 13, 14, 16, 17, 19, 20, 21, 22, 23, 24, 25, 26, 29, 206, 207, 208, 210, 604}
 )

@@ -80,6 +80,7 @@ async def test_mutated_first_bytes_do_not_harm_the_server(world, tmp_path, seed,
             await trio.sleep(0.05)
 
 
+@pytest.mark.medium
 @simulated(5)
 async def test_a_record_that_ends_anywhere_is_never_handled(world, tmp_path):
     """Its connection ends with the peer's, or as an idle one."""

@@ -27,6 +27,7 @@ for module in pkgutil.walk_packages(client.__path__, "broker_trio.client."):
 """
 
 
+@pytest.mark.medium
 def test_client_on_asyncio_loads_no_server_no_command_and_no_trio(rocketmq_threaded, tmp_path):
     loaded = run(sys.executable, PROGRAM, rocketmq_threaded.url, cwd=tmp_path).split()
     assert set(loaded) >= LIBRARIES

@@ -49,6 +49,7 @@ def count_if_equal(data):
     return len(sends)
 
 
+@pytest.mark.medium
 @given(
     st.sampled_from(Serialize),
     st.sampled_from((10, 310)),

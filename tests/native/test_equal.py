@@ -108,6 +108,7 @@ def packed(body, added, topic="T", begin=0, sys_flag=0, now=0):
     same(message_ids, b"7F00", units)
 
 
+@pytest.mark.medium
 @given(
     st.lists(st.tuples(I32, st.binary(max_size=600), PROPERTIES), min_size=1, max_size=4),
     st.sampled_from((b"", b"a\x01b\x02")),
@@ -168,6 +169,7 @@ def test_records_and_entries(topic, messages, begin, sys_flag, now, reconsumed):
     same(burst_entries, run, offsets, bounds, now)
 
 
+@pytest.mark.medium
 @given(st.lists(st.tuples(st.sampled_from("TTTU"), SMALL, SMALL, SMALL, I32, SYS_FLAG), min_size=9))
 def test_units(rows):
     entries = [
@@ -205,6 +207,7 @@ def test_units_of_interleaved_queues_up_to_a_gap(queue_count):
 ANY_I64 = st.integers(-(2**63), 2**63 - 1) | st.sampled_from((-(2**63), -1, 0, 2**63 - 1))
 
 
+@pytest.mark.medium
 @given(st.lists(st.tuples(TOPIC, SMALL | I32, ANY_I64, ANY_I64, SYS_FLAG)), ANY_I64)
 def test_next_offsets_and_newest_time_of_hostile_records(rows, known_ms):
     entries = [Entry(*row[:3], 0, 9, 0, *row[3:], b"") for row in rows]
@@ -323,6 +326,7 @@ def test_damaged_pulls():
     assert None in [pulled(window, data) for data in damaged(units) if len(data) == len(units)]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(("sys_flag", "is_sealed"), [(0, False), (0x10, False), (0x20, True)])
 def test_damaged_records(sys_flag, is_sealed):
     born, store = hosts(sys_flag)

@@ -4,6 +4,7 @@ import random
 from collections import Counter
 from types import SimpleNamespace
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -83,6 +84,7 @@ OBSERVED_STEPS = ("pull", "commit", "restart_member", "reset_forward")
 STEPS = (*OBSERVED_STEPS, "pull_elsewhere", "restart_broker", "reset_back")
 
 
+@pytest.mark.medium
 @given(st.integers(1, 4), st.lists(st.tuples(st.sampled_from(STEPS), st.integers(1, 6))))
 def test_the_truth_is_within_the_bounds(wanted_every: int, steps: list[tuple[str, int]]) -> None:
     group = PullingGroup(wanted_every)

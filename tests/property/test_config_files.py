@@ -3,6 +3,7 @@
 import json
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -14,6 +15,9 @@ from tests.unit.wire.whole import (
     encode_groups_file,
     encode_topics_file,
 )
+
+pytestmark = pytest.mark.medium
+
 
 WORDS = st.one_of(
     st.text(st.characters(codec="utf-8"), max_size=12),

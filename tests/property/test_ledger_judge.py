@@ -7,6 +7,7 @@ by lot. What is planted is known, so the counts are compared and not only the ve
 import random
 from collections.abc import Callable
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -14,6 +15,9 @@ from broker_trio.ops.ledger.judge import judge
 from broker_trio.ops.ledger.records import FoundMessage, SendOutcome
 from broker_trio.ops.ledger.report import Report
 from tests.unit.ops.ledger.ledgers import Drill, evidence_of
+
+pytestmark = pytest.mark.medium
+
 
 QUEUES = 3
 

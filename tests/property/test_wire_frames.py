@@ -2,6 +2,7 @@
 
 from itertools import pairwise
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -42,6 +43,7 @@ def received(chunks):
     return result, buffer.buffered
 
 
+@pytest.mark.medium
 @QUICK
 @given(st.lists(commands(), max_size=5), st.data())
 def test_any_chunking_gives_the_same_commands(sent, data):

@@ -1,5 +1,6 @@
 """Records, batches, properties, hashes and JSON survive encoding and decoding, for any values."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -85,6 +86,7 @@ def test_records_survive(fields, sealed, before, after):
     assert message.properties == parse_properties(properties)
 
 
+@pytest.mark.medium
 @QUICK
 @given(st.lists(records(), max_size=4), st.data())
 def test_cut_records_are_damage(several, data):
@@ -149,6 +151,7 @@ def test_json_survives_the_writer(value):
     assert value == loads(dumps_java(value))
 
 
+@pytest.mark.medium
 @QUICK
 @given(st.dictionaries(st.integers(0, 99), JSON, max_size=4))
 def test_bare_keys_read_back_as_text(value):

@@ -218,6 +218,7 @@ def repository(tmp_path, monkeypatch):
     return repository
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("path", "voided"),
     [

@@ -4,6 +4,8 @@ import ast
 from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
 from broker_trio.model.pair import LEADING, PairState
 from tests.unit.playbooks.playbooks import plugin
 
@@ -50,6 +52,7 @@ def compared(text: str) -> Iterator[tuple[int, str]]:
             yield from ((node.lineno, one) for one in literals(node) if one != "state")
 
 
+@pytest.mark.medium
 def test_no_code_compares_the_text_of_a_state():
     """This covers the product and the playbooks' plugins; their one list is checked below."""
     found = []

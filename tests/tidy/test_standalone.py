@@ -15,6 +15,7 @@ OUTSIDE = (
 )
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("pattern", OUTSIDE, ids=["directory", "documents", "variables"])
 def test_no_file_refers_to_what_a_clone_lacks(pattern):
     listed = subprocess.run(

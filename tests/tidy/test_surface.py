@@ -14,6 +14,7 @@ def check(tmp_path, capsys, released):
     return code, capsys.readouterr().out.splitlines()
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("released", "expected"),
     [

@@ -35,6 +35,7 @@ def forget_syntax_trees():
     parsed.cache_clear()
 
 
+@pytest.mark.medium
 def test_no_import_cycles():
     """Imports for types and imports inside functions count too."""
     names = {".".join(path.relative_to(ROOT).with_suffix("").parts): path for path in SOURCES}
@@ -51,6 +52,7 @@ def test_no_import_cycles():
     assert len(list(graphlib.TopologicalSorter(imports).static_order())) == len(names)
 
 
+@pytest.mark.medium
 def test_every_module_opens_with_a_sentence():
     """The first statement of a module is a docstring that ends its first line like a sentence."""
     bad = []
@@ -61,6 +63,7 @@ def test_every_module_opens_with_a_sentence():
     assert bad == []
 
 
+@pytest.mark.medium
 def test_a_class_name_means_one_class():
     """No two modules of the product have a class of the same name."""
     homes = collections.defaultdict(list)
@@ -141,6 +144,7 @@ def test_every_module_is_imported_by_someone():
     assert modules - imported - lazily - entry_points == set()
 
 
+@pytest.mark.medium
 def test_text_names_files_that_exist():
     """A module or page that a comment or a page of docs points to is in the checkout."""
     names = {path.name for directory in TOP_LEVEL for path in (ROOT / directory).rglob("*.py")}

@@ -22,6 +22,9 @@ from tests.sim.replication.replication_rig import wait_for
 from tests.sim.servers import ClassicServers
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
+
 OLD, NEW = b"o" * 16, b"n" * 16
 
 

@@ -30,6 +30,8 @@ from tests.sim.apache.classic_pair import started
 from tests.sim.servers import FOLLOW, TOPIC, ClassicServers
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.mark.parametrize("store", [SMALL, SYNC], ids=["async", "sync"])
 @pytest.mark.parametrize("sent", [0, 60])

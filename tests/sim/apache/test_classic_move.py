@@ -34,6 +34,8 @@ from tests.sim.servers import ClassicServers
 from tests.sim.store.store_workload import draft
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
 
 class Move(ClassicServers):
     """The master `a` has the store settings `at_master`, and deletes topics as Apache's does."""

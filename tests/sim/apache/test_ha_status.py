@@ -1,5 +1,6 @@
 """What `mqadmin haStatus` is told (907) by masters and slaves, in pairs and beside Apache."""
 
+import pytest
 import trio
 
 from broker_trio.broker.config import ClassicSection
@@ -12,6 +13,8 @@ from broker_trio.wire.frames.command import Command, Serialize
 from tests.sim.apache import classic_pair
 from tests.sim.servers import ClassicServers, started
 from tests.simulated import simulated
+
+pytestmark = pytest.mark.medium
 
 
 async def asked(parts) -> HARuntimeInfo:

@@ -49,6 +49,7 @@ def found_by_apache(header: IndexHeader, data: bytes, topic: str, key: str) -> s
     return found
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("power", [True, False], ids=["power", "kill"])
 async def test_an_index_file_that_apache_keeps_has_all_its_keys(
     power: bool, autojump_clock: object

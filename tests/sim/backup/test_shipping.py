@@ -29,6 +29,9 @@ from tests.simulated import simulated
 from tests.unit.broker.fakes import running
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 DAYS = 6
 DEAD = "%DLQ%g"
 HOSTS = {"pair/1": "a", "pair/2": "b"}

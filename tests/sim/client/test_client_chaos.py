@@ -13,6 +13,7 @@ from tests.sim.clients import TOPIC, Member, assert_in_order, client, committed,
 from tests.waiting import until
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", [100, *drawn(3, pytest.mark.slow)])
 def test_nothing_acknowledged_is_lost_under_random_faults(seed: int) -> None:
     """Brokers, nameservers and members killed, links cut, in any order: two groups get it all.

@@ -31,6 +31,9 @@ from tests.simulated import simulated
 from tests.unit.client.cancelling import cancelled_at
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 MASTER = "b0"
 
 

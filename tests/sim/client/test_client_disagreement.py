@@ -26,6 +26,7 @@ def gauge(cluster: SimCluster) -> dict[tuple[str, ...], object]:
     return {one.labels: one.value for one in samples if one.name == name}
 
 
+@pytest.mark.medium
 @simulated(50)
 async def test_members_with_different_tags_log_it_and_set_the_gauge(
     cluster: SimCluster, caplog: pytest.LogCaptureFixture
@@ -47,6 +48,7 @@ async def test_members_with_different_tags_log_it_and_set_the_gauge(
     await same.stop()
 
 
+@pytest.mark.medium
 @simulated(51)
 async def test_lag_counts_the_topics_of_all_members(cluster: SimCluster) -> None:
     """Each of two members reads its half of one topic's queues, and nobody the other halves."""

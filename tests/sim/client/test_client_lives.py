@@ -18,6 +18,7 @@ from tests.waiting import until
 MASTER = "b0"
 
 
+@pytest.mark.medium
 @simulated(30)
 async def test_a_worker_may_start_before_its_cluster(
     world: World, caplog: pytest.LogCaptureFixture
@@ -35,6 +36,7 @@ async def test_a_worker_may_start_before_its_cluster(
     assert "group g waits for topic t: no nameserver responds" in record.getMessage()
 
 
+@pytest.mark.medium
 @simulated(31)
 async def test_a_new_group_whose_broker_is_away_begins_where_it_joined(cluster: SimCluster) -> None:
     """Neither all that the broker has kept, nor only what comes after it was found."""
@@ -83,6 +85,7 @@ async def test_leaving_the_client_ends_its_subscriptions_first(cluster: SimClust
         mq.subscribe(TOPIC, group="g")
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("ordered", [False, True])
 @simulated(33)
 async def test_a_handler_that_fails_is_in_the_log_with_its_traceback(
@@ -106,6 +109,7 @@ async def test_a_handler_that_fails_is_in_the_log_with_its_traceback(
     assert "more like it since" in again.getMessage()
 
 
+@pytest.mark.medium
 @simulated(34)
 async def test_a_hundred_messages_are_settled_by_one_block(cluster: SimCluster) -> None:
     """All acknowledged, or all tried again but the one that was rejected; an end waits for none."""
@@ -203,6 +207,7 @@ async def test_batches_do_not_wait_for_more_than_a_queue_may_hold(cluster: SimCl
             assert trio.current_time() - began < 5.0
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("after_s", [1.0, 42.5])
 @simulated(39)
 async def test_first_message_of_a_late_topic_arrives_within_two_seconds(

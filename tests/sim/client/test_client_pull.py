@@ -42,6 +42,7 @@ async def test_nonsense_is_refused_before_the_network(world: World) -> None:
     assert trio.current_time() == 0.0
 
 
+@pytest.mark.medium
 @simulated(31)
 async def test_every_request_ends_at_its_deadline(cluster: SimCluster) -> None:
     """Unknown queues, silent nameservers, a broker that answers nothing."""
@@ -69,6 +70,7 @@ async def test_every_request_ends_at_its_deadline(cluster: SimCluster) -> None:
             assert trio.current_time() - began <= limit_s + 0.001
 
 
+@pytest.mark.medium
 @simulated(33)
 async def test_hand_built_queue_is_found_at_the_next_master(
     world: World,

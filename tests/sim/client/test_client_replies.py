@@ -36,6 +36,7 @@ async def test_late_reply_is_dropped_harmlessly(world: World) -> None:
             assert await mq.reply(request, "!") is False
 
 
+@pytest.mark.medium
 @simulated(2)
 async def test_a_reply_finds_its_requester_again_and_at_any_broker(world: World) -> None:
     """The topic is on b0 alone. The reply goes to b1, as Java's may, which the asker has lost."""

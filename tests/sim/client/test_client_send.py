@@ -34,6 +34,9 @@ from broker_trio.sim.world import World
 from tests.seeds import drawn
 from tests.unit.client.cancelling import beat, cancelled_at
 
+pytestmark = pytest.mark.medium
+
+
 SEND_S = 10.0
 SEEDS = [0, *drawn(1, pytest.mark.slow)]
 Scenario = Callable[["App"], Awaitable[None]]

@@ -1,5 +1,6 @@
 """The verdicts of `message track` on messages that failed, or that a group never got."""
 
+import pytest
 import trio
 
 from broker_trio.client.connect import Client
@@ -8,6 +9,8 @@ from broker_trio.sim.cluster.cluster import SimCluster
 from tests.sim.clients import TOPIC, Member, client, send
 from tests.simulated import simulated
 from tests.waiting import until
+
+pytestmark = pytest.mark.medium
 
 
 async def verdict(mq: Client, receipt: Receipt, group: str = "g") -> tuple[str, str]:

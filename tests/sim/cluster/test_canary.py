@@ -18,6 +18,8 @@ from tests.sim.cluster.canary_account import RIGHTS, SECRET
 from tests.sim.failover.relayed_pair import relayed_pair
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
 
 async def start_canary(world: World, name: str = "canary", **settings) -> CanaryApp:
     apps = []

@@ -53,6 +53,7 @@ async def restart_amid_deliveries(cluster, topic):
     await cluster.up("b0")
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("options", [{"ordering_key": "k"}, {}], ids=["level", "timer"])
 @simulated(1)
 async def test_stop_repeats_no_message_that_has_fallen_due(world, options):
@@ -66,6 +67,7 @@ async def test_stop_repeats_no_message_that_has_fallen_due(world, options):
     assert count_stored(cluster, TOPIC) == COUNT
 
 
+@pytest.mark.medium
 @simulated(1)
 async def test_stop_repeats_no_retry_that_is_moved_for_a_group_that_pops(world, monkeypatch):
     monkeypatch.setattr(retry_mover, "MOVED_A_STEP", 1)
@@ -139,6 +141,7 @@ async def test_stop_neither_refuses_nor_waits_for_our_consumer(world):
     assert response.code == ResponseCode.PULL_NOT_FOUND
 
 
+@pytest.mark.medium
 @simulated(1)
 async def test_stopping_slave_still_sends_a_java_consumer_to_the_master(world):
     pair, _, member = await with_members(world, ManualPair)

@@ -234,6 +234,7 @@ def test_planted_bug_is_caught(name: str, plant: Plant, invariants: set[str]) ->
     assert caught(name, plant) in invariants
 
 
+@pytest.mark.medium
 def test_broker_that_stays_in_the_routes_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     """A nameserver that waits for the timeout although the connection has ended."""
     monkeypatch.setattr(NameserverApp, "_connection_closed", lambda _self, _session: None)

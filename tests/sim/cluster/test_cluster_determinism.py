@@ -9,6 +9,9 @@ import pytest
 
 from broker_trio.sim.scenarios.catalogue import SCENARIOS, run
 
+pytestmark = pytest.mark.medium
+
+
 SEED = 3
 TRACES = f"""
 import json, sys

@@ -78,6 +78,7 @@ def slowest() -> int:
     raise AssertionError("no seed draws that")
 
 
+@pytest.mark.medium
 def test_power_does_not_go_within_an_fsync_that_began_on_a_slow_disk(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

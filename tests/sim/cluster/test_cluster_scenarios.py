@@ -104,6 +104,7 @@ def test_a_disk_without_a_free_byte_keeps_its_oldest_segment() -> None:
     assert verdict.stored >= verdict.acked > 0
 
 
+@pytest.mark.medium
 def test_master_that_saves_a_proposal_still_counts_as_working() -> None:
     """It reported no lease during that fsync, so the old master announced its stale record."""
     assert run("pair_auto_courses", 97007051947992).value.acked > 0

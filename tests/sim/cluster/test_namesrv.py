@@ -108,6 +108,7 @@ async def test_lost_power_expires_within_timeout_and_scan(world: World) -> None:
     assert fleet.agree_on("b1")
 
 
+@pytest.mark.medium
 @simulated(3)
 async def test_restarted_broker_outlives_its_old_connection(world: World) -> None:
     """The old connection's late end does not take a broker that registered over a new one."""
@@ -185,6 +186,7 @@ async def one_fault(fleet: Fleet, rng: random.Random) -> None:
         network.isolate(node.name)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(8))
 def test_nameservers_agree_after_any_faults(seed: int) -> None:
     """Whatever broke, once all is well for a timeout both show the same routes, and never more
@@ -208,6 +210,7 @@ def test_nameservers_agree_after_any_faults(seed: int) -> None:
     simulate(seed, scenario)
 
 
+@pytest.mark.medium
 def test_equal_seeds_give_equal_runs() -> None:
     """A nameserver draws no chance and reads no clock of its own."""
 

@@ -31,6 +31,7 @@ async def peers(world: World, target: Target) -> tuple[Peer, Peer]:
     return broker, nameserver
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("flush", ["ASYNC_FLUSH", "SYNC_FLUSH"])
 @simulated(1)
 async def test_a_topic_made_by_a_send_has_its_route_with_the_response(
@@ -56,6 +57,7 @@ async def test_a_group_s_first_heartbeat_brings_its_retry_topic(world: World) ->
         assert await route(nameserver, "%RETRY%new") == 0
 
 
+@pytest.mark.medium
 @simulated(3)
 async def test_a_nameserver_that_hangs_holds_a_response_for_a_second_at_most(world: World) -> None:
     """The message is stored: its producer must not give up and send it again."""

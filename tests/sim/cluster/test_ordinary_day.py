@@ -151,6 +151,7 @@ async def drop_as_master_has(pair):
     await store.queues.delete_expired(begin)
 
 
+@pytest.mark.medium
 @simulated(1)
 async def test_move_from_a_stopped_apache_master_sets_off_nothing(world):
     with expect_no_action():

@@ -57,6 +57,7 @@ def plays(seed: int, row: str, fault: str) -> None:
     assert (row, fault) in reached
 
 
+@pytest.mark.medium
 def test_slave_without_its_unflushed_messages_counts_only_after_degrade() -> None:
     """This seed cuts the slave's power with ASYNC_FLUSH, and starts it again."""
     plays(225269963, "C", SLAVE)
@@ -72,6 +73,7 @@ def test_each_cell_of_a_pair_is_played() -> None:
     assert sorted(seeds) == list(range(len(ROWS) * len(FAULTS)))
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(("row", "fault"), [("D", BOTH), ("A", NAMESERVERS), ("degraded", BETWEEN)])
 def test_some_cells(row: str, fault: str) -> None:
     """One of each kind of pair; the rest is slow."""

@@ -7,6 +7,7 @@ import random
 from contextlib import suppress
 
 import msgspec
+import pytest
 import trio
 
 from broker_trio.sim.checkers.stored import SentJournal, SentMessage
@@ -40,6 +41,7 @@ async def served(store: Store, journal: SentJournal) -> dict[tuple[str, int, int
     return found
 
 
+@pytest.mark.medium
 async def test_a_rotten_bit_is_never_served(autojump_clock: object) -> None:
     """Bodies and offsets are those that were sent; at most one record is missing, and is
     counted.

@@ -14,6 +14,8 @@ from tests.sim.clients import client
 from tests.sim.failover.balanced_pair import ADDRESS, BalancedPair, header_of, offer
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
 
 async def balanced_pair(world: World) -> BalancedPair:
     pair = BalancedPair(world)

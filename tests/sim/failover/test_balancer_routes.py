@@ -14,6 +14,7 @@ from tests.sim.failover.relayed_pair import SETTLE_S, RelayedPair, relayed_pair
 from tests.simulated import simulated
 
 
+@pytest.mark.medium
 @simulated(1)
 async def test_routes_and_doctor_show_the_balancer_only_while_it_checks(world: World):
     pair = await relayed_pair(world)

@@ -29,6 +29,9 @@ from tests.sim.single_broker import start_single
 from tests.simulated import simulated
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 BEFORE = numbered(3, "before")
 AFTER = numbered(5, "after")
 

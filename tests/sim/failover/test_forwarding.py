@@ -20,6 +20,8 @@ from tests.sim.servers import TOPIC
 from tests.simulated import simulated
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
 
 @simulated(1)
 async def test_switchovers_fail_no_send_and_keep_the_order(world: World):

@@ -36,6 +36,9 @@ from tests.sim.single_broker import start_single
 from tests.simulated import simulated
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 LOST = numbered(4, "lost")
 QUEUE = MessageQueue(TOPIC, "b0", 0)
 MEMBERS = (  # Each has a host, a group and a mode.

@@ -25,6 +25,9 @@ from tests.sim.servers import TOPIC
 from tests.simulated import simulated
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 COMMIT, ROLLBACK = 8, 12
 
 

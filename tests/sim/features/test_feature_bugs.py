@@ -18,6 +18,8 @@ from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.store.log.reader import StoreReader
 
+pytestmark = pytest.mark.medium
+
 
 def null_counts_as_false(patch: pytest.MonkeyPatch) -> None:
     def negation(term):

@@ -1,6 +1,7 @@
 """A slave indexes lite topics, and goes on at their offsets once it is the master."""
 
 import msgspec
+import pytest
 import trio
 
 from broker_trio.remoting.bridge import through
@@ -12,6 +13,7 @@ from tests.sim.store.lite_workload import read_all
 from tests.simulated import simulated
 
 
+@pytest.mark.medium
 @simulated(1)
 async def test_lite_offsets_go_on_after_a_switchover_through_the_old_master(world: World) -> None:
     pair = await auto_pair(world)

@@ -15,6 +15,8 @@ from broker_trio.store.cancellations import Cancellations
 from broker_trio.store.replica import NO_BOUND
 from broker_trio.store.retention import Retention
 
+pytestmark = pytest.mark.medium
+
 
 def returning(value):
     async def method(*_arguments):

@@ -16,6 +16,9 @@ from tests.simulated import simulated
 from tests.unit.broker.pop.rig import opened, seen
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 ORDERED = {"order": True, "holder": "c"}
 
 

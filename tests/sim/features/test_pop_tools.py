@@ -25,6 +25,8 @@ from tests.sim.features.poppers import popping
 from tests.simulated import simulated
 from tests.unit.broker.pop.rig import seen
 
+pytestmark = pytest.mark.medium
+
 
 def scraped(app, prefix):
     families = MetricsCollector(Identity("c", "broker", "b"), [app._samples], series_max=9_999)

@@ -50,6 +50,7 @@ BUGS = [
 ]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     "scenario", ["timers", pytest.param("pair_timers", marks=pytest.mark.slow)]
 )

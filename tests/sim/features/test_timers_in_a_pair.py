@@ -1,5 +1,6 @@
 """A slave knows the pending timers, and a recall finds the master after a switch."""
 
+import pytest
 import trio
 
 from broker_trio.model.codes import RequestCode
@@ -11,6 +12,8 @@ from broker_trio.wire.frames.command import Command
 from tests.sim.auto_pair import auto_pair, send_of
 from tests.sim.servers import TOPIC
 from tests.simulated import simulated
+
+pytestmark = pytest.mark.medium
 
 
 @simulated(1)

@@ -14,6 +14,9 @@ from tests.sim.groups.balances import EXPIRING, balance, exact
 from tests.simulated import simulated
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 COMMITTED_S = 6  # members commit every 5 s
 HELD_S = 40  # a held pull passes filtered messages when it ends
 each_mode = pytest.mark.parametrize("mode", ["clustering", "pop"])

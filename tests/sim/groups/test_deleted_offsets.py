@@ -13,6 +13,9 @@ from tests.sim.pair.changing_pair import DELETE, RefusingPair, ask, commit, offs
 from tests.simulated import simulated
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 KEPT = 2
 GROUPS = [f"visitor-{number}" for number in range(6)]
 

@@ -16,6 +16,8 @@ from tests.sim.features.poppers import RemotePopper
 from tests.simulated import simulated
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
 
 async def started(world, brokers):
     """A cluster in which no queue is young, since everybody gets all of those."""

@@ -29,6 +29,9 @@ from tests.sim.clients import TOPIC, Member, client, numbered, send
 from tests.simulated import simulated
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 STUCK_S = 45  # the limit, and the broker's time to notice a message
 
 

@@ -79,6 +79,7 @@ async def test_retry_of_a_pull_reaches_the_group_that_now_pops(cluster):
         assert described(await popper.pop(poll=20)) == [("T", b"m0", 2)]
 
 
+@pytest.mark.medium
 @simulated(4, brokers=1)
 async def test_moved_retry_reaches_the_group_that_pulls_again_after_a_restart(cluster):
     async with popping(cluster, count=1) as popper:
@@ -95,6 +96,7 @@ async def test_moved_retry_reaches_the_group_that_pulls_again_after_a_restart(cl
         assert (await AllHoldings(mq.session.calls, mq.session.nameservers).of("b0")).unread == []
 
 
+@pytest.mark.medium
 @simulated(5, brokers=1)
 async def test_retry_of_a_deleted_topic_is_a_dead_letter_and_blocks_no_other(cluster):
     async with popping(cluster, count=2) as popper:

@@ -1,5 +1,6 @@
 """Store times stay ahead after a clock was set back, and tools say so."""
 
+import pytest
 import trio
 
 from broker_trio.client.admin.offsets import AtTime
@@ -23,6 +24,7 @@ async def ask_reset_and_doctor(cluster: SimCluster) -> list[str]:
     return [plan.text, str(findings)]
 
 
+@pytest.mark.medium
 @simulated(1)
 async def test_reset_and_doctor_say_until_when_store_times_are_ahead(cluster: SimCluster) -> None:
     await create(cluster)

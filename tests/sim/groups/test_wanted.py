@@ -25,6 +25,8 @@ from tests.sim.groups.balances import EXPIRING, balance, exact
 from tests.simulated import simulated
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
 
 class Job:
     """Assigns itself queue 0, sends heartbeats without subscriptions, and commits on request."""

@@ -1,5 +1,6 @@
 """Tests that each step of a capacity measurement is judged by its own load."""
 
+import pytest
 import trio
 
 from broker_trio.ops.capacity.load import NAME, QUEUES, PacedLoad
@@ -9,6 +10,7 @@ from tests.sim.single_broker import start_single
 from tests.simulated import simulated
 
 
+@pytest.mark.medium
 @simulated(1)
 async def test_backlog_of_one_step_does_not_count_against_the_next(world, monkeypatch):
     async def read_nothing(_load, _stream):

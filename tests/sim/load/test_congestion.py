@@ -19,6 +19,9 @@ from tests.sim.auto_pair import OldRoute, auto_pair, send_of
 from tests.sim.servers import TOPIC, started
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
+
 JAVA, GO = LanguageCode.JAVA, LanguageCode.GO
 BEYOND_UNFLUSHED_LIMIT = 2_000  # sends
 HEARTBEAT = Command(RequestCode.HEART_BEAT, -1, body=b'{"clientID": "importer"}', language=JAVA)

@@ -50,6 +50,7 @@ async def ask_doctor(cluster):
     return finding
 
 
+@pytest.mark.medium
 @simulated(1)
 async def test_saturated_broker_names_only_those_who_are_heavy_now(cluster):
     await create_topics(cluster, FLOOD_TOPIC, "orders")
@@ -97,6 +98,7 @@ def test_id_of_a_client_cannot_format_an_alert_or_a_terminal():
     assert name == f"??here???2J?{'x' * 88} as shop from 10.0.0.7"
 
 
+@pytest.mark.medium
 @simulated(4)
 async def test_flood_stays_within_its_bytes(cluster):
     await create_topics(cluster, FLOOD_TOPIC)

@@ -23,6 +23,9 @@ from tests.sim.auto_pair import auto_pair, send_of
 from tests.sim.servers import TOPIC
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
+
 CAPACITY = 1_000  # sends a second
 FIRST_PAUSE_S = 0.5  # A task may wait for two rounds, and a peak's first have 256 and 200 sends.
 PAUSE_S = 0.3  # Later rounds are shorter, but a forwarded one has 128 sends.

@@ -54,6 +54,7 @@ def test_most_seeds_have_pairs():
     assert sum(plan.mode.has_pairs for plan in PLANS) > len(PLANS) * 2 / 3
 
 
+@pytest.mark.medium
 def test_only_pairs_are_damaged():
     damaged = [plan for plan in PLANS if any(step.verb in DAMAGES for step in plan.steps)]
     assert {BrokerMode.PAIR} == {plan.mode for plan in damaged}

@@ -32,6 +32,9 @@ from tests.sim.retention.expiring_pair import STORE, start_slave, stop_slave
 from tests.simulated import simulated
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 QUEUES = {"readQueueNums": 1, "writeQueueNums": 1, "perm": 6, "topicFilterType": "SINGLE_TAG"}
 
 

@@ -14,6 +14,9 @@ from tests.sim.clients import client
 from tests.sim.servers import started
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
+
 A, B = "pair/1", "pair/2"
 STALL_S = 2.5  # The master is asked under two addresses, for a second each.
 

@@ -21,6 +21,9 @@ from tests.sim.replication.replication_rig import Senders, assert_identical, sen
 from tests.sim.store.store_workload import SYNC, Workload
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
+
 TOPICS = ("orders", "logs", "batches", "%RETRY%g")  # of `Workload`
 STORE = msgspec.structs.replace(SYNC, commit_log_segment_bytes=SMALL.commit_log_segment_bytes)
 

@@ -1,6 +1,7 @@
 """What simulated pairs have found, each made as small as it could be."""
 
 import msgspec
+import pytest
 import trio
 from structlog.testing import capture_logs
 
@@ -96,6 +97,7 @@ def test_a_forced_record_is_finished_as_one() -> None:
     assert plan_promote(seen(left, record=forced), left).refused
 
 
+@pytest.mark.medium
 @simulated(1)
 async def test_slave_may_return_without_its_unflushed_tail(world: World) -> None:
     """pair_switchover, seed 11: its master took the shorter log for an old copy of the disk, and
@@ -120,6 +122,7 @@ async def test_slave_may_return_without_its_unflushed_tail(world: World) -> None
     assert lost > 0
 
 
+@pytest.mark.medium
 @simulated(1)
 async def test_delay_offsets_go_back_with_a_log_that_is_cut(world: World) -> None:
     """pair_eio, seed 74700848333383: a replica cut a tail with a delivered delayed message, and was
@@ -142,6 +145,7 @@ async def test_delay_offsets_go_back_with_a_log_that_is_cut(world: World) -> Non
     assert events.index("schedule.rewound") < events.index("replica.cut")
 
 
+@pytest.mark.medium
 @simulated(1)
 async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -> None:
     """pair_kill, seed 2: the promoted slave dropped its proposal for the restarted master's. The
@@ -169,6 +173,7 @@ async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -
     await pair.wait_healthy()
 
 
+@pytest.mark.medium
 @simulated(1)
 async def test_a_fenced_slave_still_counts(world: World) -> None:
     """pair_mistakes, seed 24: fence and rejoin made the slave forget whom it followed; its acks
@@ -197,6 +202,7 @@ def test_slave_learns_that_it_is_not_in_sync() -> None:
     assert verdict(seen(master, status(2, B, BOTH, state="slave"))).instruction.verb == "ok"
 
 
+@pytest.mark.medium
 @simulated(1)
 async def test_a_promoted_master_knows_the_topics_of_its_log(world: World) -> None:
     """pair_clock, seed 2: a topic was made a moment before a switchover. Its new master had the

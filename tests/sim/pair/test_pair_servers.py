@@ -11,6 +11,8 @@ from tests.sim.replication.replication_rig import bytes_of
 from tests.sim.servers import started
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.mark.parametrize(
     ("store", "mode", "durability"),

@@ -9,6 +9,9 @@ from broker_trio.sim.cluster.producer import SimProducer
 from broker_trio.sim.world import World
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
+
 LOG = "commitlog/00000000000000000000"
 
 

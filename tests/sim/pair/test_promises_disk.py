@@ -170,6 +170,7 @@ KINDS = {
 }  # fmt: skip
 
 
+@pytest.mark.medium
 def test_reported_state_is_on_disk(monkeypatch: pytest.MonkeyPatch) -> None:
     tap = Tap()
     tap.install(monkeypatch)

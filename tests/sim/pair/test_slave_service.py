@@ -1,5 +1,6 @@
 """Clients and a slave, whole servers: the master dies, the slave serves, the master returns."""
 
+import pytest
 import trio
 
 from broker_trio.model.codes import RequestCode
@@ -11,6 +12,9 @@ from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
 from tests.sim.servers import PairServers, started
 from tests.simulated import simulated
+
+pytestmark = pytest.mark.medium
+
 
 GROUP = "readers"
 

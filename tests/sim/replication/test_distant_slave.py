@@ -10,6 +10,9 @@ from tests.sim.clients import TOPIC, client
 from tests.sim.pair.changing_pair import count_readable, start_pair
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
+
 ROUND_TRIP_S = 0.008
 SENDS = 40
 

@@ -30,6 +30,9 @@ from broker_trio.store.store import Store
 from tests.sim.store.store_workload import SYNC, Use, Workload, live
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 OPERATIONS_MAX = 400
 SEGMENT = TINY.commit_log_segment_bytes
 

@@ -18,6 +18,7 @@ from tests.sim.store.store_workload import ASYNC, SYNC
 from tests.simulated import simulated
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("least", [1, 2])
 @pytest.mark.parametrize("config", [ASYNC, SYNC], ids=["memory", "disk"])
 @simulated(1)

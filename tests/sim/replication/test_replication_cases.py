@@ -21,6 +21,9 @@ from tests.sim.store.store_workload import ASYNC, SYNC, Workload, draft, files
 from tests.simulated import simulated
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 # -- who comes back --------------------------------------------------------------------------------
 
 

@@ -121,6 +121,7 @@ def test_random_bytes():
     refused("protocol", attack)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(20))
 def test_random_frames(seed):
     """Frames with a right checksum and anything inside."""
@@ -245,6 +246,7 @@ def test_forged_acks(case):
     refused("ack", attack)
 
 
+@pytest.mark.medium
 @simulated(1)
 async def test_two_slaves_with_one_id(world: World):
     """The first one stays; the second is told who has its id."""
@@ -277,6 +279,7 @@ async def test_two_slaves_with_one_id(world: World):
     assert sum(rig.outcomes.outcomes.values()) == count + unsure
 
 
+@pytest.mark.medium
 @simulated(1)
 async def test_a_false_master(world: World):
     """A slave believes nobody who does not know the key, and appends nothing of his."""
@@ -292,6 +295,7 @@ async def test_a_false_master(world: World):
     assert "this pair's key" in slave.replication.slave.problems[f"a:{PORT}"]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("what", ["place", "bytes", "epoch"])
 @simulated(1)
 async def test_a_master_that_sends_nonsense(world: World, what):

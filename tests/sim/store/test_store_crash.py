@@ -34,6 +34,9 @@ from tests.sim.store.store_workload import (
     sending,
 )
 
+pytestmark = pytest.mark.medium
+
+
 OPERATIONS_MAX = 1_500  # a clean run of the workload has fewer
 
 

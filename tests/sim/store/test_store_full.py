@@ -38,6 +38,9 @@ from tests.sim.store.store_workload import (
 )
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 # No watermark stands before the end, and nothing is deleted: the last byte itself is missing.
 SYNC = msgspec.structs.replace(
     workloads.SYNC,

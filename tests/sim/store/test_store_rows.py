@@ -68,6 +68,7 @@ async def power_cut(disk: SimDisk, journal: SentJournal, count: int) -> None:
     assert await dies(disk, SYNC, use)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("kind", ["flush", "write"])
 @pytest.mark.parametrize("number", [errno.EIO, errno.ENOSPC])
 async def test_row_1_no_ack_after_a_failed_fsync_or_write(
@@ -89,6 +90,7 @@ async def test_row_1_no_ack_after_a_failed_fsync_or_write(
         assert journal.acknowledged_count == acknowledged < len(journal.sent)
 
 
+@pytest.mark.medium
 async def test_row_2_queues_match_the_log(autojump_clock: object) -> None:
     """Power loss at any write: queues are exactly the log's records, whatever the marks
     reported.
@@ -318,6 +320,7 @@ async def test_row_12_dispatch_never_passes_a_record(autojump_clock: object) -> 
     await live(disk, SYNC, lambda store: check_all(store, journal))
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("used", [0.80, 0.92])
 async def test_row_13_undispatched_records_are_not_deleted(
     used: float, autojump_clock: object

@@ -62,6 +62,7 @@ def test_watch_shows_rates_from_the_second_poll(cluster: Live, name: str) -> Non
     assert [command["messages"] for command in polls] == [4, 4]
 
 
+@pytest.mark.medium
 def test_every_watch_command_polls_again(cluster: Live, name: str) -> None:
     filled(cluster, name)
     consumed(cluster, name, name, 2)

@@ -224,6 +224,7 @@ def run_alone(program: str) -> str:
     return subprocess.check_output(command, text=True, timeout=30)
 
 
+@pytest.mark.medium
 def test_process_may_exit_without_closing():
     """It is closed at its end, and nothing hangs."""
     program = """
@@ -268,6 +269,7 @@ trio.run(main)
 """
 
 
+@pytest.mark.medium
 def test_after_a_fork_a_client_says_at_once_where_to_connect():
     """Its thread does not run in the child, and its connections are the parent's."""
     reported = run_alone(FORKS).splitlines()

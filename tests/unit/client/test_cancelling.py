@@ -70,6 +70,7 @@ def one_closes(net: FakeNet) -> None:
     net.mood["b0:10911"] = CLOSING
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
 @pytest.mark.parametrize(
     ("name", "spoil"),

@@ -312,6 +312,7 @@ async def test_slow_listener_loses_the_oldest_events_and_is_notified(autojump_cl
     assert len(events._streams) == 0
 
 
+@pytest.mark.medium
 def test_the_package_costs_nothing_until_it_is_used():
     """`import broker_trio` loads no client, no loop; `connect` on asyncio loads no Trio."""
     code = (

@@ -200,6 +200,7 @@ def record_plain_requests():
     return record_requests(lambda value: value)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     "seed", ["subclasses", *(pytest.param(n, marks=pytest.mark.slow) for n in range(8))]
 )

@@ -36,6 +36,7 @@ async def test_no_method_is_forgotten(rocketmq: RocketMQ) -> None:
         assert public_methods(mq) - set(METHODS) == set()
 
 
+@pytest.mark.medium
 async def test_each_works_where_nothing_is_wrong(rocketmq: RocketMQ) -> None:
     """The arguments of the table are right."""
     async with rocketmq.connect(user="admin") as mq:
@@ -44,6 +45,7 @@ async def test_each_works_where_nothing_is_wrong(rocketmq: RocketMQ) -> None:
         assert {name: error for name, error in failures.items() if error} == {}
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("trouble", ["nameservers down", "broker silent", "all silent"])
 async def test_nothing_hangs_past_its_deadline(rocketmq: RocketMQ, trouble: str) -> None:
     """Each ends with a result or a typed error; and works again when the trouble is over."""
@@ -69,6 +71,7 @@ async def test_nothing_hangs_past_its_deadline(rocketmq: RocketMQ, trouble: str)
         assert await outcome(METHODS["Client.send"], scene) is None
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("part", dict.fromkeys(name.partition(".")[0] for name in METHODS))
 async def test_cancelled_at_each_checkpoint(rocketmq: RocketMQ, part: str) -> None:
     """No task is left, and the same client goes on."""
@@ -104,6 +107,7 @@ GARBAGE = (
 )
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("garbage", GARBAGE, ids=["nothing", "bytes", "other", "list", "words"])
 async def test_a_response_that_is_none_is_a_typed_error(
     rocketmq: RocketMQ, monkeypatch: pytest.MonkeyPatch, garbage: Command
@@ -125,6 +129,7 @@ async def test_a_response_that_is_none_is_a_typed_error(
         assert await outcome(METHODS["Client.send"], scene) is None
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("garbage", GARBAGE, ids=["nothing", "bytes", "other", "list", "words"])
 async def test_a_subscription_outlives_responses_that_are_none(
     rocketmq: RocketMQ, monkeypatch: pytest.MonkeyPatch, garbage: Command

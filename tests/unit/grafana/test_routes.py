@@ -82,6 +82,7 @@ DEAD_HOSTS = {
 """What ran on the host beside a nameserver: the alert that notifies, and the pair's other ones."""
 
 
+@pytest.mark.medium
 def test_dead_host_notifies_once(alive: Alive) -> None:
     """Alerts about another host and another pair are not inhibited."""
     expected = set()
@@ -106,6 +107,7 @@ TWO_EVENTS = {"no_lease", "undecided", "retention"}
 a page warns that unread messages will be deleted, and a ticket says later how many were."""
 
 
+@pytest.mark.medium
 def test_each_fault_notifies_once(alive: Alive) -> None:
     faults = {name: one.raises for name, one in FAULTS.items() if len(one.raises) > 1}
     for fault, names in faults.items():

@@ -101,6 +101,7 @@ def alert_named(name: str) -> AlertRule:
     return next(alert for alert in ALERTS if alert.name == name)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("interval", [INTERVAL, A_MINUTE])
 @pytest.mark.parametrize("values", ["0x4 1x20", "0x4 1 stale"], ids=["goes on", "stops"])
 def test_one_refused_send_fires_no_page(interval: str, values: str, tmp_path: Path) -> None:

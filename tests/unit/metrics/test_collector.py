@@ -256,6 +256,7 @@ def test_collect_gives_each_family_once() -> None:
     assert len(family.samples) == 1_200
 
 
+@pytest.mark.medium
 async def test_cancelled_scrape_leaves_the_next_one_complete() -> None:
     """Cancelled at any checkpoint, the next page is the same as without it."""
     topics = [f"t{number}" for number in range(50)]

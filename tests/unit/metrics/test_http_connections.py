@@ -117,6 +117,7 @@ async def test_prometheus_scrapes_over_one_connection(
         assert scraper.connections == 1
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("pause_s", [1.9, 2.1, 4.9, 4.999, 5.0, 5.001, 5.1, 60.0])
 async def test_a_pause_longer_than_any_limit_costs_no_scrape(
     pause_s: float, autojump_clock: MockClock
@@ -185,6 +186,7 @@ async def test_full_port_still_serves_the_balancer(autojump_clock) -> None:
         assert await Scraper(network.host("balancer")).scrape() == len(PAGE)
 
 
+@pytest.mark.medium
 async def test_listener_survives_arbitrary_client_input(autojump_clock: MockClock) -> None:
     entropy = random.Random(1)
     words = [
@@ -205,6 +207,7 @@ async def test_listener_survives_arbitrary_client_input(autojump_clock: MockCloc
         assert await Scraper(host).scrape() == len(PAGE)
 
 
+@pytest.mark.medium
 async def test_client_that_leaves_as_the_response_begins_does_not_end_the_server(
     autojump_clock: MockClock,
 ) -> None:

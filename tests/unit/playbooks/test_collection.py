@@ -148,6 +148,7 @@ def test_playbooks_and_drills_enable_the_same_callbacks() -> None:
     assert enabled(PLAYBOOKS / "drills") == enabled(PLAYBOOKS)
 
 
+@pytest.mark.medium
 def test_installed_package_has_the_same_sources_as_the_checkout(
     site_packages: Path, tmp_path: Path
 ) -> None:

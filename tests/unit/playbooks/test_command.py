@@ -50,6 +50,7 @@ def play(
     )
 
 
+@pytest.mark.medium
 def test_secured_inventory_directory_is_parsed(mine: Path) -> None:
     """The CA, the next CA and an operator's own certificates are not taken for lists of hosts."""
     secure_inventory(mine, next_ca=True)
@@ -61,6 +62,7 @@ def test_secured_inventory_directory_is_parsed(mine: Path) -> None:
     assert "ns1" in done.stdout
 
 
+@pytest.mark.medium
 def test_broken_file_in_inventory_directory_ends_the_run(mine: Path) -> None:
     """A run never goes on with the hosts of the other files."""
     (mine / "more.yml").write_text("brokers:\n  hosts: [\n")
@@ -69,6 +71,7 @@ def test_broken_file_in_inventory_directory_ends_the_run(mine: Path) -> None:
     assert "more.yml" in done.stderr
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("extra", ["@more.yml", '{"word": "given"}'])
 def test_ini_inventory_takes_extra_variables_as_yaml(extra: str, tmp_path: Path) -> None:
     """Ansible reads them with the loader of the first inventory plugin."""
@@ -79,6 +82,7 @@ def test_ini_inventory_takes_extra_variables_as_yaml(extra: str, tmp_path: Path)
     assert '"msg": "given"' in done.stdout
 
 
+@pytest.mark.medium
 def test_old_ansible_is_refused_before_the_playbook_is_parsed(mine: Path) -> None:
     """One line names the version needed and the next command."""
     done = play(mine.parent, "-i", mine, "--syntax-check", version="2.18.19")

@@ -50,6 +50,7 @@ def test_end_role_is_not_cut_short_by_an_imported_role(role: str) -> None:
     assert "import_role" not in text.partition("meta: end_role")[2]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(("host", "role"), [("ns1", "nameserver"), ("broker-a0", "broker")])
 def test_check_mode_hashes_each_file_by_its_own_text(example: Rendered, host, role) -> None:
     paths, texts, hashes = example.say(

@@ -70,6 +70,7 @@ def annotations_of(hosts: Rendered, *, is_exported: bool) -> dict[str, dict[str,
     return {e["alert"]: e["annotations"] for e in rules if "alert" in e}
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("is_exported", [False, True])
 @pytest.mark.parametrize(
     ("variables", "base"),
@@ -94,6 +95,7 @@ def test_alerts_link_to_the_first_console_unless_the_inventory_names_a_url(
         assert annotations["symptoms_url"] == base + "Symptoms"
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("is_exported", [False, True])
 def test_without_a_console_no_alert_has_a_link(tmp_path: Path, *, is_exported: bool) -> None:
     mine = shutil.copytree(ROOT / "inventory/example", tmp_path / "mine")

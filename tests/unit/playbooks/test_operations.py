@@ -592,6 +592,7 @@ def test_each_lab_has_one_lock(begins: Callable[..., Any], monkeypatch: pytest.M
         begins("site", inventory="lab")
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("book", sorted(path.stem for path in PLAYBOOK_FILES))
 def test_one_run_at_a_time_changes_a_cluster(book: str, begins: Callable[..., Any]) -> None:
     """Every playbook but those that read; a dry run, and another cluster's run, are free."""
@@ -611,6 +612,7 @@ def test_one_run_at_a_time_changes_a_cluster(book: str, begins: Callable[..., An
         assert (not each.locks) == (book in READING)
 
 
+@pytest.mark.medium
 def test_empty_inventory_fails(tmp_path: Path) -> None:
     """A lab that is not up, a wrong file: Ansible would skip everything and end with 0."""
     empty = tmp_path / "hosts.yml"

@@ -36,6 +36,7 @@ def scraped(hosts: Rendered) -> list[str]:
     return [one["labels"]["host"] for one in targets if one["labels"]["node_type"] == "proxy"]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("lines", "expected"), [("", ["ns1", "ns2", "ns3"]), ("[proxies]\n", []), (OWN_HOST, ["edge"])]
 )

@@ -245,6 +245,7 @@ def test_servers_log_json_and_read_secrets_from_files() -> None:
     assert broker["replication"]["key_file"].startswith("/etc/broker-trio/secrets/")
 
 
+@pytest.mark.medium
 def test_every_file_of_yaml_can_be_read() -> None:
     """Playbooks and inventories are YAML that opens with its marker."""
     files = [*PLAYBOOKS.rglob("*.yml"), *(ROOT / "inventory").rglob("*.yml")]

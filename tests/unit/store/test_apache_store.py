@@ -90,6 +90,7 @@ async def test_removed_queue_files_are_all_built_again(autojump_clock, disk):
     assert (await read(disk)).items() >= AS_AT_APACHE.items()
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("power", [True, False], ids=["power", "kill"])
 async def test_first_start_may_be_interrupted_anywhere(autojump_clock, power):
     for operation in range(1, 1_000, 5):

@@ -98,6 +98,7 @@ async def test_a_dead_directory_stays_dead(tmp_path: Path) -> None:
     disk.crash()
 
 
+@pytest.mark.medium
 async def test_nothing_is_left_open(tmp_path: Path) -> None:
     """Clusters come and go, killed and cut off, and no descriptor stays behind."""
 
@@ -121,6 +122,7 @@ async def cancel_after(steps: int, scope: trio.CancelScope) -> None:
     scope.cancel()
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("cluster", ["embedded", "simulated"])
 def test_a_start_that_is_cancelled_leaves_nothing(cluster: str) -> None:
     """Whenever it is cancelled while servers start: no task, no descriptor, no other error."""

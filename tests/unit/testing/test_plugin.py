@@ -85,6 +85,7 @@ async def test_killed_means_gone_at_once(rocketmq: RocketMQ) -> None:
         await rocketmq.kill_broker()  # dead twice is dead
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("storage", ["memory", "folder"])
 async def test_stored_messages_survive_a_restart(tmp_path: Path, storage: str) -> None:
     """kill -9 loses nothing that was acknowledged, and the address stays."""
@@ -111,6 +112,7 @@ async def test_a_store_in_a_directory_can_be_opened_again(tmp_path: Path) -> Non
         assert bodies(rocketmq, "orders") == [b"kept"]
 
 
+@pytest.mark.medium
 async def test_power_loss_spares_flushed_messages() -> None:
     """SYNC_FLUSH acknowledges after the fsync: no seed of the disk may lose the message."""
     async with open_embedded(Options(sync_flush=True)) as rocketmq:

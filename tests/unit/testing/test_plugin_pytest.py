@@ -61,6 +61,7 @@ async def test_simulated(rocketmq_simulated):
     run(pytester, test).assert_outcomes(passed=2)
 
 
+@pytest.mark.medium
 def test_the_trio_mode_of_pytest_trio(pytester: pytest.Pytester) -> None:
     """With it nothing is written at all; fixtures of one's own may use ours."""
     test = """
@@ -84,6 +85,7 @@ async def test_simulated(rocketmq_simulated):
     run(pytester, test, settings="trio_mode = true").assert_outcomes(passed=3)
 
 
+@pytest.mark.medium
 def test_anyio_on_asyncio_and_on_trio(pytester: pytest.Pytester) -> None:
     """The threaded fixture works on both backends; the embedded one on anyio's Trio."""
     test = """
@@ -110,6 +112,7 @@ async def test_simulated(rocketmq_simulated):
     run(pytester, test, "-p", "no:trio").assert_outcomes(passed=4)
 
 
+@pytest.mark.medium
 def test_the_auto_mode_of_anyio_beside_pytest_trio(pytester: pytest.Pytester) -> None:
     """Both plugins are installed, and each fixture runs where anyio runs the test."""
     test = """
@@ -241,6 +244,7 @@ async def test_fails(rocketmq):
     found.stdout.no_fnmatch_line("*Captured stdout*")
 
 
+@pytest.mark.medium
 def test_seeds(pytester: pytest.Pytester) -> None:
     """A test's seed is its own and stays, unless the mark or the command line says otherwise."""
     test = """

@@ -14,6 +14,7 @@ from tests.unit.testing.talk import bodies, talk_to
 TWO_HOURS = 18  # the last of the 18 delay levels
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("delay_level", "seconds"),
     [(10, 360), pytest.param(TWO_HOURS, 7_200, marks=pytest.mark.slow)],

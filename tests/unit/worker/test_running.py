@@ -256,6 +256,7 @@ def test_the_app_runs_in_a_fastapi_lifespan_with_a_pydantic_payload(rocketmq_thr
     assert [one.body for one in rocketmq_threaded.dead_letters("g")] == [b'{"cents": -5}']
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("head_start_ms", range(0, 12, 2))
 async def test_workers_that_start_together_are_ready_at_once(rocketmq_simulated, head_start_ms):
     """A queue may go to the next member before this one has an offset in it."""

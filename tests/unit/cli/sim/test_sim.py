@@ -211,6 +211,7 @@ def test_many_runs_tell_how_far_they_are(capsys: pytest.CaptureFixture[str]) -> 
     ]
 
 
+@pytest.mark.medium
 def test_many_runs_end_in_time(capsys: pytest.CaptureFixture[str]) -> None:
     """What would begin later is left out and counted; too little is no failure then."""
     passed = run_many(["delays"], range(3), as_json=True, floor=Floor(), minutes=1e-9)

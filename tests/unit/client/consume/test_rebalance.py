@@ -34,6 +34,7 @@ def test_five_queues_of_three_members(strategy: Strategy, expected: list[list[in
     assert [ids(share_of(strategy, me, queues(5), members)) for me in members] == expected
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("strategy", [average, circle, rendezvous])
 @given(
     count=st.integers(0, 40),

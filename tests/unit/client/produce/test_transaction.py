@@ -105,6 +105,7 @@ async def test_a_long_block_and_checks(rocketmq):
     assert bodies(rocketmq) == [b"slow"]
 
 
+@pytest.mark.medium
 async def test_a_lost_commit_and_failing_checks_are_reported(rocketmq):
     """Nothing is raised, and the first check that works delivers the message."""
     results, events = [True, None, "yes", OSError("no database")], []

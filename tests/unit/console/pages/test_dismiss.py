@@ -30,6 +30,7 @@ async def run_json(rocketmq, command):
     return json.loads((await command_at(rocketmq, *command.split(), "--json")).stdout)
 
 
+@pytest.mark.medium
 async def test_group_needs_no_attention_until_its_next_dead_letter(web, cluster, rocketmq, mq):
     async def is_warned_of():
         causes = (await run_json(rocketmq, "group why billing"))["causes"]

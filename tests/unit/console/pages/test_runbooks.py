@@ -27,6 +27,7 @@ async def paged():
     assert tried == []
 
 
+@pytest.mark.medium
 async def test_every_runbook_opens_without_sign_in_while_the_cluster_is_down(paged):
     paths = (await paged.get("/runbooks/", follow=False)).all(r'href="(/runbooks/\w+)"')
     assert paths.pop(0) == "/runbooks/Symptoms"

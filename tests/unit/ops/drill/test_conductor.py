@@ -179,6 +179,7 @@ async def test_a_command_is_repeated_until_its_time_is_over(rig, tmp_path, monke
     assert names[-2:] == ["not_degrade", "aborted"]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("is_after", [True, False])
 async def test_only_an_automatic_action_after_the_fault_counts(tmp_path, autojump_clock, is_after):
     rig = Rig(tmp_path)

@@ -141,6 +141,7 @@ async def test_killed_writer_leaves_attempts_of_unknown_outcome(
     assert (report.unknown, report.causes) == (8, {"the writer ended first": 8})
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("seed", range(8))
 async def test_after_a_power_cut_the_ledger_is_short_and_never_wrong(
     autojump_clock: MockClock, seed: int

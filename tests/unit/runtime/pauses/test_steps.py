@@ -126,6 +126,7 @@ def test_holes_in_the_heap_are_given_back():
     subprocess.run([sys.executable, "-c", HOLES_IN_THE_HEAP], check=True)
 
 
+@pytest.mark.medium
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="does not apply: another C library")
 def test_buffers_of_worker_threads_are_given_back():
     subprocess.run([sys.executable, "-c", BUFFERS_OF_THREADS], check=True)

@@ -1,5 +1,6 @@
 """A sieve selects the same records as decoding each one and evaluating the expression."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -36,6 +37,7 @@ def plainly_matches(text: str, record: bytes) -> bool:
         return False
 
 
+@pytest.mark.medium
 @given(
     st.lists(MESSAGES, min_size=5, max_size=40),
     st.sampled_from(("T", "T" * 200)),

@@ -54,6 +54,7 @@ async def one_writer(found: Pair) -> None:
         await trio.sleep(0.05)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(("case", "step", "when", "pause_s"), KILLS)
 async def test_a_killed_command_is_ended_by_running_it_again(
     autojump_clock, found, case: Case, step: int, when: str, pause_s: float

@@ -179,6 +179,7 @@ def check_page(name: str, word: str, command: str) -> None:
             assert not changes or "If it says" in paragraph
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("state", STATES.values(), ids=STATES)
 def test_command_playbook_console_and_page_agree(state: State, monkeypatch) -> None:
     monkeypatch.setattr(statuses, "STATUS_S_MAX", 60.0)  # real seconds of a machine that is busy

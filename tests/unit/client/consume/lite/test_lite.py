@@ -336,6 +336,7 @@ def test_the_blocking_client_consumes_lite_topics(rocketmq_threaded):
                 assert (message.body, chats.lite_topics) == (b"new", {"a"})
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("mode", ["cluster", "pop"])
 async def test_a_worker_with_a_plain_handler_in_a_lite_group_is_not_ready(mq, mode):
     app = Worker()

@@ -117,6 +117,7 @@ async def run_to_the_end(service, dead=1):
     await service.run_until(is_done)
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("mode", MODES)
 async def test_only_the_fatal_message_becomes_a_dead_letter(rocketmq, mode):
     await send(rocketmq, ["fatal", *GOOD])
@@ -128,6 +129,7 @@ async def test_only_the_fatal_message_becomes_a_dead_letter(rocketmq, mode):
     assert service.fatal_attempts == ([1, 2, 3] if mode == "pop" else [1, 1, 1])
 
 
+@pytest.mark.medium
 async def test_crashes_are_attempts_only_of_the_message_at_fault(rocketmq):
     await send(rocketmq, ["fatal", *GOOD])
     service = Service(rocketmq, retries_max=3, **MODES["pull"])
@@ -135,6 +137,7 @@ async def test_crashes_are_attempts_only_of_the_message_at_fault(rocketmq):
     assert (service.fatal_attempts, service.other_attempts) == ([1, 1, 1, 3, 4], {1})
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("in_batches", [False, True])
 @pytest.mark.parametrize("mode", ["pull", "pop"])
 async def test_each_of_several_fatal_messages_is_one_dead_letter(rocketmq, mode, in_batches):
@@ -144,6 +147,7 @@ async def test_each_of_several_fatal_messages_is_one_dead_letter(rocketmq, mode,
     assert dead_bodies(rocketmq) == ["fatal-1", "fatal-2", "fatal-3"]
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("mode", ["pull", "pop"])
 async def test_another_group_of_the_process_gets_no_dead_letter(rocketmq, mode):
     await send(rocketmq, ["fatal"], tag="a")

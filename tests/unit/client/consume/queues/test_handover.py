@@ -32,6 +32,7 @@ async def member(rocketmq, handler, stop, *, task_status, **options):
         await messages.close()
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("handover", [True, False])
 async def test_only_handover_keeps_a_rolling_restart_from_repeating(rocketmq, handover):
     handled, calls, stops = Counter(), count(), []

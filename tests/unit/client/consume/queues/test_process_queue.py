@@ -121,6 +121,7 @@ def test_a_dropped_queue_gives_nothing_and_keeps_its_offset() -> None:
     assert (taken(held), held.commit_offset) == (None, 4)
 
 
+@pytest.mark.medium
 @given(
     steps=st.lists(
         st.tuples(st.sampled_from(["pull", "skip", "take", "done", "back"]), st.integers(0, 9)),

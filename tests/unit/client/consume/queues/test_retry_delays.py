@@ -41,6 +41,7 @@ def check(pauses, wanted):
     assert all(-0.01 <= seconds < LATE_S for seconds in late), pauses
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("mode", MODES)
 async def test_each_handler_of_a_group_retries_by_its_own_schedule(rocketmq_simulated, mode):
     delays = {"fixed": 7, "list": [0, "5s"], "grows": ExponentialBackoff(3, 8, jitter=0)}
@@ -50,6 +51,7 @@ async def test_each_handler_of_a_group_retries_by_its_own_schedule(rocketmq_simu
     check(pauses["grows", "a"], [3, 6, 8])
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("mode", ["cluster", "pop"])
 async def test_jitter_spreads_messages_that_failed_together(rocketmq_simulated, mode):
     delays = {"x": ExponentialBackoff(20)}

@@ -82,6 +82,7 @@ def written(hosts: Rendered) -> dict[str, Any]:
     }
 
 
+@pytest.mark.medium
 def test_string_inventory_deploys_the_same_as_a_typed_one(tmp_path: Path) -> None:
     """Each boolean, number, list and dictionary of all roles, as INI files and `-e` give it."""
     (tmp_path / "typed.json").write_text(json.dumps({"all": {"vars": TYPED}}))
@@ -109,6 +110,7 @@ broker_pair_key=sixteen characters or more
 """
 
 
+@pytest.mark.medium
 def test_ipv6_addresses_have_brackets_where_a_port_follows(tmp_path: Path) -> None:
     """In the servers' files, Prometheus' targets, URLs and arguments."""
     (tmp_path / "hosts").write_text(IPV6)
@@ -188,6 +190,7 @@ retention_hours = 72
 """
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize(
     ("release", "more"),
     [("0.4.0-0a", ""), ("0.6.0-0a", 'takeover = "auto"\nalone = "go_on"\n')],
