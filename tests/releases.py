@@ -12,10 +12,9 @@ from typing import Final
 
 from broker_trio import __version__
 from broker_trio.ops.lab.base_cache import cache_directory, locked
-from tests.bench import peers
 from tests.fleet.controller import export, run
 from tests.install.environments import ALONE
-from tests.interop.clusters import ServerProcess
+from tests.interop.clusters import Cluster, ServerProcess, Up
 
 COMMITS: Final = {
     "0.4.0": "0a10e2e",
@@ -56,13 +55,11 @@ def switch_to(version: str, server: ServerProcess) -> None:
 
 
 @contextmanager
-def running(
-    version: str, data: Path, *options: str, pair: bool = False
-) -> Iterator[peers.Contender]:
+def running(version: str, data: Path, *options: str, pair: bool = False) -> Iterator[Cluster]:
     """`broker-trio up` of this version, with a single broker or a pair."""
-    python = python_with(version)
-    cluster = peers.start_ours(data, *options, pair=pair, settings=ALONE, python=python)
+    up = Up(data, options if pair else ("--single", *options), python_with(version), ALONE)
+    cluster = up.start()
     try:
         yield cluster
     finally:
-        cluster.stop()
+        up.stop()

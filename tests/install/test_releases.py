@@ -77,7 +77,7 @@ def has_saved_offset(store):
 def take_backup(release, cluster, directory):
     """Run the module of the release's playbook `backup`, with the release's command line."""
     export(COMMITS[release], directory / "source")
-    store = cluster.data / "broker-a-1/store"
+    store = directory / "lost/broker-a-1/store"
     wait_for(lambda: has_saved_offset(store), "the group's offset in its file")
     arguments = {
         "program": str(Path(python_with(release)).with_name("broker-trio")),

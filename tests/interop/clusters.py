@@ -70,6 +70,11 @@ class ServerProcess:
     def running(self) -> bool:
         return self._process is not None and self._process.poll() is None
 
+    @property
+    def exit_code(self) -> int | None:
+        """Of a process that has exited without `stop`."""
+        return None if self._process is None else self._process.poll()
+
     def start(self) -> "ServerProcess":
         assert not self.running
         self.directory.mkdir(parents=True, exist_ok=True)
@@ -214,20 +219,25 @@ def is_routed(nameserver: str, broker: str) -> bool:
 
 @dataclass
 class Up:
-    """`broker-trio up --single --json`: its first line tells where things are. As Apache's cluster
-    here it has no slave."""
+    """`broker-trio up --json`, whose first line tells where things are.
+
+    By default it has no slave, like Apache's cluster here.
+    """
 
     directory: Path
+    options: tuple[str, ...] = ("--single",)
+    python: str = sys.executable
+    environment: dict[str, str] = field(default_factory=dict)
 
     def start(self) -> Cluster:
         self.directory.mkdir(parents=True, exist_ok=True)
         with (self.directory / "up.log").open("ab") as errors:
             self._process = subprocess.Popen(
                 [
-                    sys.executable, "-m", "broker_trio", "up", "--single", "--json",
+                    self.python, "-m", "broker_trio", "up", *self.options, "--json",
                     "--dir", str(self.directory), "--nameserver-port", "0", "--broker-port", "0",
                 ],
-                stdout=subprocess.PIPE, stderr=errors,
+                stdout=subprocess.PIPE, stderr=errors, env=os.environ | self.environment,
             )  # fmt: skip
         try:
             reported = json.loads(self._first_line())
