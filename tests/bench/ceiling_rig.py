@@ -1,4 +1,4 @@
-"""Starts the pairs and runs the Go program in ceiling_load/ for `ceiling.py` and `peaks.py`.
+"""Starts the pairs and runs the Go program in load/ for `ceiling.py` and `peaks.py`.
 
 Pairs are synchronous, with SYNC_FLUSH. Masters have one core, and everything else has another.
 """
@@ -79,7 +79,7 @@ class Pair:
             flags["ca"] = self.access.directory / "ca.pem"
             flags["account"] = f"{secured.USER}:{secured.SECRET}"
             flags["admin"] = f"admin:{self.access.admin_secret}"
-        program = light.loader("ceiling_load")
+        program = light.loader("load")
         return [str(program), *(f"-{name}={value}" for name, value in flags.items())]
 
     def run(self, **flags: object) -> Outcome:
@@ -226,7 +226,7 @@ def prepare(options: argparse.Namespace) -> None:
         sys.exit("go is not installed. See docs/benchmarks/README.md.")
     if len(os.sched_getaffinity(0)) < 2:
         sys.exit("The benchmark needs two cores: one for the master, and one for the rest.")
-    light.loader("ceiling_load")
+    light.loader("load")
     if APACHE in options.sides:
         if reason := peers.missing():
             sys.exit(f"{reason}. See docs/benchmarks/README.md.")

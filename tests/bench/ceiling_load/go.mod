@@ -1,3 +1,0 @@
-module ceiling_load
-
-go 1.24
