@@ -25,8 +25,7 @@ Both tools would split a plain path at its spaces.
 """
 DEPENDENCY_GROUPS: Final = ("dev", "lint", "docs", "browser", "ops", "recipes")
 TOOLS: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "broker-trio-ci")
-NATS: Final = "github.com/nats-io/nats-server/v2@v2.15.3"  # Debian's is too old for the benchmarks.
-GO_OF_RIVALS: Final = "go-nocgo=1.26"  # Debian 12's builds neither NATS nor the benchmark's client.
+RECENT_GO: Final = "go-nocgo=1.26"  # Debian 12's cannot build the benchmarks' load.
 SEAWEEDFS: Final = "seaweedfs=4.18"  # Its options change between releases.
 INOTIFY_LIMIT: Final = Path("/proc/sys/fs/inotify/max_user_instances")
 INOTIFY_ENOUGH: Final = 1024
@@ -49,7 +48,6 @@ PROGRAMS: Final[Mapping[Need, Mapping[str, str]]] = {
     Need.BROWSER: {"chromium": "chromium"},
     Need.EMULATOR: {"qemu-aarch64": "qemu-user"},
     Need.VM: {"qemu-system-x86_64": "qemu-system-x86", "mkfs.xfs": "xfsprogs"},
-    Need.RIVALS: {"redis-server": "redis-server"},
     Need.ROOT: {
         "ip": "iproute2", "nft": "nftables", "systemd-analyze": "systemd", "gpg": "gnupg",
     },
@@ -126,13 +124,10 @@ def provide_uv() -> None:
     run("pip", "install", "-q", "--target", TOOLS / "uv", "uv", **PIN_VARIABLES)
 
 
-def provide_rivals() -> str:
-    """Install NATS and a Go that can build it. Returns a PATH that begins with them."""
-    go = from_conda_forge(GO_OF_RIVALS, TOOLS / "go")
-    nats = TOOLS / "nats/bin"
-    if not (nats / "nats-server").exists():
-        run(go / "go", "install", NATS, GOBIN=str(nats), CGO_ENABLED="0")
-    return os.pathsep.join([str(nats), str(go), os.environ["PATH"]])
+def provide_recent_go() -> str:
+    """Install a Go that builds the benchmarks' load. Returns a PATH that begins with it."""
+    go = from_conda_forge(RECENT_GO, TOOLS / "go")
+    return os.pathsep.join([str(go), os.environ["PATH"]])
 
 
 def provide(needs: Iterable[Need]) -> None:

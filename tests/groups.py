@@ -36,7 +36,7 @@ class Need(Enum):
     BALANCERS = auto()
     BROWSER = auto()
     EMULATOR = auto()
-    RIVALS = auto()
+    RECENT_GO = auto()
     S3 = auto()
     ROOT = auto()
     HOSTS = auto()
@@ -139,7 +139,7 @@ GROUPS: Final = (
           _files("fleet", "debian_13 other_systems newer_python"), workers=2),
     _on_hosts("fleet-drills", 790, "drills"),
     Group("fleet-timed", 740, (*HOSTS, Need.BALANCERS),
-          _files("fleet", "drill_safety no_false_failover pair_balancer failover_benchmark")),
+          _files("fleet", "drill_safety no_false_failover pair_balancer")),
     Group("fleet-recovery", 700, (*HOSTS, Need.S3), _files("fleet", "recovery")),
     Group("fleet-vm", 1200, (*HOSTS, Need.VM), _files("fleet", "vm")),
     Group("fleet-rest", 900, HOSTS, ("tests/fleet/",), workers=2),
@@ -166,7 +166,7 @@ GROUPS: Final = (
     Group("apache-5.4", 30, CLIENTS, _files("interop", "apache_5_4")),
     Group("interop-rest", 300, (*NETWORKS, Need.MICROMAMBA), ("tests/interop/",), workers=2),
     Group("sim-slow", 800, NATIVE, ("tests/sim/",), workers=2),
-    Group("bench", 280, (*CLIENTS, Need.MICROMAMBA, Need.RIVALS, Need.S3),
+    Group("bench", 280, (*CLIENTS, Need.MICROMAMBA, Need.RECENT_GO),
           ("tests/bench/test_smoke.py", "tests/bench/"), workers=2),
     Group("packaging", 250, (*CONDA, Need.EMULATOR), ("tests/install/", "tests/native/"),
           workers=3),

@@ -1,57 +1,79 @@
-"""The comparison runs and every message of it arrives; its speed is judged elsewhere."""
+"""Every benchmark runs, and its loads and watchers notice faults. No speed is judged."""
 
-from contextlib import ExitStack
-from dataclasses import replace
+import math
 
 import pytest
 
-from tests.bench import compare, compare_clients, light, peers
-from tests.interop.cache import give_up
+from tests.bench import command
+from tests.bench.benchmarks import grpc, peaks
+from tests.bench.benchmarks.catalogue import BENCHMARKS
+from tests.bench.harness import go_load
+from tests.bench.harness.run import Run
+from tests.bench.harness.servers import AS_DEPLOYED, OurCluster
+from tests.bench.harness.watchers import quiet_service, watched
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.bench
+QUOTAS = "BROKER_TRIO__QUOTAS__TOPIC_BYTES_PER_S"
 
 
-@pytest.mark.parametrize("group", [name for name in compare.GROUPS if name != "java"])
-def test_the_comparison_runs_and_loses_nothing(group):
-    """A hundredth of the load: nothing fails on either side, and every row has both figures.
-
-    `java` would take minutes for its warm-up. The comparison of clients runs its loads.
-    """
-    if reason := compare.missing(group):
-        give_up(reason)
-    rows = compare.main(["--only", group, "--rounds", "1", "--scale", "0.01"])[group].rows
-    assert min(row.ratio() for row in rows) > 0
+@pytest.fixture
+def run():
+    with Run("test", is_quick=True) as run:
+        yield run
 
 
-@pytest.mark.parametrize("name", ["ours", "nats", "redis"])
-def test_the_light_loader_notices_wrong_responses(tmp_path, name):
-    """An unexpected position, another body and a refusal each fail the load."""
-    if reason := compare.missing("light"):
-        give_up(reason)
-    load = light.Load("Checked", 64, in_flight=2, batch=32)
-    with ExitStack() as stack:
-        server = light.start(name, tmp_path / name, stack)
-        light.run(server, load, 0)
-        with pytest.raises(peers.LoadError, match="position 64"):
-            light.run(server, load, 0)
-        with pytest.raises(peers.LoadError, match="this body was not sent"):
-            light.run(server, replace(load, consume=True, size=127), 0)
-        if name == "redis":
-            host, port = server.broker.split(":")
-            light.output("redis-cli", "-h", host, "-p", port, "SET", "Bad/0", "no stream")
-        with pytest.raises(peers.LoadError, match="refused"):
-            light.run(server, replace(load, stream="Bad/"), 0)
+# `failover` only tabulates two tests of tests/fleet, which run in their own group.
+@pytest.mark.parametrize("name", [name for name in BENCHMARKS if name != "failover"])
+def test_quick_run_loses_no_message_and_has_figures_in_every_row(name):
+    for title, *cells in command.measure(name, is_quick=True).rows:
+        figures = [cell for cell in cells if isinstance(cell, int | float)]
+        assert 0 < max(figures) < math.inf, title
 
 
-def test_clients_are_compared_and_lose_nothing(tmp_path):
-    """Every client of every row has a rate, and no send failed."""
-    if reason := peers.missing():
-        give_up(reason)
-    document = compare_clients.main(["--quick", "--out", str(tmp_path / "clients.json")])
-    assert len(document["results"]) == len(compare_clients.ROWS)
-    for result in document["results"]:
-        assert {"python", "python, asyncio", "java"} <= set(result["per_second"])
-        for one in (each for runs in result["runs"].values() for each in runs):
-            assert one["per_second"] > 0
-            assert one.get("failed", 0) == 0
-            assert one.get("complete", True)
+def test_each_kind_of_peak_is_served_by_a_secured_pair(run):
+    cluster = run.start(OurCluster, is_pair=True, is_secured=True, settings=AS_DEPLOYED)
+    cluster.start_proxy()
+    for peak, flags in peaks.list_peaks(run, cluster, highest_per_s=1_000).items():
+        outcome = go_load.offer(cluster, **flags | {"seconds": 0.5})
+        assert (outcome.in_time if "reconnect" in peak else outcome.received) > 0, peak
+
+
+def test_flood_is_refused_by_its_quota_and_others_are_served(run):
+    cluster = run.start(OurCluster, settings={QUOTAS: "{Flood0 = 100000}"})
+    with quiet_service(cluster) as quiet:
+        flood = go_load.offer(cluster, name="Flood", topics=1, seconds=1)
+        sends = quiet.wait_for_sends(flood.began, flood.ended)
+    assert min(flood.in_time, flood.refused) > 0
+    assert {send.is_acknowledged for send in sends} == {True}
+
+
+def test_refused_send_fails_a_turn_of_either_protocol(run):
+    cluster = run.start(OurCluster, settings={QUOTAS: '{"*" = 10000}'})
+    cluster.start_proxy()
+    with pytest.raises(go_load.LoadError, match=r"refused=[1-9]"):
+        go_load.complete(cluster, seconds=0.2)
+    with pytest.raises(go_load.LoadError, match="SendMessage: status 42900"):
+        go_load.complete(cluster, **grpc.choose_flags(cluster, "push"), seconds=0.2)
+
+
+def test_grpc_load_notices_a_message_that_it_has_not_sent(run):
+    cluster = run.start(OurCluster)
+    cluster.start_proxy()
+    flags = grpc.choose_flags(cluster, "simple")
+    go_load.offer(cluster, name=flags["name"], fanout=0, seconds=0.1)
+    with pytest.raises(go_load.LoadError, match="was not sent"):
+        go_load.complete(cluster, **flags, seconds=0.2)
+
+
+def test_server_that_checks_no_signature_does_not_pass_as_secured(run):
+    with pytest.raises(go_load.LoadError, match="accepts a wrong secret"):
+        go_load.require_signatures(run.start(OurCluster))
+
+
+def test_watcher_of_health_sees_the_loss_of_the_slave(run):
+    cluster = run.start(OurCluster, is_pair=True, settings=AS_DEPLOYED)
+    with watched(cluster) as health:
+        cluster.brokers[1].stop(kill=True)
+        wait_for(lambda: {"in sync", "routes"} <= health.changes, "the changes")
+    assert any(change.startswith("/readyz of the slave") for change in health.changes)

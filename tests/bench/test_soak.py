@@ -14,6 +14,7 @@ from tests.bench.soak.plateau import judge_trends
 from tests.bench.soak.record import Sample, SoakFailed, SoakRecord
 from tests.bench.soak.report import list_lines, save
 from tests.bench.soak.schedule import CYCLE_S
+from tests.bench.soak.servers import require_no_restored_topic
 from tests.bench.soak.verdict import INGREDIENTS, judge_run
 
 HOUR_S = 3_600
@@ -164,6 +165,15 @@ def test_removal_of_divergent_tails_hides_no_other_file(tmp_path):
         (tmp_path / name).touch()
     assert remove_divergent_tails(tmp_path) == 1
     assert sorted(path.name for path in tmp_path.rglob("*.*")) == ["leaked.log", "leaked.tmp"]
+
+
+def test_restored_topic_in_a_log_is_a_finding_and_a_restored_slave_is_not(tmp_path):
+    log = tmp_path / "out.log"
+    log.write_text("level=info event=pair.restored\n")
+    require_no_restored_topic(log)
+    log.write_text("level=warning event=topics.restored topics=['visitor-7']\nlevel=info\n")
+    with pytest.raises(SoakFailed, match="visitor-7"):
+        require_no_restored_topic(log)
 
 
 def test_results_are_saved_and_printed(tmp_path):

@@ -12,6 +12,7 @@ import pytest
 
 from broker_trio.ops.lab.faults import Faults
 from broker_trio.ops.lab.plan import NETWORK, HostCounts
+from tests.fleet.drills import drilled
 from tests.fleet.plays import TOPIC, Fleet, booted, figure
 from tests.interop.driver import Driver
 from tests.waiting import wait_for
@@ -162,6 +163,14 @@ def test_a_master_without_power_is_replaced(pair: Fleet, producer: Driver) -> No
     pair.play("rejoin", pair="broker-a")
     assert pair.master() == other(old)
     pair.lab.execute(old, "systemctl", "is-active", unit("address", old))
+
+
+def test_a_killed_master_is_replaced_without_a_loss(pair: Fleet) -> None:
+    """The drill fails if an acknowledged message is lost, or if two masters have written."""
+    old = pair.master()
+    report = drilled(pair, "kill_master", drill_pair_address=True)
+    assert f"through the pair's address {FLOATING}:" in report["output"]
+    assert pair.master() == other(old)
 
 
 def test_floating_address_expires_when_its_service_stalls(pair: Fleet) -> None:

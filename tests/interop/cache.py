@@ -52,9 +52,9 @@ def apache(script: Path = PEERS) -> Path:
 
 
 def fetch_for(command: str, script: Path = PEERS) -> None:
-    """Fetch the jars of `peers proxy` or `peers grpc-load` while Maven may still ask a DNS server.
+    """Fetch the jars of `peers proxy` while Maven may still ask a DNS server.
 
-    Both commands do that at their first use, and then end because their arguments are missing.
+    The command does that at its first use, and then exits because its arguments are missing.
     """
     done = subprocess.run(
         [apache(script), command],

@@ -104,7 +104,7 @@ func rereadQueue(r reader) {
 
 // waitForConsumers returns how many deliveries of acknowledged messages did not come.
 func waitForConsumers() int64 {
-	const patience = 20 * time.Second // It is longer than a long poll.
+	const patience = 30 * time.Second // It is longer than a long poll.
 	expected := int64(len(sends.latenciesMs()) * *fanout)
 	count, progressed := received.Load(), time.Now()
 	for count < expected && time.Since(progressed) < patience && brokenConnections.Load() == 0 {

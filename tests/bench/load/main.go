@@ -2,7 +2,7 @@
 //
 // Producers with a connection each send single messages to random topics and queues, with the Java
 // client's JSON headers. Push consumers keep one long poll open for each queue. The result is one
-// line of JSON, which `Outcome` in ../ceiling_rig.py describes.
+// line of JSON, which `Outcome` in ../harness/go_load.py describes.
 package main
 
 import (
@@ -20,9 +20,11 @@ import (
 )
 
 var (
-	kind      = flag.String("kind", "sends", "sends, quiet, backlog, timers or reconnects")
+	kind      = flag.String("kind", "sends", "sends, quiet, backlog, timers, reconnects, grpc-simple or grpc-push")
 	broker    = flag.String("broker", "127.0.0.1:10911", "the master")
-	pid       = flag.String("pid", "self", "the master's process, whose CPU time is reported")
+	masterPid = flag.String("master-pid", "", "the master's process, whose CPU time is reported")
+	proxyPid  = flag.String("proxy-pid", "", "the same for the proxy")
+	timeout   = flag.Duration("timeout", 3*time.Second, "of a gRPC call, up to a minute")
 	proxy     = flag.String("proxy", "", "the gRPC proxy through which the producers send")
 	authority = flag.String("ca", "", "the file of the certificate authority, which enables TLS")
 	account   = flag.String("account", "", "USER:SECRET of producers and consumers")
@@ -40,10 +42,14 @@ var (
 
 const queues = 4
 
-func must[T any](value T, err error) T {
+func check(err error) {
 	if err != nil {
 		log.Fatal(err)
 	}
+}
+
+func must[T any](value T, err error) T {
+	check(err)
 	return value
 }
 
@@ -169,6 +175,8 @@ func main() {
 	run, found := map[string]func(){
 		"sends": runSends, "quiet": runQuiet, "backlog": runBacklog,
 		"timers": runTimers, "reconnects": runReconnects,
+		"grpc-simple": func() { runGrpc(grpcConsumer.startSimple) },
+		"grpc-push":   func() { runGrpc(grpcConsumer.startPush) },
 	}[*kind]
 	if !found {
 		log.Fatalf("-kind %s is unknown: see -help", *kind)

@@ -52,7 +52,7 @@ func connectProducers() []sender {
 		if *proxy == "" {
 			senders[index] = must(connect(*account, *linger)).send
 		} else {
-			senders[index] = connectToProxy(index)
+			senders[index] = connectToProxy().send
 		}
 	}
 	return senders

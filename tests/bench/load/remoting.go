@@ -25,12 +25,14 @@ import (
 )
 
 const (
-	pullMessage    = 11
-	createTopic    = 17
-	getMaxOffset   = 30
-	heartbeat      = 34
-	sendMessage    = 310
-	getTopicConfig = 351
+	pullMessage             = 11
+	updateConsumerOffset    = 15
+	createTopic             = 17
+	getMaxOffset            = 30
+	heartbeat               = 34
+	createSubscriptionGroup = 200
+	sendMessage             = 310
+	getTopicConfig          = 351
 )
 
 var (

@@ -73,20 +73,30 @@ func cpuSeconds(process string) float64 {
 	return float64(must(strconv.Atoi(fields[11]))+must(strconv.Atoi(fields[12]))) / 100
 }
 
+// cpuSince returns the CPU time of each watched process, less what it had before.
+func cpuSince(before map[string]float64) map[string]float64 {
+	times := map[string]float64{}
+	for name, process := range map[string]string{"load": "self", "master": *masterPid, "proxy": *proxyPid} {
+		if process != "" {
+			times[name] = cpuSeconds(process) - before[name]
+		}
+	}
+	return times
+}
+
 type run struct {
-	began              time.Time
-	masterCPU, loadCPU float64
+	began time.Time
+	cpu   map[string]float64
 }
 
 func beginRun() run {
-	return run{time.Now(), cpuSeconds(*pid), cpuSeconds("self")}
+	return run{time.Now(), cpuSince(nil)}
 }
 
 func (r run) report(ended time.Time, missing int64) {
 	figures := map[string]any{
 		"began": unixSeconds(r.began), "ended": unixSeconds(ended), "took_s": time.Since(r.began).Seconds(),
-		"master_cpu_s": cpuSeconds(*pid) - r.masterCPU, "load_cpu_s": cpuSeconds("self") - r.loadCPU,
-		"received": received.Load(), "missing": missing, "broken": brokenConnections.Load(),
+		"cpu_s": cpuSince(r.cpu), "received": received.Load(), "missing": missing, "broken": brokenConnections.Load(),
 	}
 	latencies := sends.latenciesMs()
 	slices.Sort(latencies)

@@ -6,13 +6,13 @@ result has been seen.
 
 import json
 import subprocess
+import sys
 
 import trio
 
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.errors import ClientError
 from broker_trio.store.replica import DIVERGENT_DIRECTORY
-from tests.bench.peers import OURS, environment
 from tests.bench.soak.record import SoakFailed
 from tests.bench.soak.schedule import CYCLE_S, KILL_AT_S, SWITCHOVER_AT_S
 
@@ -146,8 +146,9 @@ class Chores:
         words = [str(word) for word in words]
         with trio.move_on_after(STEP_S_MAX):
             done = await trio.run_process(
-                [*OURS, *words, "--json"], stdin=subprocess.DEVNULL, capture_stdout=True,
-                capture_stderr=True, check=False, env=environment(), start_new_session=True,
+                [sys.executable, "-m", "broker_trio", *words, "--json"],
+                stdin=subprocess.DEVNULL, capture_stdout=True,
+                capture_stderr=True, check=False, start_new_session=True,
             )  # fmt: skip
             if done.returncode == 0:
                 return json.loads(done.stdout)

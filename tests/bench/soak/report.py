@@ -7,8 +7,8 @@ from dataclasses import asdict
 from statistics import median
 
 from broker_trio.ops.text import span_text
-from tests.bench.growth_plot import plots
 from tests.bench.soak.plateau import FIGURES
+from tests.bench.soak.plot import plots
 
 PLOT_POINTS = 40
 

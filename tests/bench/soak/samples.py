@@ -9,7 +9,7 @@ import trio
 
 from broker_trio.cli.up.scrape import sum_of
 from broker_trio.ops.http import http_get
-from tests.bench.growth_rig import anonymous_mb
+from tests.bench.harness.machine import memory_mb
 from tests.bench.soak.record import Sample, SoakFailed
 from tests.bench.soak.schedule import SAMPLE_INTERVAL_S
 
@@ -45,20 +45,20 @@ class Sampler:
         while True:
             at_s = round(trio.current_time() - began, 1)
             self._servers.require_running()
-            self._servers.rotate_logs()
-            running = dict(self._servers.running)
-            for server, process in running.items():
-                self._measure(server, process.pid, at_s)
-            for server, process in running.items():
+            self._servers.check_logs()
+            running = {server: process.pid for server, process in self._servers.running.items()}
+            for server, pid in running.items():
+                self._measure(server, pid, at_s)
+            for server, pid in running.items():
                 if server.kind == "broker":
-                    await self._scrape(server, process.pid)
+                    await self._scrape(server, pid)
             await trio.sleep(SAMPLE_INTERVAL_S)
 
     def _measure(self, server, pid, at_s):
         files, disk_mb = measure_directory(server.store)
         descriptors = len(list(Path(f"/proc/{pid}/fd").iterdir()))
         self._record.samples.append(
-            Sample(at_s, server.label, pid, anonymous_mb(pid), descriptors, files, disk_mb)
+            Sample(at_s, server.label, pid, memory_mb(pid), descriptors, files, disk_mb)
         )
         if disk_mb > DISK_MB_MAX:
             raise SoakFailed(f"{server.store} has {disk_mb:,.0f} MB, the limit is {DISK_MB_MAX:,}")

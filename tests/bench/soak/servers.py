@@ -1,19 +1,14 @@
 """Starts, kills and watches a nameserver and a synchronous pair with automatic failover."""
 
-import random
-import secrets
 import shutil
-import subprocess
-import sys
 
 import trio
 
-from broker_trio.cli.up.plan import make_plan, toml_of
-from broker_trio.cli.up.ports import free_block
 from broker_trio.ops.http import http_get
-from tests.bench.peers import begin
+from tests.bench.harness.servers import OurCluster
 from tests.bench.soak.record import SoakFailed
 from tests.bench.soak.schedule import RETENTION_S, SCRUB_INTERVAL_S
+from tests.waiting import async_wait_for
 
 START_S_MAX = 120
 LOG_BYTES_MAX = 8 << 20
@@ -35,61 +30,54 @@ scrub_interval_s = {SCRUB_INTERVAL_S}
 """
 
 
+def require_no_restored_topic(log):
+    """A broker recreates a topic whose entry it has lost, and logs a warning.
+
+    Every topic here is created by a confirmed request, so this one was lost or had been deleted.
+    """
+    for line in log.read_text(errors="replace").splitlines():
+        if "topics.restored" in line:
+            raise SoakFailed(f"{log} reports a restored topic: {line}")
+
+
 class Servers:
-    """The processes of one run, on free ports of the loopback."""
+    """The processes of one run. `running` has those that must be alive, by their plan."""
 
     def __init__(self, directory):
-        entropy = random.Random()
-        self.plan = make_plan(
-            directory, pairs=1, nameservers=1, nameserver_port=0, broker_port=0,
-            free_block=lambda offsets, taken: free_block(offsets, taken, entropy),
-        )  # fmt: skip
-        self.nameserver = self.plan.nameservers[0].address
+        self._cluster = OurCluster(directory, is_pair=True, module="tests.bench.soak.short_hours")
+        self.plan = self._cluster.plan
+        self.nameserver = self._cluster.nameserver.address
         self.survivor, self.victim = self.plan.brokers  # Only the victim is ever killed.
         self.running = {}
-        key = secrets.token_bytes(32)
-        for server in self.plan.processes:
-            server.store.mkdir(parents=True)
-            text = toml_of(server, self.plan.nameservers, new=True)
-            if server.kind == "broker":
-                server.key_link.write_bytes(key)
-                text += BROKER_SETTINGS  # The text ends in the section [replication].
-            server.config.write_text(text)
+        self._processes = dict(zip(self.plan.processes, self._cluster.servers, strict=True))
+        for process in self._cluster.servers:
+            # In a session of its own it does not get the Ctrl-C that ends the run early.
+            process.command.insert(0, "setsid")
+        for broker in self.plan.brokers:  # The file ends in the section [replication].
+            broker.config.write_text(broker.config.read_text() + BROKER_SETTINGS)
 
     async def start(self, server):
-        program = [sys.executable, "-m", "tests.bench.soak.short_hours"]
-        # In a session of its own it does not get the Ctrl-C that ends the run early.
-        self.running[server] = begin(
-            [*program, server.kind, "--config", server.config],
-            server.directory,
-            stdin=subprocess.DEVNULL,
-            start_new_session=True,
-        )
-        with trio.move_on_after(START_S_MAX):
-            while await http_get(server.http, "/livez") is None:
-                self.require_running()
-                await trio.sleep(0.2)
-            return
-        raise SoakFailed(f"{server.label} did not respond within {START_S_MAX} s of its start")
+        self.running[server] = await trio.to_thread.run_sync(self._processes[server].start)
+        await async_wait_for(lambda: http_get(server.http, "/livez"), server.label, START_S_MAX)
 
     def kill(self, server):
-        process = self.running.pop(server)
-        process.kill()
-        process.wait()
+        self.running.pop(server).stop(kill=True)
 
     def kill_all(self):
-        for server in list(self.running):
-            self.kill(server)
+        self.running.clear()
+        self._cluster.kill()
 
     def require_running(self):
         for server, process in self.running.items():
-            if process.poll() is not None:
+            if not process.running:
                 log = server.directory / "out.log"
-                raise SoakFailed(f"{server.label} exited with {process.returncode}: see {log}")
+                raise SoakFailed(f"{server.label} exited with {process.exit_code}: see {log}")
 
-    def rotate_logs(self):
+    def check_logs(self):
+        """Look for findings in each log, and then rotate it if it is large."""
         for server in self.running:
             log = server.directory / "out.log"
+            require_no_restored_topic(log)
             if log.stat().st_size > LOG_BYTES_MAX:
                 shutil.copyfile(log, log.with_suffix(".log.1"))
                 log.write_bytes(b"")  # The server appends, so it goes on at the new end.

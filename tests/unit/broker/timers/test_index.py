@@ -41,7 +41,7 @@ def test_the_index_is_like_a_dict(monkeypatch, seed):
 
 @pytest.mark.medium
 def test_a_timer_takes_less_than_24_bytes():
-    """Even if each has a second of its own. `tests.bench.timers` measures a whole broker."""
+    """Even if each has a second of its own."""
     rng, index = random.Random(1), PendingTimers()
     tracemalloc.start()
     try:

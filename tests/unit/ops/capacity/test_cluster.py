@@ -16,8 +16,8 @@ import pytest
 
 from broker_trio.ops.capacity import safety
 from broker_trio.ops.capacity.load import NAME
-from tests.bench import zones
 from tests.unit.cli.commands import invoke
+from tests.unit.ops.capacity import zones
 from tests.unit.playbooks.playbooks import PLAYBOOKS
 from tests.waiting import wait_for
 

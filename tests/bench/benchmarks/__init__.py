@@ -1,0 +1,1 @@
+"""The benchmarks. Each function that `catalogue.py` lists measures one published table."""

@@ -1,0 +1,20 @@
+"""Lists the benchmarks by the names that the command and the pages' markers use."""
+
+from functools import partial
+
+from tests.bench.benchmarks import client, failover, growth, grpc, lite, peaks, rate, route, store
+
+BENCHMARKS = {
+    "rate": partial(rate.measure_beside_apache, is_secured=False),
+    "rate-secured": partial(rate.measure_beside_apache, is_secured=True),
+    "release": rate.measure_beside_release,
+    "peaks": peaks.measure,
+    "grpc": partial(grpc.measure, is_secured=False),
+    "grpc-secured": partial(grpc.measure, is_secured=True),
+    "client": client.measure,
+    "route": route.measure,
+    "growth": growth.measure,
+    "lite": lite.measure,
+    "store": store.measure,
+    "failover": failover.measure,
+}

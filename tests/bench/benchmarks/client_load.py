@@ -1,0 +1,88 @@
+"""Runs the loads of the Python client, and prints their figures as one line of JSON.
+
+    python client_load.py NAMESERVER trio|asyncio SCALE
+
+An earlier release runs this file too, so it imports only the package's public names.
+"""
+
+import json
+import secrets
+import sys
+import time
+from contextlib import contextmanager
+
+import anyio
+
+from broker_trio import connect
+
+BODY = b"x" * 128
+BATCH = 32
+
+
+@contextmanager
+def timed(figures, load, count):
+    cpu_before, began = time.process_time(), time.perf_counter()
+    yield
+    figures[f"{load}_us"] = 1e6 * (time.process_time() - cpu_before) / count
+    figures[f"{load}_per_s"] = count / (time.perf_counter() - began)
+
+
+async def send(mq, topic, count, *, in_flight, batch=1):
+    calls = iter(range(count // batch))
+
+    async def keep_sending():
+        for _ in calls:
+            if batch == 1:
+                receipt = await mq.send(topic, BODY)
+            else:
+                receipt = (await mq.send_batch(topic, [BODY] * batch))[-1]
+            assert receipt.complete, receipt
+
+    async with anyio.create_task_group() as tasks:
+        for _ in range(in_flight):
+            tasks.start_soon(keep_sending)
+
+
+async def consume_each(messages, count):
+    async for message in messages:
+        async with message:
+            assert message.body == BODY
+        count -= 1
+        if count == 0:
+            break
+    assert count == 0
+
+
+async def consume_batches(messages, count):
+    async for batch in messages.batches(100):
+        async with batch:
+            bodies = [message.body for message in batch]
+        count -= bodies.count(BODY)
+        if count <= 0:
+            break
+    assert count <= 0
+
+
+async def measure(nameserver, scale):
+    topic, figures = f"load-{secrets.token_hex(4)}", {}
+    few, some, many = 100 * scale, 800 * scale, 3_200 * scale
+    async with connect(nameserver) as mq:
+        await send(mq, topic, 500, in_flight=1)  # This creates the topic, and loads all code.
+        with timed(figures, "serial", few):
+            await send(mq, topic, few, in_flight=1)
+        with timed(figures, "concurrent", some):
+            await send(mq, topic, some, in_flight=64)
+        with timed(figures, "send_batch", many):
+            await send(mq, topic, many, in_flight=4, batch=BATCH)
+        stored = 500 + few + some + many
+        # Each consumer reads all messages, so that it pays for none that it only prefetches.
+        for load, consume in (("each", consume_each), ("batches", consume_batches)):
+            async with mq.subscribe(topic, group=f"{topic}-{load}", start="first") as messages:
+                with timed(figures, load, stored):
+                    await consume(messages, stored)
+    return figures
+
+
+if __name__ == "__main__":
+    address, backend, size = sys.argv[1:]
+    json.dump(anyio.run(measure, address, int(size), backend=backend), sys.stdout)

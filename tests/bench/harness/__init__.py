@@ -1,0 +1,1 @@
+"""What all benchmarks share: servers, loads, the warm-up, turns and tables."""

@@ -1,3 +1,0 @@
-module light_load
-
-go 1.22
