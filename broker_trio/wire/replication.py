@@ -523,10 +523,8 @@ def master_proof(key: bytes, challenge: Challenge, hello: Hello) -> bytes:
 
 
 def _proof(key: bytes, role: bytes, challenge: Challenge, hello: Hello) -> bytes:
-    problems = [
-        hello.version, hello.cluster, hello.broker_name, hello.replica_id, hello.store_id
-    ]  # fmt: skip
-    text = cbor.dumps([role, challenge.version, challenge.nonce, hello.nonce, *problems])
+    identity = [hello.version, hello.cluster, hello.broker_name, hello.replica_id, hello.store_id]
+    text = cbor.dumps([role, challenge.version, challenge.nonce, hello.nonce, *identity])
     return hmac.new(key, text, hashlib.sha256).digest()
 
 

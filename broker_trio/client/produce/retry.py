@@ -6,7 +6,8 @@
       at last  one that failed in this send already, after a pause
 
 A broker that fails is suspected for a window of time, twice as long with each failure in a row. At
-its end one send tries the broker, and the others follow if it succeeds.
+its end one send tries the broker, and the others follow if it succeeds. If that send fails
+at once, as with a refused connection, it cost little, so the broker is tried again after `first_s`.
 
 An ordering key goes to the queue with the highest hash of (key, queue). When queues are added or
 removed, only the keys of those queues move; all clients that know the same queues choose alike.
