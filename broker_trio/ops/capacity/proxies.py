@@ -1,14 +1,19 @@
 """Finds the gRPC proxies of a cluster, and reads the CPU time of their workers."""
 
 from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
 
+from broker_trio.client.access.credentials import Credentials
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.model.addresses import is_loopback
+from broker_trio.ops.capacity.load import NAME
 from broker_trio.ops.capacity.readings import WORKER_CPU, MetricsReading
 from broker_trio.ops.capacity.safety import read_metrics
 from broker_trio.ops.connection.identity import CommandIdentity
 from broker_trio.ops.connection.target import ClusterTarget
+from broker_trio.ops.connection.temporary_account import temporary_account
 from broker_trio.ops.doctor.cluster_facts import fetch_proxies, find_http_address
 from broker_trio.ops.errors import Failure
 from broker_trio.proxy import has_packages
@@ -60,6 +65,15 @@ def inspect_proxy(view: ProxyView, *, is_local: bool) -> LoadedProxy:
     elif not has_packages():
         problem = "this installation lacks the packages of the extra proxy"
     return LoadedProxy(view.name, view.address, http_address, problem)
+
+
+def open_account(cluster: Cluster) -> AbstractAsyncContextManager[Credentials | None]:
+    """Return the command's own account, or in place of the cluster identity one for the load."""
+    own = cluster.calls.credentials
+    if own is None or own.user != CLUSTER_USER:
+        return nullcontext(own)
+    rights = [{"topic": NAME, "actions": ["Pub", "Sub"]}, {"group": NAME, "actions": ["Sub"]}]
+    return temporary_account(cluster.admin, NAME, rights)
 
 
 async def read_proxy_metrics(proxy: LoadedProxy, identity: CommandIdentity) -> MetricsReading:

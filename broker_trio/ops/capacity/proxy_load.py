@@ -4,16 +4,19 @@ It calls as the official clients do: each send and each ack is a call, and a cli
 one connection. As in load.py, a send leaves when it is due, and its latency counts from that time.
 """
 
-from contextlib import AsyncExitStack, aclosing
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from itertools import count, cycle, islice
 from typing import Final, final
 
 import trio
 
 from broker_trio.client.access.credentials import Credentials
+from broker_trio.model.addresses import host_of, port_of
 from broker_trio.ops.capacity.load import CONNECT_S, NAME, PRODUCERS, TICK_S, StepMeter
 from broker_trio.ops.capacity.proxies import ProxyFailure
 from broker_trio.ops.capacity.steps import LoadFigures
+from broker_trio.ops.connection.temporary_account import SPREAD_S
 from broker_trio.ops.drill.flood import MESSAGE_BYTES
 from broker_trio.ops.errors import sole_error
 from broker_trio.ops.pace import Pace
@@ -34,9 +37,10 @@ POLL_S: Final = 10
 CALL_S: Final = 15.0
 DRAIN_S: Final = 30.0
 INVISIBLE_S: Final = 3_600  # A message whose ack failed must not return in a later step.
-TOPIC_AGAIN_S: Final = 0.2
+AGAIN_S: Final = 2.0  # Slow enough that refused sign-ins raise no alert.
 JOURNAL_BYTES: Final = 640  # A pop and an ack add less than this to the commit log.
 RESOURCE: Final = pb.Resource(name=NAME)
+SERVED: Final = (StatusCode.OK, StatusCode.MESSAGE_NOT_FOUND)
 TOO_SLOW: Final = frozenset(
     {
         StatusCode.TOO_MANY_REQUESTS,
@@ -118,42 +122,60 @@ class ProxyLoad:
     def _unread(self) -> int:
         return max(self._meter.acknowledged - self._consumed, 0)
 
+    async def wait_until_served(self) -> None:
+        """Wait for the proxy outside any step's time. Raises `ProxyFailure`."""
+        async with self._open_clients():
+            pass
+
     async def run_step(self, rate: int, seconds: float) -> LoadFigures:
         """Send at most `rate * seconds` messages. Raises `ProxyFailure`."""
+        async with self._open_clients() as clients:
+            self._reset(rate)
+            return await self._exchange(clients, rate, seconds)
+
+    @asynccontextmanager
+    async def _open_clients(self) -> AsyncIterator[list[LoadClient]]:
+        """Yield the consumers and then the producers."""
         try:
             async with AsyncExitStack() as stack:
-                with trio.fail_after(CONNECT_S):
-                    clients = [await self._open(stack, n) for n in range(CONSUMERS + PRODUCERS)]
-                for consumer in clients[:CONSUMERS]:
-                    await self._start_group(consumer)
-                self._reset(rate)
-                figures = await self._exchange(clients, rate, seconds)
+                yield [await self._open(stack, n) for n in range(CONSUMERS + PRODUCERS)]
         except* (*BROKEN, trio.TooSlowError, ProxyFailure) as errors:
             error = sole_error(errors)
             if isinstance(error, ProxyFailure):
                 raise ProxyFailure(str(error)) from error
             raise ProxyFailure(f"a connection to {self._address} failed: {error!r}") from error
-        return figures
 
     async def _open(self, stack: AsyncExitStack, number: int) -> LoadClient:
-        stream = await stack.enter_async_context(aclosing(await self._connect(self._address)))
+        """Connect until a worker knows the new topic and account. Each learns them by itself."""
         response_bytes_max = RESPONSE_BYTES_MAX + RECEIVED_MAX * len(self._body)
-        connection = ProxyConnection(stream, self._address, response_bytes_max)
-        return LoadClient(connection, f"{NAME}@{number}", self._account)
+        method, request = self._build_first_call(is_consumer=number < CONSUMERS)
+        deadline = trio.current_time() + SPREAD_S
+        while True:
+            with trio.fail_after(CONNECT_S):
+                stream = await self._connect(self._address)
+                await stack.enter_async_context(aclosing(stream))
+                connection = ProxyConnection(stream, self._address, response_bytes_max)
+                client = LoadClient(connection, f"{NAME}@{number}", self._account)
+                status = (await connection.call(method, client.build_metadata(), request))[0].status
+            if status.code in SERVED:
+                return client
+            if trio.current_time() > deadline:
+                raise self._build_failure(method, status)
+            await trio.sleep(AGAIN_S)
 
-    async def _start_group(self, consumer: LoadClient) -> None:
-        """Receive until the proxy knows the new topic. A group starts at its first receive."""
-        problem = "no response"
-        with trio.move_on_after(CONNECT_S):
-            while True:
-                first, *_ = await consumer.connection.call(
-                    "ReceiveMessage", consumer.build_metadata(), build_receive(0)
-                )
-                if first.status.code in (StatusCode.OK, StatusCode.MESSAGE_NOT_FOUND):
-                    return
-                problem = f"status {first.status.code}: {first.status.message}"
-                await trio.sleep(TOPIC_AGAIN_S)
-        raise ProxyFailure(f"ReceiveMessage at {self._address} got {problem}")
+    def _build_first_call(self, *, is_consumer: bool) -> tuple[str, Proto]:
+        if is_consumer:  # A new group gets only the messages that follow its first receive.
+            return "ReceiveMessage", build_receive(poll_s=0)
+        request = pb.QueryRouteRequest(topic=RESOURCE)
+        request.endpoints.addresses.add(
+            host=host_of(self._address), port=int(port_of(self._address))
+        )
+        return "QueryRoute", request
+
+    def _build_failure(self, method: str, status: Proto) -> ProxyFailure:
+        return ProxyFailure(
+            f"{method} at {self._address} got status {status.code}: {status.message}"
+        )
 
     async def _exchange(self, clients: list[LoadClient], rate: int, seconds: float) -> LoadFigures:
         async with trio.open_nursery() as nursery:
@@ -211,10 +233,8 @@ class ProxyLoad:
         status = responses[0].status
         if status.code in TOO_SLOW:
             self._meter.failed += 1
-        elif status.code not in (StatusCode.OK, StatusCode.MESSAGE_NOT_FOUND):
-            raise ProxyFailure(
-                f"{call.method} at {self._address} got status {status.code}: {status.message}"
-            )
+        elif status.code not in SERVED:
+            raise self._build_failure(call.method, status)
         if call.method == "SendMessage":
             self._meter.acknowledged += status.code == StatusCode.OK
             self._meter.latency.add(trio.current_time() - self._due.pop(call))

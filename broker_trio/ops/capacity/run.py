@@ -25,6 +25,7 @@ from broker_trio.ops.capacity.proxies import (
     LoadedProxy,
     ProxyFailure,
     find_proxies,
+    open_account,
     read_proxy_metrics,
 )
 from broker_trio.ops.capacity.readings import (
@@ -177,16 +178,12 @@ class CapacityRun:
         # It needs the packages of the extra proxy, without which pairs can still be measured.
         from broker_trio.ops.capacity.proxy_load import ProxyLoad  # noqa: PLC0415
 
-        load = ProxyLoad(
-            self._target.connecting,
-            proxy.address,
-            cluster.calls.credentials,
-            options.size,
-            options.p99_ms_max,
-        )
-        take_step = partial(self._take_proxy_step, cluster, pair, proxy, load)
-        async with self._prepare(cluster, pair):
+        async with self._prepare(cluster, pair), open_account(cluster) as account:
+            connect = self._target.connecting
+            load = ProxyLoad(connect, proxy.address, account, options.size, options.p99_ms_max)
+            take_step = partial(self._take_proxy_step, cluster, pair, proxy, load)
             try:
+                await load.wait_until_served()
                 search.ended_by = await self._search(f"proxy {proxy.name}", search, load, take_step)
             except ProxyFailure as error:
                 measurement.problem = str(error)

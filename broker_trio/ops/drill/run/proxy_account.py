@@ -2,7 +2,6 @@
 
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
-from secrets import token_hex
 from typing import Final
 
 import trio
@@ -10,14 +9,13 @@ import trio
 from broker_trio.client.access.credentials import Credentials
 from broker_trio.client.admin.admin import Admin
 from broker_trio.client.connect import Client
-from broker_trio.client.options import Options
+from broker_trio.ops.connection.temporary_account import SPREAD_S, temporary_account
 from broker_trio.ops.drill.records import DrillRun
 from broker_trio.ops.drill.run.observer import plan_of
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.ledger.through_client import proxy_sender
 
 ACCOUNT: Final = "broker-trio-drill"
-SPREAD_S: Final = 40.0
 AGAIN_S: Final = 2.0
 
 
@@ -30,16 +28,10 @@ async def proxy_account(
         await _wait_until_known(mq, run, None)
         yield None
         return
-    secret = token_hex(24)
     rights = [{"topic": run.topic, "actions": ["Pub"]}]
-    await admin.accounts.apply([{"name": ACCOUNT, "secret": secret, "allow": rights}])
-    try:
-        account = Credentials(Options(user=ACCOUNT, secret=secret))
+    async with temporary_account(admin, ACCOUNT, rights) as account:
         await _wait_until_known(mq, run, account)
         yield account
-    finally:
-        with trio.move_on_after(SPREAD_S, shield=True):
-            await admin.accounts.delete(ACCOUNT)
 
 
 async def _wait_until_known(mq: Client, run: DrillRun, account: Credentials | None) -> None:

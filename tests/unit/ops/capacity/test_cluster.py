@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.ops.capacity import safety
 from broker_trio.ops.capacity.load import NAME
 from tests.unit.cli.commands import invoke
@@ -169,6 +170,16 @@ def test_proxy_is_sized_within_the_bytes_that_its_pair_has_left(cluster):
     sizing = proxy["sizing"]
     assert (sizing["workers"], sizing["rate"], sizing["is_extrapolated"]) == (2, 50_000, True)
     assert 50 < sizing["cpu_us_per_message"] < 20_000
+
+
+def test_cluster_identity_measures_a_proxy_with_an_account_that_it_deletes(cluster, monkeypatch):
+    """The playbook runs with this identity, which proxies refuse."""
+    secret_file = str(cluster.directory / "secure/inner.secret")
+    monkeypatch.setitem(cluster.variables, "BROKER_TRIO_USER", CLUSTER_USER)
+    monkeypatch.setitem(cluster.variables, "BROKER_TRIO_SECRET_FILE", secret_file)
+    (proxy,) = cluster.json(*WITH_PROXY, PATIENT, "--max-seconds=2")["proxies"]
+    assert (proxy["capacity"], proxy["problem"]) == (250, None)
+    assert NAME not in cluster.run("account", "list").stdout
 
 
 def test_unmeasured_proxy_fails_only_a_command_that_asks_about_proxies(cluster):

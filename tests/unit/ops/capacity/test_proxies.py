@@ -1,10 +1,12 @@
 """A proxy's workers are sized from its CPU time, under a load that is consumed to its end."""
 
+from unittest.mock import Mock
+
 import pytest
 from msgspec.structs import replace
 
 from broker_trio.ops.capacity.load import NAME
-from broker_trio.ops.capacity.proxies import LoadedProxy, ProxyFailure, inspect_proxy
+from broker_trio.ops.capacity.proxies import LoadedProxy, ProxyFailure, inspect_proxy, open_account
 from broker_trio.ops.capacity.proxy_load import ProxyLoad
 from broker_trio.ops.capacity.proxy_report import describe_proxy, evaluate_proxy, proxy_tree
 from broker_trio.ops.capacity.readings import WORKER_CPU, compare_proxy_readings, read_page
@@ -83,6 +85,14 @@ def test_proxy_that_cannot_be_observed_is_left_out_with_the_reason(change, probl
     view = ProxyView("p", "edge:8081", http_address="0.0.0.0:8083")
     assert inspect_proxy(view, is_local=False) == LoadedProxy("p", "edge:8081", "edge:8083")
     assert problem in inspect_proxy(replace(view, **change), is_local=False).problem
+
+
+@pytest.mark.parametrize("own", [None, Mock(user="operator")], ids=["unsigned", "operator"])
+async def test_no_account_is_created_where_the_own_one_serves(own):
+    cluster = Mock(calls=Mock(credentials=own))
+    async with open_account(cluster) as account:
+        assert account is own
+    assert not cluster.admin.mock_calls
 
 
 def make_load(rocketmq, size=16):
