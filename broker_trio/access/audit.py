@@ -1,6 +1,10 @@
 """Counts the gate's decisions, notes the would-be denials, and logs the refusals.
 
-    audit.refused   the first refusal of an account at an address, then one line a minute
+A *would-be denial* is a request that the mode `enforcing` refuses. It is noted under `permissive`
+too, so that `account gaps` can list the missing rights before they are enforced.
+
+The first refusal of an account at a host is logged at once, as `audit.refused`. Further ones are
+summed up in one line a minute.
 
 Unauthenticated clients choose the names here, so every table and every text has a limit.
 """
@@ -21,7 +25,7 @@ from broker_trio.wire.access.reports import WouldBeDenial
 FailureCause = Literal["account", "signature", "right", "plaintext"]
 
 DENIALS_MAX: Final = 1_000
-REFUSED_MAX: Final = 200  # accounts and addresses with lines of their own; the others share one
+REFUSED_MAX: Final = 200  # (account, host) pairs with log lines of their own; the rest share one
 REPEAT_S: Final = 60.0
 
 log = structlog.get_logger("audit")
@@ -44,7 +48,7 @@ class AccessAudit:
         self._refused: dict[tuple[str, str], tuple[float, int, WouldBeDenial]] = {}
 
     def denials(self) -> list[WouldBeDenial]:
-        """Those of the last day."""
+        """Return the would-be denials of the last 24 hours."""
         since_ms = self._clock.wall_ms() - DAY_MS
         return [denial for denial in self._denials.values() if denial.last_ms > since_ms]
 
@@ -80,7 +84,7 @@ class AccessAudit:
             self._say(key, 1, denial)
 
     def repeat(self) -> None:
-        """Write the lines that have waited for a minute."""
+        """Log the number of further refusals of each sender whose last line is a minute old."""
         for key, (logged_at, unlogged, denial) in list(self._refused.items()):
             if self._clock.monotonic() - logged_at >= REPEAT_S:
                 del self._refused[key]

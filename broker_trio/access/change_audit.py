@@ -20,7 +20,7 @@ from broker_trio.timeline.lines import limit_event
 from broker_trio.timeline.recorder import EventRecorder
 from broker_trio.wire.events import OPERATION, ServerEvent
 
-NAMES_MAX: Final = 20  # in one line
+NAMES_MAX: Final = 20  # names in one log line
 NAMING_FIELDS: Final[tuple[str, ...]] = (
     "username",
     "subject",
@@ -45,7 +45,7 @@ VERBS: Final = {
     RequestCode.PAUSE_GROUP: "pause",
     RequestCode.RESUME_GROUP: "resume",
 }
-"""Any other request is described by the words of its code."""
+"""The verb for each request in the timeline. Other requests use the name of their code."""
 SETTERS: Final = frozenset(
     {
         RequestCode.UPDATE_AND_CREATE_TOPIC,
@@ -66,8 +66,11 @@ SETTERS: Final = frozenset(
         RequestCode.AUTH_UPDATE_ACL,
     }
 )
-"""Their handlers note all that they change. Applications and playbooks repeat them, so one without
-a change goes only to the audit log: it would push real changes out of the timeline."""
+"""Requests that enter the timeline only if they change something or fail.
+
+Applications and playbooks repeat them, and the repetitions would push real changes out of the
+timeline. The audit log gets them all. Their handlers must note every change.
+"""
 
 log = structlog.get_logger("audit")
 
@@ -138,7 +141,10 @@ class ChangeAudit:
 
 
 def identify_sender(request: Request) -> tuple[str, str]:
-    """Return the proven account, and the operator whom a tool with the cluster secret names."""
+    """Return the sender's authenticated account, and the operator for whom it claims to act.
+
+    Only a sender with the cluster secret can name an operator. An unknown name is "".
+    """
     if request.caller is None:
         return "", ""
     sender = sender_of(request)

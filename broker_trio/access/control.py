@@ -35,7 +35,7 @@ TIDY_S: Final = 5.0
 
 
 class AccessSettings(Protocol):
-    """What the settings of both servers have in common."""
+    """The settings that access control reads, which brokers and nameservers both have."""
 
     @property
     def auth(self) -> AuthSection: ...
@@ -114,7 +114,10 @@ class AccessControl:
         return RemotingClient(connect, sign=self.cluster_identity.sign, on_disconnect=on_disconnect)
 
     def load(self, accounts: Sequence[Account], *, is_new: bool = False) -> None:
-        """Read the table, and add `accounts`. `is_new`: the cluster has none."""
+        """Read the table, and add `accounts`.
+
+        `is_new` says that the cluster has no accounts yet, so this server need not wait for them.
+        """
         if self.gate is None:
             return
         self.file.load()
@@ -125,7 +128,10 @@ class AccessControl:
         self._spreading.note_if_alone()
 
     async def start(self, nursery: trio.Nursery) -> None:
-        """Catch up with the nameservers, and go on doing so. The data directory must be locked."""
+        """Fetch the nameservers' accounts, and start the tasks that keep the table current.
+
+        The data directory must be locked.
+        """
         if self.gate is None:
             return
         nursery.start_soon(self.cluster_identity.watch)

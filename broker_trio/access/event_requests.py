@@ -20,7 +20,7 @@ from broker_trio.wire.events import (
     ServerEvent,
 )
 
-PAGE_BYTES: Final = 128 << 10  # A page ends behind so many bytes, to keep its task step short.
+PAGE_BYTES: Final = 128 << 10  # A page ends once it has this size, to keep its task step short.
 READERS: Final = rights.by_handler(
     "for each event, `Get` on the cluster or on all its topics and groups; an administrator "
     "where only one could make the change"

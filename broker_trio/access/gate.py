@@ -3,7 +3,7 @@
     request ─▶ signed in? ─▶ rights by header and body? ─▶ handler ─▶ rights by the stored record?
                    └─ no ───────────┴─ no ─▶ served under `permissive`, else refused ◀─ no ─┘
 
-Whoever is not signed in is told "not allowed" and nothing else, after a second. A server
+A refused sign-in gets only "not allowed", a second late to slow down guessing. A server
 without accounts has no gate.
 """
 
@@ -56,16 +56,17 @@ from broker_trio.wire.sends.burst import DecodedSend
 
 NOT_ALLOWED: Final = "not allowed"
 FAILURE_WAIT_S: Final = 1.0
-FAILURES_MAX: Final = 10  # in a row; then the connection is closed behind the last response
-IGNORED_MAX: Final = 1_000  # requests that follow meanwhile; then it is closed at once
+FAILURES_MAX: Final = 10  # failed sign-ins in a row; the connection closes after the last response
+IGNORED_MAX: Final = 1_000  # failed and ignored requests at which the connection closes at once
 LAST_RESPONSE_S: Final = 0.1
-PERMITTED_TOPICS_MAX: Final = 64  # A connection remembers its right to send to so many.
+PERMITTED_TOPICS_MAX: Final = 64  # topics for which one connection's right to send is cached
 UNKNOWN_CHARS_SHOWN: Final = 3
 ALWAYS_ENFORCED: Final = frozenset(
     {RequestCode.ACCOUNTS, *(code for code in RequestCode if code.name.startswith("AUTH_"))}
 )
-"""Refused under `permissive` too, or an unauthenticated client could make an account that outlasts
-that mode.
+"""Requests whose rights are enforced under `permissive` too.
+
+Otherwise an unauthenticated client could create an account that outlasts that mode.
 """
 
 
@@ -121,7 +122,7 @@ class RequestSender:
         return not self.is_enforced or self._gate.allows(self, [need])
 
     def _refresh(self) -> None:
-        """Follow a change of the account since the request came."""
+        """Reload the account, which may have changed or been revoked since the request came."""
         if self.account is None:
             return
         active = self._gate.judge.active(self.account.name)
@@ -136,7 +137,7 @@ class RequestSender:
 
 @dataclass(slots=True)
 class _SendPermit:
-    """What is known of the sender of a connection's bursts, until its account changes."""
+    """Caches a connection's sender and its permitted topics, until the account changes."""
 
     sender: RequestSender
     active: ActiveAccount
@@ -147,7 +148,11 @@ class _SendPermit:
 
 @final
 class AccessGate:
-    """The checks of one server, whose mode is `permissive` or `enforcing`."""
+    """Authenticates and authorises the requests of one server.
+
+    Under `enforcing` a request that fails is refused. Under `permissive` it is noted and served,
+    unless its code is in `ALWAYS_ENFORCED`.
+    """
 
     def __init__(
         self,
@@ -171,7 +176,7 @@ class AccessGate:
     def check_request(
         self, request: Request, route: Route[Any]
     ) -> Response | Parked | Later | None:
-        """Return None to let the request in, and else what takes the place of its handler."""
+        """Return None if the handler may run, or else the result to use in its place."""
         command = request.command
         session = request.session
         if self._failures and self._failures.get(session.id, 0) >= FAILURES_MAX:
@@ -180,7 +185,8 @@ class AccessGate:
         sender = self._sign_in(command, session)
         sender.is_enforced = is_enforced
         request.caller = sender
-        # Anybody could put an unsigned request between two guesses.
+        # Only a signed request resets the failures. Otherwise a client could guess secrets without
+        # limit, by putting an anonymous request between two guesses.
         if sender.account is not None and sender.claimed:
             self._failures.pop(session.id, None)
         if self._file.met_day is None and is_enforced and sender.claimed != CLUSTER_USER:
@@ -192,9 +198,10 @@ class AccessGate:
         return None
 
     def identify_forwarded(self, request: Request) -> None:
-        """Give its caller to a request that the other replica has let in.
+        """Set `request.caller` for a request that the other replica has checked and forwarded.
 
-        Only the stored record is left to judge, by the client's own account and address.
+        The handler may still have to check the topic of a stored message. It does so against the
+        client's own account and address.
         """
         sender = self._claimant(request.command, request.session)
         active = self.judge.active(sender.claimed or ANONYMOUS)
@@ -258,7 +265,10 @@ class AccessGate:
     def sender_by(
         self, user: str, is_proven: Callable[[Secret], bool], peer: str, is_tls: bool
     ) -> RequestSender:
-        """The sender of a request in another protocol, which has its own proof of a secret."""
+        """Authenticate the sender of a request in another protocol, such as HTTP.
+
+        `is_proven` returns whether the request proves that its sender knows the given secret.
+        """
         sender = RequestSender(self, user, peer)
         active = self.judge.active(user or ANONYMOUS)
         sender.secret = (
@@ -305,14 +315,17 @@ class AccessGate:
         return False
 
     def _format_sender(self, sender: RequestSender) -> str:
-        """The sender's name for logs. An unknown one is cut: it may be a swapped secret."""
+        """Return the sender's name for logs.
+
+        A long unknown name is cut short, because the client may have swapped name and secret.
+        """
         name = sender.claimed
         if len(name) < SECRET_CHARS_MIN or name == CLUSTER_USER or self._file.table.get(name):
             return name
         return f"{name[:UNKNOWN_CHARS_SHOWN]}…"
 
     def admit(self, sender: RequestSender, count: int) -> None:
-        """Count requests with the sender's `needs`. Raises `Refused` as `decide` does."""
+        """Check and count `count` requests with the sender's `needs`. Raises as `decide` does."""
         self._count_requests(sender, count, is_allowed=self.decide(sender, sender.needs, count))
 
     def _count_requests(self, sender: RequestSender, count: int, *, is_allowed: bool) -> None:
@@ -360,7 +373,7 @@ class AccessGate:
         return sender
 
     def _believe(self, sender: RequestSender, active: ActiveAccount | None, is_tls: bool) -> None:
-        """Give the sender its account, or the cause why it has none."""
+        """Set `sender.account` if the sign-in is valid. Otherwise `sender.cause` says why not."""
         if active is None:
             return
         if not sender.claimed and not allows_anything(active.account.entries, host_of(sender.peer)):

@@ -13,7 +13,7 @@ from broker_trio.wire.access.rights import CLUSTER_WORK
 from broker_trio.wire.access.signing import SigningKey
 
 DECISIONS_MAX: Final = 10_000
-RESOURCE_CHARS_MAX: Final = 300  # longer ones name nothing that exists, and are not remembered
+RESOURCE_CHARS_MAX: Final = 300  # A longer resource cannot exist, so its decision is not cached.
 
 Keys = Sequence[tuple[Secret, SigningKey]]
 _CLUSTER_ACCOUNT: Final = Account(CLUSTER_USER, type="Super", sees_secrets=True)
@@ -29,7 +29,10 @@ class ActiveAccount(NamedTuple):
 
 @final
 class RightsJudge:
-    """Remembers keys and decisions until the table changes, but never a signature."""
+    """Looks up enabled accounts and checks their rights.
+
+    Keys and decisions are cached until the table changes. Signatures are never cached.
+    """
 
     def __init__(self, table: AccountTable, identity: SigningFile) -> None:
         self._table = table
@@ -79,7 +82,11 @@ class RightsJudge:
 
 
 def signed_with(keys: Keys, fields: bytes, body: bytes, signature: bytes) -> Secret | None:
-    """The secret that made the signature. A failure takes as long with two keys as with none."""
+    """Return the secret that made the signature, or None.
+
+    A failure computes at least two signatures, so its timing does not reveal whether the account
+    exists.
+    """
     for secret, key in keys:
         if compare_digest(key.signature(fields, body), signature):
             return secret

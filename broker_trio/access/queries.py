@@ -26,7 +26,10 @@ from broker_trio.wire.bodies.coding.codec import decode_request, encode_body
 
 
 def respond_to_query(table: AccountTable, mode: str, request: Request, _header: None) -> Response:
-    """Without accounts the sender is nobody and may do everything."""
+    """Describe an account, and test one of its rights if the query names one.
+
+    While accounts are disabled, the sender has no name and every right.
+    """
     command = request.command
     session = request.session
     query = AccessQuery()

@@ -21,7 +21,9 @@ log = structlog.get_logger("access")
 
 @final
 class SigningFile:
-    """The first secret signs, and all are in `keys`. Without a path nothing is signed.
+    """Holds the secrets of one file, and signs requests with the first of them.
+
+    `keys` has all secrets, for checking signatures. Without a path nothing is signed.
 
     Raises `ConfigError` if the file is unusable at the start; later the last good one stays in use.
     """
@@ -43,7 +45,7 @@ class SigningFile:
         return [known_as(secret.reveal().encode()) for secret, _ in self.keys]
 
     async def watch(self) -> None:
-        """Follow the file until cancelled."""
+        """Reload the file every `RELOAD_S`, until cancelled."""
         problem = ""
         if not self._path:
             await trio.sleep_forever()

@@ -35,15 +35,19 @@ from broker_trio.wire.frames.command import Command
 INTERVAL_S: Final = 4.0  # two hops then take less than ten seconds
 RETRY_S: Final = 1.0
 CALL_S: Final = 3.0
-WAIT_S: Final = 1.0  # the longest that a change waits for the nameservers, before and after
-ROWS_AT_ONCE: Final = 500  # a response takes no further bucket, so that merging it is short
+WAIT_S: Final = 1.0  # A change waits this long for the nameservers, before and after it is made.
+# A response with this many rows gets no further bucket, to merge quickly.
+ROWS_AT_ONCE: Final = 500
 
 log = structlog.get_logger("access")
 
 
 @final
 class TablePeer:
-    """A nameserver. `done` is set at the end of the next exchange that begins."""
+    """The state of the exchanges with one nameserver.
+
+    `done` is set at the end of the next exchange that begins.
+    """
 
     def __init__(self, address: str) -> None:
         self.address = address
@@ -55,7 +59,7 @@ class TablePeer:
 
 @final
 class Spreading:
-    """Asks the nameservers, and responds if this server is one."""
+    """Exchanges accounts with the nameservers. On a nameserver it also serves exchanges."""
 
     def __init__(self, file: AccountFile, peers: Iterable[str], *, is_nameserver: bool) -> None:
         self._file = file
@@ -72,7 +76,8 @@ class Spreading:
     async def run(self, client: RemotingClient) -> None:
         """Keep exchanging the accounts with every peer.
 
-        `client` must be its own: a registration ends with the connection that it came by.
+        `client` must not be shared with the registrar. An exchange that times out drops its
+        connection, and a nameserver forgets a broker whose connection closes.
         """
         async with client, trio.open_nursery() as nursery:
             for peer in self._peers:
@@ -125,7 +130,8 @@ class Spreading:
             sent = lacking
             ours = self._table.rows(response.whole)
             lacking = [row.data for row in ours if row.data not in theirs]
-            # Tables stay different while only one of two clocks says that a deletion is old.
+            # Stop as well when a round makes no progress. The tables cannot become equal while only
+            # one server's clock says that a deletion has expired.
             if response.buckets == self._table.digests or not (has_learnt or lacking != sent):
                 peer.has_no_table = self._is_nameserver and not response.is_complete
                 return
@@ -162,7 +168,10 @@ class Spreading:
 async def _ask(
     client: RemotingClient, address: str, request: TableExchange
 ) -> TableExchange | None:
-    """None from a nameserver without accounts. The header is JSON, which Apache's can read."""
+    """Send one ACCOUNTS request. Return None if the nameserver does not support accounts.
+
+    The header is JSON, so that Apache's nameserver can read it.
+    """
     command = Command(RequestCode.ACCOUNTS, body=encode_exchange(request))
     with trio.move_on_after(CALL_S):
         response = await client.call(address, command)

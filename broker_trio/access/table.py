@@ -1,8 +1,8 @@
 """Holds all accounts of a cluster in a table that merges with others in any order. Does no I/O.
 
-Each account and each entry of a policy is a row with a stamp. A deletion is a row as well, so that
-an older table cannot bring back what was deleted. Rows lie in buckets with a digest each, so that
-two servers send each other only the buckets that differ.
+Each account and each entry of a policy is a *row* with a timestamp. A deletion is a row as well (a
+tombstone), so that an older table cannot bring back what was deleted. Rows are hashed into
+*buckets* with a digest each, so that two servers send each other only the buckets that differ.
 """
 
 from collections.abc import Iterable, Mapping
@@ -59,7 +59,7 @@ class AccountTable:
         return msgspec.structs.replace(account, entries=tuple(map(entries.get, sorted(entries))))
 
     def put(self, account: Account, now_ms: int) -> bool:
-        """Make the account so, with exactly its entries; whether that is a change.
+        """Create or replace an account and all its entries. Return whether anything changed.
 
         Raises `ValueError`, with a text for the user, and changes nothing then.
         """
@@ -78,11 +78,14 @@ class AccountTable:
         return self.merge(self._changes(dict.fromkeys(keys), now_ms))
 
     def seed(self, account: Account) -> None:
-        """Add an account by rows that are equal in every server and lose against any change."""
+        """Add an initial account.
+
+        Its rows have the timestamp 0, so they are equal on all servers, and any change wins.
+        """
         self.merge(make_row(key, value, 0, 0) for key, value in _values_of(account).items())
 
     def merge(self, rows: Iterable[AccountRow]) -> bool:
-        """Take the rows that win against ours; whether any did. Raises `TooLarge`."""
+        """Adopt the rows that supersede ours, and return whether any did. Raises `TooLarge`."""
         before = self.version
         for row in rows:
             known = self._row(row.key)
@@ -158,7 +161,7 @@ class AccountTable:
 
 
 def _bucket_of(key: RowKey) -> int:
-    """The rows of an account share a bucket, so that no Allow arrives before its Deny."""
+    """Return a row's bucket. An account's rows share one, so no Allow arrives before its Deny."""
     return sha256(key[0].encode()).digest()[0] % BUCKETS
 
 

@@ -1,8 +1,8 @@
 """Keeps the table of accounts in `accounts.cbor`, which only the server's own user can read.
 
-A file that is damaged is not believed. Neither is one whose table has met no other for as long as
-deletions are kept, since it may hold accounts that the others have deleted and forgotten. The
-server then gets the table as a new one does.
+A damaged file is set aside as `accounts.cbor.refused`. So is a file that has not been synchronised
+with another server for `DELETIONS_KEPT_MS`: it may hold accounts that the others have deleted and
+forgotten. The server then fetches the table as a new server does.
 """
 
 from typing import Final, final
@@ -30,9 +30,10 @@ class SavedAccounts(msgspec.Struct, frozen=True):
 
 @final
 class AccountFile:
-    """The table with the day, counted from 1970, on which it last was the cluster's.
+    """Loads and saves the table of accounts. Without a disk, the table is in memory only.
 
-    Without a disk it is kept in memory only.
+    `met_day` is the day, counted from 1970, on which the table was last known to be the cluster's.
+    It is None until the server has the cluster's accounts.
     """
 
     def __init__(self, disk: Disk | None, clock: Clock) -> None:

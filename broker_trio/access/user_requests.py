@@ -49,10 +49,13 @@ from broker_trio.wire.access.users import (
 from broker_trio.wire.bodies.coding.codec import decode_request
 from broker_trio.wire.frames.command import Serialize
 
-LISTED_AT_ONCE: Final = 20  # accounts; then other requests go first
+LISTED_AT_ONCE: Final = 20  # accounts listed in one task step
 
 Edit = Callable[[Request, Any, Account | None], Account | None]
-"""From a request, its header and the present account to the wanted one. Raises `ValueError`."""
+"""Computes the new account from a request, its header and the present account.
+
+None stands for no account. Raises `ValueError`.
+"""
 
 
 @final
@@ -143,7 +146,7 @@ class UserRequests:
 def _note_change(
     notes: ChangeNotes, name: str, *, before: Account | None, after: Account | None
 ) -> None:
-    """Of a secret, note only that it is another one."""
+    """Note an account's values before and after a change, without revealing a secret."""
     old = _describe_account(before)
     new = _describe_account(after)
     if before is not None and after is not None and before.secret != after.secret:
@@ -238,7 +241,11 @@ def _sees_secrets(request: Request) -> bool:
 
 
 def _user_text(with_secrets: bool, account: Account) -> bytes:
-    """A hidden password is left out: the dashboard would take an empty or masked one as typed."""
+    """Encode an account as Apache's `UserInfo`.
+
+    A hidden password is left out, because Apache's dashboard would take an empty or masked one for
+    the real password.
+    """
     secret = account.secret
     old = account.old_secret
     info = UserInfo(
