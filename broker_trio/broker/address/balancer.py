@@ -174,7 +174,10 @@ def _is_in_use(connection: Connection, now: float) -> bool:
 
 
 def _close_balanced(connections: Iterable[Connection], opened_before: float) -> None:
-    """Some balancers keep connections to a former master, and no new route would end them."""
+    """Close the connections that came through the balancer up to `opened_before`.
+
+    Some balancers keep connections to a former master, and no new route would end them.
+    """
     for connection in connections:
         if connection.is_balanced and connection.opened <= opened_before:
             connection.scope.cancel()

@@ -24,7 +24,7 @@ WITHOUT_RIGHT: Final = frozenset(
 
 @final
 class AddressGrant:
-    """Knows `until` when the host may have the address, and the `reason` why no longer."""
+    """The host's right to the floating address: it ends at `until`, because of `reason`."""
 
     def __init__(self, failover_after_s: float) -> None:
         self._failover_after_s = failover_after_s

@@ -45,7 +45,10 @@ class HostAddress(Protocol):
 
 @final
 class AddressKeeper:
-    """Runs the process's only loop. If that hangs or ends, the address expires in the kernel."""
+    """Holds the address while the grant allows it.
+
+    If this loop hangs or ends, the address expires in the kernel.
+    """
 
     def __init__(
         self,

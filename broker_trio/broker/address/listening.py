@@ -56,7 +56,7 @@ async def register_floating(
     registrar: Registrar,
     report: Callable[[FloatingStatus], None],
 ) -> None:
-    """Follow the address until cancelled. Return at once if the pair has none."""
+    """Register the floating address whenever this host has it. Return if the pair has none."""
     host, (_, port) = config.replication.floating_address, split_address(config.listen)
     while host:
         try:

@@ -83,7 +83,7 @@ class BalancerProbe:
         return found.reached and not found.problem
 
     async def _ask_status(self, client: RemotingClient, address: str) -> MemberStatus:
-        """A connection that was kept would go on working after the balancer has been changed."""
+        """Request PAIR_STATUS on a new connection: an old one could outlive a broken balancer."""
         naming = Naming(broker_name=self._config.broker_name)
         try:
             with trio.fail_after(TIMEOUT_S):

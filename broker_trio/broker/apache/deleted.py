@@ -39,11 +39,14 @@ class DeletedQueues:
         self._refusal = ""
 
     def topics_changed(self) -> None:
-        """Note that the master's table of topics is another one."""
+        """Schedule a sweep, because the master's table of topics has changed."""
         self._is_changed = True
 
     async def sweep(self, master_end: int, behind: str) -> None:
-        """Go on. `behind`: the master's `dispatchBehindBytes`. Raises `OSError`, and as `call`."""
+        """Check the next `TOPICS_A_ROUND` topics for queues that the master has deleted.
+
+        `behind` is the master's `dispatchBehindBytes`. Raises `OSError`, and whatever `call` does.
+        """
         if self._is_changed:
             self._is_changed = False
             self._next_at = master_end

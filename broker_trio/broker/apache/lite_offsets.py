@@ -27,7 +27,9 @@ log = structlog.get_logger("classic")
 
 
 def lite_offsets_to_adopt(disk: Disk, config: BrokerConfig) -> list[LiteOffset]:
-    """Those that Apache has left in this store. Its slave gets them from the master instead.
+    """Return the lite offsets that Apache's broker has left in this store.
+
+    A slave of an Apache master gets none here, because it fetches them from that master.
 
     Raises `ConfigError` for a replica of a pair, which may not write at its start.
     """

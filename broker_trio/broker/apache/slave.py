@@ -44,10 +44,10 @@ RETRY_S: Final = (0.2, 0.5, 1.0, 2.0)
 CONNECT_S: Final = 3.0
 READ_BYTES: Final = 256 << 10
 TABLES_S: Final = 1.0
-TABLES_SHARE: Final = 10  # after a slow round, the pause is so many times its duration
-TABLES_S_MAX: Final = 2.0  # but no longer: a master that stalled has the most news
+TABLES_SHARE: Final = 10  # after a slow round, the pause is its duration times this factor
+TABLES_S_MAX: Final = 2.0  # the longest pause, because a master that stalled has the most changes
 UNFLUSHED_BYTES_MAX: Final = 64 << 20
-IDLE_S: Final = 1.0  # A master that has sent no record for so long has none left to send.
+IDLE_S: Final = 1.0  # A master that has sent no record for this long has none left to send.
 CLOSED_WITHIN_S: Final = 8.0  # This allows for one pause between requests, and one that times out.
 
 log = structlog.get_logger("classic")
@@ -60,7 +60,7 @@ class MasterWatch:
     def __init__(self) -> None:
         self.facts: MasterFacts | None = None
         self.following = False
-        self.end = 0  # of the master's log, when last asked
+        self.end = 0  # the end of the master's log, when last asked
         self.asked_at = self.moved_at = float("-inf")  # when it was asked, and when `end` changed
         self.tables_at = self.caught_up_at = self.heard_at = float("-inf")
         self.away = True  # the last request had no response
@@ -122,8 +122,10 @@ class ClassicSlave:
         may_cut: Callable[[], bool],
         followed: Callable[[], Awaitable[None]],
     ) -> None:
-        """`ha_address` overrides the master's replication address. `may_cut` returns whether
-        this log was made by following, and `followed` saves that it was."""
+        """Prepare to follow. `ha_address` overrides the master's replication address.
+
+        `may_cut` returns whether this log was created by following, and `followed` saves that fact.
+        """
         self._store = store
         self._replica_log = store.replica()
         self._network = network
@@ -331,7 +333,10 @@ class ClassicSlave:
         raise RefusedPeerError("log", text)
 
     async def _report(self, stream: trio.abc.Stream) -> None:
-        """Report the log's end once the master has sent: an earlier report would move the start."""
+        """Keep reporting this log's end to the master.
+
+        The reports begin after the master's first bytes: an earlier one would move its start.
+        """
         await self._heard.wait()
         sent = -1
         speak_at = 0.0

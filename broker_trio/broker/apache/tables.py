@@ -119,7 +119,8 @@ class MasterTables:
     async def round(self, agreement: Callable[[], object | None]) -> int:
         """Copy all tables once, and return the master's log end. Raises like `ask`.
 
-        `agreement` returns one object for as long as a connection extends this log, else None.
+        `agreement` returns a token for the connection that has verified this log against the
+        master's, or None. Delay and timer progress is adopted only if the token lasts the round.
         """
         agreed = agreement()
         topics = self._tables.topics

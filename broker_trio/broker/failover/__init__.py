@@ -1,4 +1,4 @@
-"""Lets a pair go on without an operator, under `replication.takeover = "auto"`.
+"""Fails over without an operator, under `replication.takeover = "auto"`.
 
 rules.py        decides which action a replica takes by itself, and what keeps it from that
 autopilot.py    collects the facts for these rules, and carries out their actions

@@ -5,6 +5,8 @@
 One task decides, after each response of the survey and each change of the replica. It may
 wait for a disk that hangs, so everything that other servers ask of this replica is computed when
 they ask.
+
+T1 to T13 are the rules of automatic failover in docs/internals/failover-rules.md.
 """
 
 from collections import Counter, deque
@@ -49,8 +51,8 @@ from broker_trio.timeline.recorder import record_event
 
 ACTIONS_KEPT: Final = 8
 SLAVE_READY_S: Final = 2.0  # how long a stopping master waits for a slave to hand over to
-STOPPING_S: Final = 10.0  # how long a slave that said so counts as stopping, if it falls silent
-DUE_S: Final = 3.0  # how long a slave that said so counts as about to take over
+STOPPING_S: Final = 10.0  # how long a slave's report that it is stopping stays valid
+DUE_S: Final = 3.0  # how long a slave's report that it is about to take over stays valid
 PURPOSES: Final[dict[AutomaticVerb, EpochPurpose]] = {
     "takeover": "promote",
     "degrade": "degrade",
@@ -61,7 +63,7 @@ log = structlog.get_logger()
 
 
 class ProposedAction(NamedTuple):
-    """An action whose epoch record is not in force yet. A restart forgets its cause."""
+    """An action whose epoch record is not in force yet. `cause` is None after a restart."""
 
     epoch: Epoch
     verb: AutomaticVerb
@@ -76,7 +78,7 @@ class ClientForwarding(Protocol):
 
 @final
 class Autopilot:
-    """Implements `Automation` for one replica."""
+    """Runs automatic failover for one replica. Implements `Automation`."""
 
     beat_s = BEAT_S
 
@@ -209,8 +211,8 @@ class Autopilot:
         self._polled_at = now
         self._slave.poll(now)
         if self._replication.followers.candidates() and now >= self._peer_stopping_until:
-            # It is back even if its status is late. Otherwise it would count as gone when it
-            # reconnects for the epoch that restores it.
+            # An attached slave is back, even if its status is late. Otherwise it would count as
+            # gone when it reconnects for the epoch that restores it.
             self._peer_left = None
         self._retention.check_space()
         self.memory.deleted_ms = self._retention.deleted_ms
@@ -300,7 +302,7 @@ class Autopilot:
         return followers.in_sync(slave, self._log.max_offset, now)
 
     def choose_space_policy(self, by_role: SpacePolicy) -> SpacePolicy:
-        """T12: return how the store deals with a full disk; a manual pair would go `by_role`."""
+        """T12: return the policy for a full disk. `by_role` is what a manual pair would use."""
         if self._is_leaving_full_disk:
             return SpacePolicy.LEAVING
         if by_role is SpacePolicy.SLAVE:
@@ -336,7 +338,10 @@ class Autopilot:
             self._slave.note_stall(now)
 
     async def _leave_full_disk(self, situation: Situation, now: float) -> None:
-        """T12: a failed attempt bars the next one too, because each holds up sends."""
+        """T12: switch over to the slave, because this master's disk is full.
+
+        Even a failed attempt blocks the next for `BARRED_S`, because each one delays sends.
+        """
         reason = why_other_should_lead(situation.disk, situation.peer_disk)
         log.warning("pair.leaving_full_disk", reason=reason)
         self._switchover_barred_until = now + rules.BARRED_S
@@ -358,7 +363,7 @@ class Autopilot:
         self._count_settled_action()
 
     def _count_settled_action(self) -> None:
-        """Log and count the proposed action if it is in force. One that lost changed nothing."""
+        """Log and count the proposed action once it is in force, or drop it if another won."""
         if self.proposed is None or not self._machine.is_master:
             return
         epoch, verb, cause = self.proposed
@@ -378,12 +383,12 @@ class Autopilot:
         )
 
     async def suspend(self, for_ms: int) -> None:
-        """T9: take no actions for so long; 0 ends a pause. Raises `StoreFailed`."""
+        """T9: pause automatic actions for `for_ms`; 0 ends a pause. Raises `StoreFailed`."""
         self._peer_paused_until = NEVER
         await self.memory.pause(for_ms)
 
     async def leave(self) -> None:
-        """T8: hand over before a clean stop, and let the master learn that its slave leaves."""
+        """T8: prepare a clean stop. A master switches over, and a slave lets its master notice."""
         self.is_stopping = True
         with trio.move_on_after(SLAVE_READY_S):
             while self._awaits_slave(self._clock.monotonic()):  # noqa: ASYNC110 -- only at a stop
@@ -435,7 +440,7 @@ class Autopilot:
         return not self._is_withheld
 
     def against_restoring(self) -> str:
-        """Return why the copy of a slave that has kept up must not count yet, or ""."""
+        """Return why a slave that has kept up may not become an in-sync member yet, or ""."""
         now = self._clock.monotonic()
         peer = self._survey.peer(now).status
         if now < self._peer_stopping_until:  # it would be dropped again at the next send
@@ -449,7 +454,7 @@ class Autopilot:
         return ""
 
     def vitals(self) -> Vitals:
-        """T2: return how well this master is. An epoch record just proposed counts as a lease."""
+        """T2: return this master's health. A newly proposed epoch record counts as a lease."""
         machine = self._machine
         now = self._clock.monotonic()
         end = self._slave.end

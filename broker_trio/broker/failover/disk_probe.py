@@ -1,4 +1,4 @@
-"""Notices a disk that hangs, by an fsync of one block whenever the commit log has had none."""
+"""Detects a hanging disk, by fsyncing a probe file whenever the commit log has no fsync."""
 
 import errno
 from contextlib import closing

@@ -26,7 +26,7 @@ log = structlog.get_logger()
 
 
 class Remembered(msgspec.Struct, frozen=True):
-    """Holds the content of the file. Only the wall clock outlasts a reboot."""
+    """The content of the file. Its times are by the wall clock, which survives a reboot."""
 
     peer_is_auto: bool = False
     is_barred: bool = False

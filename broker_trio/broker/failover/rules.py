@@ -7,6 +7,9 @@ These rules, T1 to T13 of docs/internals/failover-rules.md, only choose the mome
 machine makes every action harmless to acknowledged messages, so a mistake here costs time or a
 needless change of master. Each `against_…` function returns the first obstacle in words for the
 operator, or "" if there is none.
+
+The verb "takeover" is an automatic failover, and "handover" a switchover. "degrade" lets the master
+acknowledge without its slave, and "renew" starts a new epoch with the same master.
 """
 
 from typing import Final, NamedTuple
@@ -28,8 +31,8 @@ from broker_trio.model.pair import (
 )
 from broker_trio.store.space import SpacePolicy
 
-BEAT_S: Final = 0.25  # a master asks for its lease, and each replica for the other's status
-CLOSED_S: Final = 2 * BEAT_S  # a master that only dropped its connection has asked again by then
+BEAT_S: Final = 0.25  # the interval of lease requests, and of polls of the other replica
+CLOSED_S: Final = 2 * BEAT_S  # A live master whose connection closed has reconnected by then.
 LOST_S: Final = 1.0
 SLAVE_SILENT_S: Final = 2.0
 IN_SYNC_S: Final = 10.0
@@ -71,14 +74,14 @@ class Situation(NamedTuple):
     disk_silent_s: float = 0.0
     paused_s: float = 0.0
     barred_s: float = 0.0
-    outranked_s: float = 0.0  # for so long another server has held a higher epoch in vain
+    outranked_s: float = 0.0  # how long another server has held a higher epoch that is not in force
 
     nameservers: tuple[MemberStatus, ...] = ()
     peer: MemberStatus | None = None
     peer_is_auto: bool = True
-    peer_refuses: bool = False  # its host refused a new connection
+    peer_refuses: bool = False  # the other replica's host refused a new connection
     master_lost_s: float = 0.0
-    peer_unreachable_s: float = -1.0  # by its own probes; below 0 if the last one did not fail
+    peer_unreachable_s: float = -1.0  # how long our probes have failed; negative if they succeed
     probes: tuple[ProbeReport, ...] = ()  # what the nameservers have told this master
     is_peer_due: bool = False  # the slave has lately said that it is about to take over
     slave_silent_s: float = 0.0
@@ -138,7 +141,7 @@ def is_failover(state: DurableState) -> bool:
 
 
 def against_any_action(situation: Situation) -> str:
-    """T9, and a pair is automatic only if both of its replicas are."""
+    """Return what forbids every automatic action, such as a pause (T9) or a manual peer."""
     if not situation.peer_is_auto:
         return "the other replica is not known to run with takeover = auto"
     if situation.state.fenced:
@@ -156,7 +159,11 @@ def against_any_action(situation: Situation) -> str:
 
 
 def against_failover(situation: Situation) -> str:
-    """T1, and T3 or T13: this store holds all that was acknowledged, and the master is gone."""
+    """Return what forbids a failover.
+
+    This store must hold all acknowledged messages (T1), and the master must be silent (T3) or
+    unreachable (T13). In an asynchronous pair, the lag must be within its limit.
+    """
     state = situation.state
     settled = state.settled
     is_async = settled.min == 1 and is_failover(state)
@@ -194,7 +201,7 @@ def _against_stale_log(situation: Situation) -> str:
 
 
 def is_working_master(status: MemberStatus | None, settings: FailoverSettings) -> bool:
-    """Return whether a replica says that it leads, with a young lease and a disk that responds."""
+    """Return whether a replica reports that it leads, with a fresh lease and a working disk."""
     if status is None or status.takeover is None or status.takeover.vitals is None:
         return False
     return status.takeover.vitals.silent_ms < settings.after_s * 1_000
@@ -208,7 +215,7 @@ def _proves_stale(held: EpochRecord, state: DurableState) -> bool:
 
 
 def against_epoch_records(situation: Situation) -> str:
-    """T1: a majority of all nameservers would accept the epoch record."""
+    """T1: require that a majority of all nameservers would accept this store's epoch record."""
     needed = majority(situation.nameserver_count)
     records = [one.record or NO_EPOCH_RECORD for one in situation.nameservers if not one.forgot]
     if len(records) < needed:
@@ -220,7 +227,7 @@ def against_epoch_records(situation: Situation) -> str:
 
 
 def against_hearing(situation: Situation) -> str:
-    """T3: a majority of all nameservers does not hear the master."""
+    """T3: require that a majority of all nameservers has lost contact with the master."""
     needed = majority(situation.nameserver_count)
     count = sum(hears_master(one, situation) is False for one in situation.nameservers)
     if count < needed:
@@ -232,7 +239,7 @@ def against_hearing(situation: Situation) -> str:
 
 
 def against_votes(situation: Situation) -> str:
-    """T13: a majority of all nameservers cannot connect to the master, or does not hear it."""
+    """T13: require that a majority of all nameservers cannot reach or hear the master."""
     needed = majority(situation.nameserver_count)
     is_lost = _has_lost_master(situation)
     count = sum(
@@ -273,7 +280,7 @@ def _list_other_masters(nameserver: MemberStatus, situation: Situation) -> list[
 
 
 def against_lag(situation: Situation) -> str:
-    """T1 of an asynchronous pair: the lag that the master reported last is within the limit."""
+    """T1 of an asynchronous pair: require that the last reported lag is within the limit."""
     reports = [
         heard for one in situation.nameservers for heard in _list_other_masters(one, situation)
     ]
@@ -288,7 +295,10 @@ def against_lag(situation: Situation) -> str:
 
 
 def _against_repeating(situation: Situation) -> str:
-    """T7: a message that crashes each master must not make the two take turns at full speed."""
+    """T7: forbid a failover soon after the last one.
+
+    Otherwise a message that crashes each master would make the replicas swap roles at full speed.
+    """
     if situation.barred_s <= 0:
         return ""
     barred_s = situation.barred_s
@@ -316,7 +326,7 @@ def has_working_disk(status: MemberStatus, within_s: float) -> bool:
 
 
 def against_degrading(situation: Situation) -> str:
-    """T5: what forbids one copy even if the slave is gone and a send waits."""
+    """T5: return what forbids running degraded, even if the slave is gone and a send waits."""
     if situation.state.settled.min == 1:
         return "it acknowledges with one copy already"
     if not situation.settings.may_degrade:
@@ -375,7 +385,7 @@ def _wants_to_leave(situation: Situation) -> bool:
 
 
 def _against_leaving(situation: Situation) -> str:
-    """T12: the slave has the better disk, and can take over at once."""
+    """T12: require that the slave has the better disk, and can take over at once."""
     peer = situation.peer
     if obstacle := against_any_action(situation):
         return obstacle
@@ -398,14 +408,14 @@ def _against_leaving(situation: Situation) -> str:
 
 
 def choose_space_policy(situation: Situation) -> SpacePolicy:
-    """T12: a master keeps its messages while there is hope that the slave takes over."""
+    """T12: return the policy for a full disk. A master holds off while its slave may take over."""
     intent = choose_action(situation)
     if intent.verb == "handover" and not intent.obstacle:
         return SpacePolicy.LEAVING
     if not situation.peer_is_auto:
         return SpacePolicy.MASTER
     theirs = situation.peer_disk
-    # With so much room a slave fetches what it had to delete.
+    # With `RELIEF_RATIO` of its disk to spare, a slave fetches again what it had to delete.
     may_fetch = theirs is not None and theirs.headroom >= RELIEF_RATIO
     if situation.peer is None or may_fetch or why_other_should_lead(situation.disk, theirs):
         return SpacePolicy.WAITING
@@ -416,7 +426,7 @@ def choose_space_policy(situation: Situation) -> SpacePolicy:
 
 
 def against_announcing(situation: Situation) -> str:
-    """T6: a proposal may have lain for long, so its reasons must still hold when it is sent."""
+    """T6: return what forbids sending a proposal now. Its reasons may have ended since."""
     state = situation.state
     peer = situation.peer
     if is_failover(state):

@@ -11,7 +11,7 @@ from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.pair.stream.followers import Followers
 
 DOUBLINGS_MAX: Final = 5
-FORGIVEN_S: Final = 600.0  # a stall after so long a time is no relapse
+FORGIVEN_S: Final = 600.0  # A stall at least this long after the previous one is no relapse.
 
 
 @final
@@ -31,7 +31,7 @@ class SlaveWatch:
         self.end = -1  # how much of the log the in-sync slave held last; -1 if that is unknown
 
     def begin(self, now: float) -> None:
-        """Give the slave its time anew, because it must attach in a new epoch."""
+        """Restart the slave's silence timer, because it must attach again in a new epoch."""
         self._acked_at = now
         self.end = -1
 

@@ -1,7 +1,7 @@
 """Keeps fresh statuses of the other replica and, while they matter, of the nameservers.
 
-Each address has its own task, so one that hangs delays no other. The connections are the survey's
-own: a nameserver takes a closed connection of the registrar for the end of the broker.
+Each address has its own task, so one that hangs delays no other. The survey drops a connection that
+times out, so it cannot share the registrar's: a nameserver forgets a broker when that one closes.
 """
 
 from collections.abc import Callable
@@ -22,7 +22,7 @@ from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command, Serialize
 
 FRESH_S: Final = 1.0  # how long a response is waited for, and how long it counts
-URGENT_S: Final = 0.05  # between two requests to a nameserver, in the first second of a need
+URGENT_S: Final = 0.05  # the polling interval in the first second after nameservers are needed
 
 
 class Surveyed(NamedTuple):
@@ -102,7 +102,7 @@ class Survey:
 
 
 async def ask_log_range(client: RemotingClient, settings: PairSettings) -> range | None:
-    """Return the commit-log offsets that the other replica has, or None if it does not say."""
+    """Return the commit-log offsets that the other replica has, or None if it reports none."""
     naming = bodies.Naming(broker_name=settings.broker_name)
     try:
         with trio.fail_after(BEAT_S):  # The disk is filling meanwhile.

@@ -29,7 +29,7 @@ async def switch_over(
     *,
     for_space: bool = False,
 ) -> None:
-    """Return when the slave is the master. After a failure this master writes again."""
+    """Pause writes, and make the slave the master. After a failure, resume writing here."""
     name = replica.settings.broker_name
     peer = replica.settings.peer
     acks = replication.acks

@@ -34,9 +34,9 @@ from broker_trio.wire.headers.offset import UpdateConsumerOffsetRequestHeader
 from broker_trio.wire.headers.pull import PullMessageRequestHeader
 from broker_trio.wire.sends.forwarded import ROUND_SENDS_MAX, encode_send
 
-SWITCHOVER_S: Final = 2.0  # A former master has so long to attach to the new one.
+SWITCHOVER_S: Final = 2.0  # how long a former master may take to attach to the new one
 POLL_S: Final = 0.01
-BACK_OFF_S: Final = 1.0  # Nothing is forwarded for so long after a failed round.
+BACK_OFF_S: Final = 1.0  # the pause in forwarding after a failed round
 
 log = structlog.get_logger()
 
@@ -58,7 +58,10 @@ class _CommitToForward(NamedTuple):
 
 @final
 class ConsumerForwarder:
-    """Forwards for one replica. `used_at` is when one of Apache's clients last needed that."""
+    """Forwards the commits, offset queries and locks of one replica's consumers.
+
+    `used_at` is when an Apache client last relied on that, for draining.py.
+    """
 
     def __init__(
         self,
@@ -125,7 +128,7 @@ class ConsumerForwarder:
         return PARKED
 
     def check_local_handling(self, request: Request) -> None:
-        """Raise `Refused` for a request that only the master may handle, which is not reached."""
+        """Raise `Refused` for a lock request while a master exists but cannot be reached."""
         is_lock = request.command.code == RequestCode.LOCK_BATCH_MQ
         if is_lock and self._has_master() and self._link.is_supported:
             text = f"only the master locks queues, and it is not reached: {self._link.problem}"
@@ -149,7 +152,7 @@ class ConsumerForwarder:
             self._wake_for(request)
 
     def _wake_for(self, request: Request) -> None:
-        # Our client needs no replica to stay, because it asks for a route when one has gone.
+        # Draining need not wait for our client, which asks for a new route when a broker has gone.
         if not is_our_client(request.command.language):
             self.used_at = self._clock.monotonic()
         self._has_work.set()

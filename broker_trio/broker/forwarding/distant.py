@@ -40,4 +40,4 @@ class DistantSession:
         raise trio.ClosedResourceError(f"request {command.code} cannot reach {self.peer_address}")
 
     def give_up(self) -> None:
-        """Do nothing, because it counts as closed already."""
+        """Do nothing, because this session is always closed."""

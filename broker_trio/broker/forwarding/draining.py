@@ -15,7 +15,7 @@ from broker_trio.runtime.seams import Clock
 
 QUIET_S: Final = 5.0
 DRAIN_S_MAX: Final = 33.0  # A Java client asks for its routes every 30 s.
-LEAVE_S_MAX: Final = 40.0  # This includes the switchover before, and the last queued sends after.
+LEAVE_S_MAX: Final = 40.0  # the whole stop: the switchover, the draining and the last queued sends
 SAMPLE_S: Final = 1.0
 
 log = structlog.get_logger()
@@ -63,7 +63,10 @@ class Draining:
         return found.peer_is_auto and has_master and is_used
 
     async def wait(self) -> None:
-        """Return when no client needs it, no master is left, or every route has been renewed."""
+        """Wait until clients stop using this replica or no master is left, then stop forwarding.
+
+        The wait lasts at most `DRAIN_S_MAX`, by when every client has renewed its route.
+        """
         self._sample_puts()
         if self.is_needed():
             log.info("pair.passing_on", until_quiet_s=QUIET_S, at_most_s=DRAIN_S_MAX)

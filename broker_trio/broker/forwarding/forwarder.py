@@ -39,7 +39,7 @@ from broker_trio.runtime.seams import Clock
 from broker_trio.wire.sends.forwarded import FORWARDED
 
 RETRY_S: Final = 0.01
-POLL_S: Final = 0.1  # This is the time between checks for overdue sends, or for a missing master.
+POLL_S: Final = 0.1  # between two checks for overdue sends, or for a missing master
 OUTCOMES: Final = ("handled", "passed_on", "refused", "unknown", "abandoned")
 STATES_THAT_REFUSE: Final = frozenset({PairState.FENCED, PairState.NO_LEASE})
 """In these states a replica expects neither to write nor to reach a master soon."""
@@ -66,7 +66,7 @@ class _Lane:
         self.queued = HeldSends()
         self.in_flight: list[HeldSend] = []
         self.has_timed_out = False  # A request timed out, and no master was reached since.
-        self.forwarded_at = NEVER  # The master last responded to a round then.
+        self.forwarded_at = NEVER  # when the master last responded to a round
         self.has_work = trio.Event()
 
 

@@ -16,7 +16,9 @@ from broker_trio.remoting.dispatch import Request
 from broker_trio.wire.frames.serialize import FRAME_SIZE_MAX
 from broker_trio.wire.sends.forwarded import encode_send
 
-HOLD_S: Final = 2.5  # Clients wait 3 s, and a refusal before that lets them try another broker.
+# The longest wait for a master. Clients wait 3 s, and a refusal before that lets them try another
+# broker.
+HOLD_S: Final = 2.5
 HELD_SENDS_MAX: Final = 10_000
 HELD_BYTES_MAX: Final = 32 << 20
 HELD_PER_FREE: Final = 4
@@ -37,7 +39,7 @@ class HeldSend(NamedTuple):
     request: Request
     frame: bytes
     since: float
-    number: int  # It follows the order of arrival.
+    number: int  # ascending in the order of arrival
 
     @property
     def is_abandoned(self) -> bool:

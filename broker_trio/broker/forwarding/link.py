@@ -13,9 +13,9 @@ from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.sends.forwarded import CHALLENGE, PROOF, decode_round, proof_of
 
-TRUST_S: Final = 1.0  # For so long after a response, the next round needs no probe before it.
-ROUND_S: Final = 10.0  # A master responds sooner, by its own timeouts for disk and slave.
-DEPOSED_S: Final = 0.5  # A former master's response may hold up the new master's sends so long.
+TRUST_S: Final = 1.0  # A round within this time of the last success needs no probe first.
+ROUND_S: Final = 10.0  # longer than the master's own timeouts for its disk and its slave
+DEPOSED_S: Final = 0.5  # how long a new master still waits for the former master's response
 NOTHING_STORED: Final = frozenset(
     {
         ResponseCode.NO_PERMISSION,
@@ -45,7 +45,7 @@ class ForwardingLink:
         code: RequestCode = RequestCode.PAIR_PASS,
         round_s: float = ROUND_S,
     ) -> None:
-        """`client` must be its own, because a lease that times out drops its connection."""
+        """`client` must not be shared with the lease, which drops a connection that times out."""
         self.client = client
         self._peer = peer
         self._keys = keys

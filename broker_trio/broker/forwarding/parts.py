@@ -33,7 +33,7 @@ from broker_trio.store.store import Store
 
 @final
 class ForwardingParts:
-    """Every pair forwards the requests of consumers. Sends are forwarded with an `autopilot`."""
+    """The forwarders of a replica: always one for consumers, and with `autopilot` one for sends."""
 
     def __init__(
         self,

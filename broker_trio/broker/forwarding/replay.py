@@ -24,7 +24,7 @@ from broker_trio.store.store import Store
 
 @final
 class SendReplay(Dispatcher):
-    """Does for such requests what a connection and the pipeline do for those from a socket."""
+    """Dispatches queued and forwarded requests, as the pipeline does those from a socket."""
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class SendReplay(Dispatcher):
         """Handle the requests in their order, and write the log. Raises `StoreFailed`."""
         for request in requests:
             result = self.dispatch(request)
-            self._send.session_closed(request.session)  # Its address must not stay cached.
+            self._send.session_closed(request.session)  # The client's address must not stay cached.
             if isinstance(result, Response):
                 request.respond(result)
             elif not isinstance(result, Parked):

@@ -16,14 +16,14 @@ from broker_trio.store.integrity.segment_files import DELETED
 from broker_trio.store.integrity.service import WATCH_S
 from broker_trio.wire.integrity import DamageFinding
 
-SURPLUS_BYTES_MAX: Final = 64 << 10  # So much more is read of a file that has grown.
+SURPLUS_BYTES_MAX: Final = 64 << 10  # bytes that are read beyond a file's expected size
 
 log = structlog.get_logger()
 
 
 @final
 class SmallFileScrub:
-    """Compares the files with what the disk remembers of them."""
+    """Compares the files on the device with the contents that `RememberingDisk` has in memory."""
 
     def __init__(self, disk: RememberingDisk, findings: Findings) -> None:
         self._disk = disk
@@ -57,7 +57,7 @@ class SmallFileScrub:
         self, path: str, file: RememberedFile, problem: str, damaged: bytes = b""
     ) -> None:
         if await self._disk.rewrite(path, file):
-            if not file.is_private:  # Others may read the kept bytes.
+            if not file.is_private:  # Other users may read the saved damaged bytes.
                 self._findings.keep(path, 0, damaged)
             self._findings.note(
                 DamageFinding(outcome="repaired", path=path, problem=problem, size=file.size)
@@ -87,7 +87,7 @@ class SmallFileScrub:
             self._has_warned = False
 
     def _restore_lock(self) -> None:
-        """Without this file a second process could open the store."""
+        """Recreate a deleted lock file, without which a second process could open the store."""
         if not self._disk.exists(LOCK_NAME):
             self._disk.lock()
             self._findings.note(DamageFinding(outcome="rebuilt", path=LOCK_NAME, problem=DELETED))

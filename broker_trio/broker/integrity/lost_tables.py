@@ -59,7 +59,7 @@ class LostTables:
         fetched = await self._wait_for_copy(path, problem, has_backup=backup is not None)
         self._store.progress.obstacle = ""
         if fetched is not None:
-            copies.append(fetched)  # The first wins a tie.
+            copies.append(fetched)  # `max` takes the first of equals.
         if backup is not None:
             copies.append(TableCopy(backup, "its previous version, from .bak"))
         return max(copies, key=lambda copy: TABLE_RANKS[path](copy.data), default=None)

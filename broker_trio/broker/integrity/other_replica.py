@@ -48,7 +48,7 @@ log = structlog.get_logger("replication")
 class LogEnds(NamedTuple):
     """Offsets that say how the other replica's log relates to this one."""
 
-    common: int  # Both have the same records up to here.
+    common: int  # Both logs have the same records up to here.
     shared_epochs: int  # The other log stays in this log's epochs up to here.
     other: int
 
@@ -75,7 +75,7 @@ class OtherReplica:
         self._was_asked = trio.Event()
         self._serving = trio.CancelScope()
         self._has_served = trio.Event()
-        self._role: PairRole | None = None  # It is None until the store is open.
+        self._role: PairRole | None = None  # None until the store is open
 
     def attach_role(self, role: PairRole) -> None:
         """Take the epochs from the running replica from now on, and leave its state file alone."""
@@ -96,7 +96,10 @@ class OtherReplica:
         return load_state(self._disk) or load_copy(self._disk)
 
     async def serve_during_start(self, serve_repair: ServeRepair) -> None:
-        """Listen once this start needs the other replica, whose own start may need this one."""
+        """Serve repairs during this start, as soon as it has asked the other replica for one.
+
+        If both replicas start with damage, each needs the other before it can finish.
+        """
         port = ReplicationPort(
             network=self._network,
             entropy=self._entropy,

@@ -52,9 +52,9 @@ class RememberingDisk:
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
         self.files: dict[str, RememberedFile] = {}
-        self._last_saves: dict[str, RememberedFile] = {}  # These have not succeeded yet.
+        self._last_saves: dict[str, RememberedFile] = {}  # saves that have not succeeded yet
         self._rewriting = trio.Lock()
-        self._removed: set[str] = set()  # Their owners removed them since the last rewrite began.
+        self._removed: set[str] = set()  # paths removed on purpose since the last rewrite began
         self.nowait_supported: bool | None = getattr(disk, "nowait_supported", None)
 
     async def rewrite(self, path: str, file: RememberedFile) -> bool:

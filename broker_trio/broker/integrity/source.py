@@ -1,7 +1,7 @@
 """Sends the other replica the parts of this store that it needs for a repair.
 
-The log goes as it is, with its checksums, and the receiver judges it. Waiting here for a repair
-would deadlock two replicas that have damage in the same page.
+The log is sent unrepaired, with its checksums, and the receiver verifies it. Waiting here for a
+repair would deadlock two replicas that have damage in the same page.
 """
 
 from collections.abc import Awaitable, Callable, Sequence

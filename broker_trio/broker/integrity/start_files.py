@@ -39,12 +39,12 @@ from broker_trio.store.store import Store
 from broker_trio.wire.integrity import DamageFinding, FindingOutcome
 
 FOLLOWER_PATH: Final = "broker_trio/classic.cbor"
-"""Damage in it stops the start: without it a promoted broker would follow Apache's again."""
+"""Never removed if damaged: without it a promoted broker would follow Apache's master again."""
 
 
 @final
 class StartFiles:
-    """Takes the small files through one start."""
+    """Inspects and repairs the tables and state files during one start."""
 
     def __init__(
         self,
@@ -71,7 +71,10 @@ class StartFiles:
 
     @asynccontextmanager
     async def surround_recovery(self) -> AsyncIterator[None]:
-        """Enter this once the store is locked. Raises `StoreFailed`."""
+        """Inspect the files before the store's recovery, and repair them after it.
+
+        The store must be locked. Raises `StoreFailed`.
+        """
         is_pair = self._config.replication.is_on
         try:
             await remove_stale_copy(self._disk, is_pair=is_pair)
@@ -157,7 +160,7 @@ class StartFiles:
                 self._copies[path] = await lost_tables.find_copy(path, content.problem, backup)
 
     def _remove_damaged(self) -> None:
-        """Report the files that their owners derive again, as they do with missing ones."""
+        """Remove and report the damaged files that the broker rebuilds when they are missing."""
         for path, content in self._found.items():
             is_table = path.removesuffix(".bak") in TABLE_RANKS
             if content.problem and not is_table and path != FOLLOWER_PATH:
@@ -178,7 +181,7 @@ class StartFiles:
                 file.replacement = copy.data
 
     def finish_tables(self, files: Iterable[MetadataFile], offsets: ConsumerOffsets) -> None:
-        """Call this in the task step in which the tables were loaded."""
+        """Report the repairs and schedule their saves, in the task step that loaded the tables."""
         copy = self._copies.get(offsets.file.path)
         if copy is not None and copy.valid_to != NO_BOUND:
             offsets.clamp(self._store.ends_before(copy.valid_to))
@@ -215,7 +218,7 @@ class StartFiles:
             file.touch()
 
     def report_accounts(self, file: accounts.AccountFile) -> None:
-        """The accounts are read before the store is opened, and their damaged file is set aside."""
+        """Report a damaged file of accounts, which was set aside before the store was opened."""
         if file.was_damaged:
             problem = f"{UNREADABLE}; the other servers send their copies"
             self._findings.note(

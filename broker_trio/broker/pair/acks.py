@@ -151,15 +151,15 @@ class Acks:
         self._commit_end = 0  # The last transaction commit ends here in the commit log.
         self._inherited_end = 0  # The commit log ended here when this replica began to lead.
         self._was_leading = False
-        self._reported_offset = -1  # The role was last told this confirm offset.
+        self._reported_offset = -1  # the confirm offset that was last reported to the role
         self._pipeline: PairPipeline
-        self.expects_degrade = False  # If it is set, a waiting send makes this master run degraded.
-        self.waiting_count = 0  # It counts messages, not waiters.
+        self.expects_degrade = False  # whether a waiting send will make this master run degraded
+        self.waiting_count = 0  # messages, not waiters
         self.outcomes = dict.fromkeys(AckOutcome, 0)
         self.refused_no_slave = 0
         self.refused_role = 0
         self.refused_busy = 0
-        self.waits_s = Histogram(PUT_SECONDS)  # Sends waited so long for a second copy.
+        self.waits_s = Histogram(PUT_SECONDS)  # how long sends waited for a second copy
 
     def attach(self, pipeline: PairPipeline) -> None:
         """Call this once, before the first send. The pipeline is built last."""

@@ -30,7 +30,7 @@ class ChunkWindow:
 
     def __init__(self) -> None:
         self.size = 1
-        self._round_trip_s = inf  # It is kept, because under load even the fastest ack is slow.
+        self._round_trip_s = inf  # never reset, because under load even the fastest ack is slow
         self._in_flight: deque[_SentChunk] = deque(maxlen=CHUNKS_MAX)
         self._ack_seconds: list[float] = []
 

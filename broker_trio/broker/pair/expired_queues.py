@@ -1,8 +1,8 @@
-"""Asks a master where the queues begin of which the copied log has no message.
+"""Asks a master for the offsets of queues that have no message in the slave's copy of the log.
 
-Its retention may have deleted all messages of a queue before the copy began. After a promotion such
-a queue would begin at 0 again, and a running consumer would skip the new messages. Our masters
-send these offsets unasked since 0.10.0, so this is for older ones and for Apache's.
+The master's retention may have deleted all messages of a queue before the copy began. After a
+promotion such a queue would begin at 0 again, and a running consumer would skip the new messages.
+Our masters send these offsets unasked since 0.10.0, so this is for older ones and for Apache's.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator
@@ -35,7 +35,7 @@ log = structlog.get_logger("classic")
 
 @final
 class ExpiredQueues:
-    """Sweeps a slave's queues once for each connection, a part in each round of its tables."""
+    """Asks for the offsets of a slave's empty queues, once for each connection to the master."""
 
     def __init__(
         self, call: Callable[[int, dict[str, str]], Awaitable[Command]], tables: Tables
@@ -50,11 +50,14 @@ class ExpiredQueues:
 
     @property
     def knows_all_ends(self) -> bool:
-        """Whether the log has every queue's whole history, or the master has made up for that."""
+        """Whether all queues' ends are known, from a complete log or from a finished sweep."""
         return self._store.log.min_offset == 0 or (self.has_ended and not self._was_refused)
 
     async def sweep(self, connection: object, topics: Iterable[TopicConfig]) -> None:
-        """Go on, or begin again for another `connection`. Raises `OSError`, and as `call`."""
+        """Check the next `QUEUES_A_ROUND` queues. A new `connection` restarts the sweep.
+
+        Raises `OSError`, and whatever `call` raises.
+        """
         if self._store.log.min_offset == 0:
             self.has_ended = True
             return
@@ -73,7 +76,7 @@ class ExpiredQueues:
             self._part.pop()
 
     def _list_queues(self, topics: Iterable[TopicConfig]) -> Iterator[tuple[str, int]]:
-        """Small topics come first, since Apache's unused BenchmarkTest has 1,024 queues."""
+        """Yield all queues, small topics first: Apache's unused BenchmarkTest has 1,024."""
         for config in sorted(topics, key=attrgetter("write_queue_nums")):
             for queue_id in range(max(config.read_queue_nums, config.write_queue_nums)):
                 yield config.topic_name, queue_id

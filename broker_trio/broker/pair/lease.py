@@ -33,7 +33,7 @@ from broker_trio.wire.frames.command import Command, Serialize
 log = structlog.get_logger()
 
 START_STATUS_S: Final = 2.0
-NOTICE_BEATS: Final = 2  # one until the slave asks for our status, one for its record to be saved
+NOTICE_BEATS: Final = 2  # one beat for the slave to ask for our status, one to save its record
 DETACHED_S: Final = 10.0  # how often a replica without a master asks whether it was declared lost
 REQUESTS_A_BEAT: Final = 2  # after an epoch record was taken, the request is repeated at once
 
@@ -146,8 +146,9 @@ class Lease:
         began = self._clock.monotonic()
         statuses = await self._learn_newer_records()
         if replica.automation is not None and self._may_cross_failover(statuses):
-            # The slave stops failing over once it notices us. What it has sent until then must
-            # arrive first, or our new epoch would take the role back from it.
+            # The slave abandons an automatic failover once it sees that we are back. A record that
+            # it sent before must arrive first, or our new epoch would take the master's role back
+            # from it.
             noticed_at = began + NOTICE_BEATS * replica.automation.beat_s
             await trio.sleep(max(noticed_at - self._clock.monotonic(), 0.0))
             statuses = await self._learn_newer_records()
@@ -220,7 +221,10 @@ class Lease:
                 await wakes.wait()
 
     async def _ask_whether_declared_lost(self, peer: LeaseTarget) -> None:
-        """A replaced replica has to ask, because its former peer no longer has its address."""
+        """Ask the peer, after `DETACHED_S` without a master, whether this store was replaced.
+
+        A replaced replica is not notified, because its former peer no longer has its address.
+        """
         replica = self._replica
         now = self._clock.monotonic()
         if self._may_contact(peer) or replica.machine.following is not None:
@@ -308,8 +312,8 @@ class Lease:
     def _check_floor(self, record: EpochRecord, held: EpochRecord) -> None:
         """Ask for a new record if a nameserver refuses ours because of a lower record's floor.
 
-        That epoch record is a proposal which the other member dropped before it confirmed ours. The
-        nameserver would never show a master again. Our next record is above that floor.
+        The nameserver holds a proposal that the other member abandoned before it confirmed our
+        epoch. It would never route to a master again. Our next record is above that floor.
         """
         machine = self._replica.machine
         if machine.is_master and machine.current == record and record.epoch >= held.floor:

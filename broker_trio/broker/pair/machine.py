@@ -88,7 +88,7 @@ class Machine:
         self.nameservers = tuple(dict.fromkeys(nameservers))
         self.must_renew = self._is_restarted_master()
         self.paused_until = NEVER
-        self.held = False  # while an epoch record is being made
+        self.held = False  # whether writes are stopped while an epoch record is made
         self.following: EpochRecord | None = None  # the epoch record of this slave's master
         self.has_switched_over = False  # the last epoch record of another store was a switchover
         self.agreed = False  # the other member confirmed the current epoch (switchover)
@@ -96,9 +96,9 @@ class Machine:
         self._nameserver_sent: dict[str, float] = {}
         self._member_sent = NEVER
         self._leased_at = NEVER
-        self.active_at: float | None = None  # the end of the wait for an earlier master's lease
+        self.active_at: float | None = None  # when the wait for an earlier master's lease ends
         self._writable_until = NEVER  # lets `may_write` skip all checks for most sends
-        self.unleased: Epoch | None = None  # an operator said that the other host is off
+        self.unleased: Epoch | None = None  # the epoch that needs no lease: `write_without_lease`
 
     # -- state ------------------------------------------------------------------------------------
 
@@ -416,7 +416,7 @@ class Machine:
         """Return an epoch of this store that is higher than every one it knows of."""
         state = self.state
         counters = [above, state.promised.counter, state.settled.epoch.counter]
-        # A store that has become a new one still has the epochs of its log.
+        # A store that got a new id still has the epochs of its log.
         counters += [entry.epoch.counter for entry in state.epochs[-1:]]
         if state.proposed is not None:
             counters.append(state.proposed.epoch.counter)

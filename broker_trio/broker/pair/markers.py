@@ -1,5 +1,8 @@
 """Tells a master when its slave has saved a change of the tables.
 
+A *marker* is a numbered frame that follows the changes on the replication stream. The slave echoes
+it once all changes before it are on its disk.
+
     master   change ─▶ SentMarkers.request ─▶ METADATA …, MARKER n ─┐
                               ▲                                     │
     slave                  MARKER n ◀─ ChangeSaver ◀─ ReceivedMarkers ◀┘
@@ -25,18 +28,18 @@ from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.runtime.seams import Clock
 from broker_trio.wire.replication import TableMarker
 
-POLL_S: Final = 0.05  # Leases and pauses end without an event.
-SLAVE_S: Final = 2.0  # Apache's clients give a request 3 s.
-DEGRADE_S: Final = 1.0  # A degrade may take so much longer than the slave's timeout.
+POLL_S: Final = 0.05  # the polling interval, because leases and pauses end without an event
+SLAVE_S: Final = 2.0  # the wait for the slave; Apache's clients give a request 3 s
+DEGRADE_S: Final = 1.0  # the time allowed for a degrade, on top of the slave's timeout
 DRAIN_S: Final = 1.0
-MARKERS_MAX: Final = 64  # A later marker stands for those before it.
+MARKERS_MAX: Final = 64  # markers that a slave queues; a later one covers any that are dropped
 
 log = structlog.get_logger("replication")
 
 
 @final
 class SentMarkers:
-    """Numbers the changes of a master, and says which of them have their copies."""
+    """Numbers a master's changes of tables, and tracks which have the copies they need."""
 
     def __init__(
         self, role: PairRole, followers: Followers, clock: Clock, slave_timeout_s: float
@@ -47,11 +50,13 @@ class SentMarkers:
         self._slave_timeout_s = slave_timeout_s
         self.requested = 0
         self.on_request: list[Callable[[], None]] = []  # There is one for each attached slave.
-        self.step_downs = 0  # After each, another master may have replaced the tables.
+        self.step_downs = 0  # rises at each role change after which this replica does not lead
         self.expects_degrade = False  # Automatic failover sets this and the next.
         self.may_be_replaced = False
         self._confirmed = 0
-        self._sent_to_old_slave = 0  # It confirms nothing, so these wait no more when it leaves.
+        # The last marker meant for a slave before 0.10.0, which confirms none. Changes up to it do
+        # not start to wait when that slave detaches.
+        self._sent_to_old_slave = 0
         self._progress_at = 0.0
         self._waiting = trio.lowlevel.ParkingLot()
 
@@ -115,9 +120,10 @@ class SentMarkers:
         return now - max(self._progress_at, slave.attached_at)
 
     async def wait(self, number: int, step_downs: int) -> bool:
-        """Return whether the change has the copies of a send, and False if only this master has it.
+        """Wait for marker `number`. Return whether the change has as many copies as a send needs.
 
-        `step_downs` is from before the change. Raises `Refused` if another master may undo it.
+        False means that only this master is known to have it. `step_downs` is that attribute's
+        value before the change. Raises `Refused` if another master may undo the change.
         """
         began = self._clock.monotonic()
         while step_downs == self.step_downs:
@@ -170,17 +176,18 @@ def _lacks(slave: Follower, number: int) -> bool:
 
 @final
 class ReceivedMarkers:
-    """Saves a slave's tables for the markers of one connection, while its log goes on."""
+    """Saves a slave's tables for each marker of one connection, without stalling the log."""
 
     def __init__(self, saver: ChangeSaver, respond: Callable[[TableMarker], None]) -> None:
         self._saver = saver
         self._respond = respond
-        self.ahead: deque[TableMarker] = deque(maxlen=MARKERS_MAX)  # The log lacks their ends.
+        # Markers whose `log_end` this slave's log has not reached yet.
+        self.ahead: deque[TableMarker] = deque(maxlen=MARKERS_MAX)
         self._due: TableMarker | None = None
         self._has_work = trio.Event()
 
     def release(self, log_end: int) -> None:
-        """Note that the log has come so far, and that the deletions up to there are applied."""
+        """Make the markers up to `log_end` due. Deletions up to there must be applied already."""
         while self.ahead and self.ahead[0].log_end <= log_end:
             self._due = self.ahead.popleft()
             self._has_work.set()

@@ -53,7 +53,7 @@ from broker_trio.wire.bodies import pair as bodies
 
 log = structlog.get_logger()
 
-SILENT_BEATS: Final = 1.5  # a slave that has not acked for so many heartbeats is not restored
+SILENT_BEATS: Final = 1.5  # heartbeats without an ack after which a slave is not restored
 EPOCHS_SHOWN: Final = 128  # a status with all epochs could exceed the limit of its readers
 RECORD_NAME: Final = "record"  # stands for the broker name when an epoch record is sent on a stream
 
@@ -69,7 +69,7 @@ class PairSettings(NamedTuple):
     first_role: str = "slave"  # "master" counts for the very first start of the name only
     mode: str = "sync"  # or "async"
     restore_after_s: float = 10.0
-    others: tuple[str, ...] = ()  # further replicas, which only learn
+    others: tuple[str, ...] = ()  # further replicas: learners, whose copies never count
 
     @property
     def copies(self) -> int:
@@ -78,7 +78,7 @@ class PairSettings(NamedTuple):
 
 
 class RoleSummary(NamedTuple):
-    """The facts whose change the rest of the broker must hear of."""
+    """The parts of the role whose change triggers the `on_change` hooks."""
 
     leads: bool
     is_master: bool
@@ -98,7 +98,7 @@ class RoleSummary(NamedTuple):
 
 
 class PairLog(Protocol):
-    """A replica needs this much of the commit log."""
+    """The part of the commit log that `PairReplica` needs."""
 
     @property
     def max_offset(self) -> int: ...
@@ -108,7 +108,7 @@ class PairLog(Protocol):
 
 
 class PairStreams(Protocol):
-    """A replica asks this of `Replication` in broker/pair/stream/streams.py."""
+    """The part of `Replication` (broker/pair/stream/streams.py) that `PairReplica` needs."""
 
     followers: Followers
 
@@ -125,7 +125,7 @@ class PairStreams(Protocol):
 
 
 class Automation(Protocol):
-    """A replica with automatic failover asks this of `broker/failover/autopilot.py`."""
+    """The part of `Autopilot` (broker/failover/autopilot.py) that the pair's modules need."""
 
     beat_s: float
     is_stopping: bool
@@ -182,8 +182,8 @@ class PairReplica:
         self.changes = 0  # counts the changes of role, for metrics
         self.warning = ""  # describes a higher epoch record that had to be refused
         self.unanswered: dict[str, str] = {}  # the lease's last problem with each address
-        self.refused_epoch = NO_EPOCH  # the highest epoch of such epoch records
-        self.requested_epoch = NO_EPOCH  # that of the last record which a PAIR_ORDER asked for
+        self.refused_epoch = NO_EPOCH  # the highest epoch that this replica had to refuse
+        self.requested_epoch = NO_EPOCH  # the epoch that the last PAIR_ORDER created
         self.automation: Automation | None = None
         self.listener: Listener | None = None  # of the client port, once that is open
         self.floating: FloatingStatus | None = None
@@ -309,7 +309,7 @@ class PairReplica:
         return next((one.store_id for one in self.followers.candidates()), "")
 
     def find_slave_to_restore(self, now: float) -> StoreId:
-        """Return a slave that has kept up long enough for its copy to count, or "".
+        """Return a slave that has kept up long enough to become an in-sync member, or "".
 
         This needs a lease from the nameservers. A silent slave is skipped: it would block
         all sends.

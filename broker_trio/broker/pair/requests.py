@@ -2,7 +2,7 @@
 
     26001 PAIR_CONFIRM   a member confirms exactly the epoch that it settled and promised
     26002 PAIR_RECORD    it checks a record, saves it, and then responds
-    with 26003 PAIR_STATUS    it reports its durable and its current state
+    26003 PAIR_STATUS    it reports its durable and its current state
     26004 PAIR_ORDER     it does one step of a command: a new record, a pause, a fence
 
 No action overrides the rules in docs/internals/failover-rules.md. The broker logs each
@@ -127,7 +127,7 @@ class PairRequests:
         return Response(body=bodies.encode(status))
 
     def act(self, request: Request, _header: object) -> Later:
-        """PAIR_ORDER: obey and respond with the new status, or refuse with the reason."""
+        """PAIR_ORDER: run the command and respond with the new status, or refuse it."""
         action = bodies.decode(request.command.body, bodies.PairAction)
         self._check_name(action.broker_name)
         peer = request.session.peer_address

@@ -53,7 +53,7 @@ class SlaveStream(Protocol):
 
 @final
 class SlaveReads:
-    """Presents a replica to clients. `replica_id` is its broker id while it is a slave."""
+    """Decides how a replica serves clients in its role. `replica_id` is its id as a slave."""
 
     def __init__(
         self,

@@ -3,8 +3,8 @@
 This file cannot be rebuilt. A store without it may lack acknowledged messages, so it gets a new
 store id. The file has a checksum, is replaced as a whole, and is fsynced.
 
-A save ends only when `pair_copy.cbor` is equal or gone, so the copy has every promise that a peer
-has seen. broker/integrity/lost_state.py says when it is used.
+A save ends only when `pair_copy.cbor` is equal or deleted, so the copy never lacks an epoch that
+was promised to a peer. broker/integrity/lost_state.py says when the copy is used.
 """
 
 import errno

@@ -1,10 +1,13 @@
 """The replication stream carries the commit log and the tables to slaves, and their acks back.
 
 streams.py         connects both sides to the store and the role
-master.py          sends the log to the slaves, and applies their acks
+port.py            accepts the connections to the replication port
+master.py          starts a stream for each slave, and applies its acks
+log_stream.py      sends one slave the log, the tables and heartbeats
 master_attach.py   decides whether a slave may attach, and from which offset
 followers.py       tracks how far each slave has copied
-slave.py           finds a master, appends its chunks, and sends acks
+slave.py           finds a master, and appends its chunks
+ack_stream.py      sends the slave's acks
 slave_attach.py    attaches, and cuts what has diverged
 common_point.py    finds where two logs diverge
 connection.py      frames and authenticates a connection

@@ -51,7 +51,7 @@ class ReplicationConnection:
         self._stream = stream
         self._frames = wire.ReplicationFrames()
         self._is_new = True
-        self._waits_since = inf  # `receive_watched` has waited for a message since then.
+        self._waits_since = inf  # when `receive_watched` began its current wait
         self._send_nowait: Callable[[bytes], int] | None = getattr(stream, "send_nowait", None)
         self._unsent: Buffer = b""
         self._push_failure: str | None = None
@@ -59,7 +59,10 @@ class ReplicationConnection:
         self.peer_address: str = getattr(stream, "peer_address", "unknown:0")
 
     async def accept_tls(self, network: TlsNetwork) -> None:
-        """Go on inside TLS if the slave begins it. Raises `RefusedPeerError` if it has to."""
+        """Switch to TLS if the slave starts a handshake.
+
+        Raises `RefusedPeerError` if TLS is required and the slave does not use it.
+        """
         if not network.settings.is_on:
             return
         allows_plaintext = network.settings.allows_plaintext(self.peer_address)
@@ -108,7 +111,7 @@ class ReplicationConnection:
         return message
 
     async def watch(self, within_s: float) -> None:
-        """Raise `RefusedPeerError` once `receive_watched` has waited so long for one message.
+        """Raise `RefusedPeerError` once `receive_watched` has waited `within_s` for a message.
 
         This task costs less than a timeout for each message.
         """
@@ -119,7 +122,7 @@ class ReplicationConnection:
         raise RefusedPeerError("timeout", f"nothing was received from it for {within_s:g} s")
 
     async def expect(self, kind: type[T], *others: type[T]) -> T:
-        """Receive a message of such a kind. Raises `RefusedPeerError` for a rejection."""
+        """Receive a message of one of these types. Raises `RefusedPeerError` for a rejection."""
         message = await self.receive()
         for expected in (kind, *others):
             if isinstance(message, expected):

@@ -44,7 +44,7 @@ class Follower:
         self.seen_at = now
         self.moved_at = now
         self.caught_up_at = NEVER
-        # It was never `CAUGHT_UP_BYTES` behind since then.
+        # Since when the slave has stayed within `CAUGHT_UP_BYTES` of the log's end.
         self.caught_up_since: float | None = None
         self.sent_offset = 0
         self.window = ChunkWindow()

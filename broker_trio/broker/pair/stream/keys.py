@@ -44,12 +44,12 @@ class PairKeys:
             except OSError as error:
                 if name == "key_file" or not isinstance(error, FileNotFoundError):
                     raise ConfigError(f"replication.{name} {path}: {error.strerror}") from error
-        if len(set(keys)) < len(keys):  # the files are changing places, one after the other
+        if len(set(keys)) < len(keys):  # a rotation has replaced only one of the two files so far
             keys += self.all
         self.all = tuple(dict.fromkeys(keys))[:2]
 
     async def watch(self, settings: ReplicationSection, read_file: ReadFile) -> None:
-        """Follow the files until cancelled. Open connections are not affected."""
+        """Reload the key files every `RELOAD_S`. Open connections are not affected."""
         problem = ""
         while settings.is_on:
             await trio.sleep(RELOAD_S)

@@ -18,7 +18,7 @@ from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Clock, Entropy
 
-SILENCE_HEARTBEATS: Final = 10  # a connection that is silent for so many heartbeats is closed
+SILENCE_HEARTBEATS: Final = 10  # silent heartbeat intervals after which a connection is closed
 RECENT_WRITES_MAX: Final = 1_024
 
 
@@ -97,7 +97,7 @@ async def first_of(*tasks: Task) -> None:
 
 
 class CountSample(NamedTuple):
-    """So many messages were appended before an offset of the commit log."""
+    """The number of messages that were appended before one offset of the commit log."""
 
     offset: int
     messages: int

@@ -53,7 +53,7 @@ class LogStream:
         self._sent_marker = -1
         self._has_work = trio.Event()
         self._is_idle = False  # `run` has sent everything, and waits.
-        self._is_confirm_timed = False  # It will wake in time to send a new confirm offset.
+        self._is_confirm_timed = False  # whether `run` will wake in time to send a confirm offset
         self._sent_at = NEVER
         self._confirm = -1
         self._confirm_read_at = NEVER

@@ -37,7 +37,7 @@ from broker_trio.store.store import Store
 from broker_trio.wire import replication as wire
 from broker_trio.wire.replication import Ack, Attach, Attached, Hello, Metadata
 
-HELD_S_MAX: Final = 0.01  # An older chunk holds no write back, whatever the window.
+HELD_S_MAX: Final = 0.01  # A full window delays writes only while its last chunk is this recent.
 HELD_BYTES_MAX: Final = 128 << 10
 
 log = structlog.get_logger("replication")

@@ -37,7 +37,7 @@ class SlaveAdmission:
         self._role = role
         self._replica_id = replica_id
         self.acknowledged: dict[StoreId, int] = {}
-        """Each slave has acknowledged so much of the log to this master, and must still hold it."""
+        """The log offset that each slave has acknowledged here, and must therefore still hold."""
 
     def check_slave(self, hello: Hello, attach: Attach) -> None:
         """Check the role of this replica, and the ids, the epoch and the log of the slave."""
@@ -76,7 +76,7 @@ class SlaveAdmission:
             raise RefusedPeerError("segment", text)
         held = attach.fsynced_end if self._store.is_sync else attach.written_end
         acknowledged = self.acknowledged.get(store_id, 0)
-        # Such a slave acknowledges what is in its page cache, and a power loss may take that away.
+        # With ASYNC_FLUSH a slave acknowledges its page cache, which a power loss may erase.
         may_have_lost = not self._store.is_sync and self._role.min_copies == 1
         if held < acknowledged and not may_have_lost:
             text = (
@@ -117,7 +117,10 @@ class SlaveAdmission:
         )
 
     async def _find_undeleted(self, deleted: dict[str, int], common: int) -> dict[str, int]:
-        """Find the slave's deletions that never came here, and where those topics begin."""
+        """Find the topics that the slave has deleted but whose messages this master still has.
+
+        Return the commit-log offset from which the slave must bring each of them back.
+        """
         queues = self._store.queues
         undeleted = {}
         for topic, log_end in deleted.items():
@@ -132,8 +135,8 @@ class SlaveAdmission:
     async def send_queue_starts(self, connection: ReplicationConnection, log_begin: int) -> None:
         """Send the offset at which each queue begins, unless that is 0. Raises `OSError`.
 
-        The log has no trace of a queue whose messages have all expired. Every slave gets them,
-        because an older release may have rebuilt it without.
+        The log has no trace of a queue whose messages have all expired. Even a slave with the whole
+        log gets these offsets, because an older release may have rebuilt it without them.
         """
         queues = list(self._store.queues)
         is_retention_applied = self._store.queues.min_physical >= log_begin
@@ -157,6 +160,6 @@ class SlaveAdmission:
         if end == common and self._store.log.min_offset <= begin < end:
             _, crc = await self._replica_log.tail_crc(common, begin)
             if crc != attach.crc:
-                await self._store.integrity.reconcile(begin, end)  # Its next attempt may succeed.
+                await self._store.integrity.reconcile(begin, end)  # The slave's next try may work.
                 text = f"the logs differ within [{begin}, {end}), although their epochs agree"
                 raise RefusedPeerError("log", text)

@@ -18,7 +18,7 @@ from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Entropy
 from broker_trio.wire.replication import Attach, FetchFile, FetchLog, Hello
 
-CONNECTIONS_MAX: Final = 32  # This includes those that are not authenticated yet.
+CONNECTIONS_MAX: Final = 32  # including connections that are not authenticated yet
 
 ServeSlave = Callable[[ReplicationConnection, Hello, Attach], Awaitable[None]]
 ServeRepair = Callable[[ReplicationConnection, FetchLog | FetchFile], Awaitable[None]]

@@ -45,10 +45,11 @@ HURRY_S: Final = 0.5
 HURRIED_RETRY_S: Final = 0.02
 CONNECT_S: Final = 3.0
 UNFLUSHED_BYTES_MAX: Final = 64 << 20  # Reading pauses while more than this is not on disk.
-UNDISPATCHED_BYTES_MAX: Final = 8 << 20  # With SYNC_FLUSH their entries wait in memory meanwhile.
+# The limit with SYNC_FLUSH, where the entries of unflushed records wait in memory.
+UNDISPATCHED_BYTES_MAX: Final = 8 << 20
 BLOCK_BYTES: Final = 2 << 20
 UNHEARD: Final = -1  # This stands for the master's log end until its first chunk arrives.
-HOLD_S: Final = 0.2  # Following resumes so much later, so that an epoch record can be made.
+HOLD_S: Final = 0.2  # the delay before following resumes, in which an epoch record can be made
 NEVER: Final = float("-inf")
 FOR_EVER: Final = float("inf")
 
@@ -67,8 +68,8 @@ class FollowedMaster:
         self.heard_at = now
         self.end = UNHEARD
         self.confirm = 0
-        self.messages = 0  # The last chunk said that the slave lacked so many messages.
-        self.appended_before = 0  # The slave had appended so many messages by then.
+        self.messages = 0  # messages that the slave lacked, according to the last chunk
+        self.appended_before = 0  # messages that the slave had appended at that chunk
 
 
 @final
@@ -104,9 +105,9 @@ class Slave:
             store, replica_log, role, tables, confirmed, shared.stats
         )
         self.source: FollowedMaster | None = None
-        self.problems: dict[str, str] = {}  # It has the last problem with each peer.
+        self.problems: dict[str, str] = {}  # the last problem with each peer
         self.on_source: list[Callable[[], None]] = []  # These are called after each attach.
-        self._should_reconsider = trio.Event()  # `run` waits for it between its attempts.
+        self._should_reconsider = trio.Event()  # wakes `run` between two attempts
         self._connection_scope: trio.CancelScope | None = None
         self._connection_epoch: Epoch | None = None
         self._connection_ended = trio.Event()
@@ -193,7 +194,7 @@ class Slave:
         return bool(self._peers) and not self._role.leads and not is_held
 
     async def _try_peer(self, peer: str) -> bool:
-        """Follow a peer for one connection. Return whether it is worth another one at once."""
+        """Follow a peer until the connection ends. Return whether to retry without backing off."""
         is_full = False
         try:
             with trio.CancelScope() as self._connection_scope:
@@ -375,7 +376,7 @@ class Slave:
             await self._replica_log.flushed(store.log.max_offset)
 
     def _flush_chunk(self, chunk: Chunk) -> None:
-        """Far behind its master, a slave fsyncs and dispatches the chunks of a block together."""
+        """Start to flush a chunk. A slave that is far behind fsyncs only once in `BLOCK_BYTES`."""
         if not self._store.is_sync:
             self._store.write_out()  # This dispatches, and acknowledges.
             return

@@ -28,7 +28,7 @@ from broker_trio.wire import replication as wire
 from broker_trio.wire.replication import Attach, Attached, QueueStarts
 
 ATTACH_S: Final = 30.0
-DELETIONS_COMPARED: Final = 2_000  # With the longest names they fill half a frame.
+DELETIONS_COMPARED: Final = 2_000  # topics in ATTACH; with the longest names, half a frame
 
 log = structlog.get_logger("replication")
 
@@ -117,7 +117,7 @@ class SlaveAttachment:
         store.dispatch()
 
     async def _adopt_queue_starts(self, connection: ReplicationConnection) -> None:
-        """Let the queues whose messages expired before they were copied go on at their ends.
+        """Adopt the master's offsets for queues whose messages expired before they were copied.
 
         Otherwise this replica would use their offsets again, and consumers would skip messages.
         """
@@ -155,7 +155,7 @@ class SlaveAttachment:
     async def _cut_diverged_tail(self, common: int, master_begin: int) -> None:
         """Cut the epoch list, and then the log.
 
-        The action matters after a crash. The master sends a missing entry of the list again, but an
+        The order matters after a crash. The master sends a missing entry of the list again, but an
         extra one would describe bytes that this log no longer has.
         """
         own_begin = self._store.log.min_offset

@@ -80,14 +80,14 @@ TALLIES, OFFSETS = catalogue.CONSUMER_OFFSETS.streams
 (DELAYS,) = catalogue.DELAY_OFFSETS.streams
 DELETED, DELETIONS = catalogue.DELETIONS.streams
 (LOSSES,) = catalogue.LOSS_POINTS.streams
-LOSSES_PIECE_BYTES: Final = 256  # So a whole part fits a frame.
+LOSSES_PIECE_BYTES: Final = 256  # small enough for `PART_ENTRIES` pieces to fit a frame
 ENTRY_TYPES: Final[dict[str, Any]] = {
     TALLIES: str,
     LOSSES: bytes,
     DELETIONS: Numbers,
     DELETED: Number,
 }
-"""The tables whose entries need no other check than that of their type, beside whole ones."""
+"""The entry types of tables that need only a type check. A `WholeTable` names its own."""
 
 
 class Delays(Protocol):
@@ -109,7 +109,7 @@ class AdoptedTimers(Protocol):
 
 
 class SyncedLog(Protocol):
-    """The replication of tables needs this much of the store."""
+    """The part of the store that the replication of tables needs."""
 
     log: CommitLog
     queues: ConsumeQueues
@@ -127,14 +127,14 @@ class Tables(NamedTuple):
     locks: Locks | None = None
     losses: LossPoints | None = None
     whole: Sequence[WholeTable] = ()
-    stats: BrokerStats | None = None  # They are not replicated, but follow deletions.
+    stats: BrokerStats | None = None  # not replicated; forgets deleted topics and groups
 
     def index_whole(self) -> dict[str, WholeTable]:
         """Return the tables that are sent whole, by their names in replication."""
         return {catalogue.TABLES[one.file.path].streams[0]: one for one in self.whole}
 
     async def rewind(self, replica_log: ReplicaLog, physical_end: int) -> None:
-        """Forget the deliveries behind the offset up to which the master's log agrees.
+        """Undo the progress of delayed messages and timers after `physical_end`.
 
         Call this before the log is cut there. Raises `OSError` and `StoreFailed`.
         """
@@ -238,7 +238,7 @@ class Outbox:
 
     def close(self) -> None:
         """Stop tracking changes, because the slave has detached."""
-        self._wake = None  # It leads back to this outbox, and a cycle would stay in memory.
+        self._wake = None  # The callback refers to this outbox, and a cycle would stay in memory.
         self._tables.offsets.stored.on_urgent.remove(self.hurry)
         self._tables.groups.on_change.remove(self.hurry)
         self._tables.topics.on_change.remove(self._hurry_topics)
@@ -306,9 +306,10 @@ class Outbox:
             self._deletions = deletions
 
     def _collect_deleted_topics(self, deleted: dict[str, int], log_end: int) -> Iterator[bytes]:
-        """The first list also has the deletions that retention has dropped since the attach.
+        """Yield the list of deleted topics if it has changed.
 
-        The slave got those topics' offsets then, and would take them for living topics.
+        The first list also has the deletions that retention has dropped since the slave attached.
+        The slave got those topics' offsets then, and would believe that they still exist.
         """
         if self._deleted_at_attach:
             deleted = self._deleted_at_attach | deleted
@@ -397,11 +398,12 @@ class TableInbox:
         self._whole = tables.index_whole()
         self._kept: dict[str, dict[str, Any]] = {}
         self.gone: dict[str, int] = {}  # deleted topics, and where the master's log ended then
-        self._deletions: tuple[Deletions, int] | None = None  # Apache's, and the same
-        self._deleted: dict[str, int] = {}  # not applied yet
-        self._deleted_end = 0  # none of them applies before the log has reached this
+        # Queues that Apache's broker deleted, and where the master's log ended when they were sent.
+        self._deletions: tuple[Deletions, int] | None = None
+        self._deleted: dict[str, int] = {}  # deletions of topics that are not applied yet
+        self._deleted_end = 0  # the log offset at which the next of `_deleted` applies
         self._tallies: dict[str, str] = {}  # for the offsets that come next
-        self._has_losses = False  # The master's have replaced this replica's.
+        self._has_losses = False  # whether the master's loss points have replaced this replica's
         # A master sends no empty list at first.
         tables.store.queues.removal.keep_masters_deletions(())
 
