@@ -1,5 +1,8 @@
 """Computes the balance of each group in each topic (wire/balance.py).
 
+A *balance* puts each stored message into one state for the group, such as waiting, in flight,
+retrying, dead or done. The *copies* of a failed message are its retries and its dead letter.
+
     queues, offsets, leases, tallies ──▶ queues.py: one queue ───┐
     delay levels, timers, retry and                              ├─▶ balances.py ─▶ lag, overview,
     dead-letter topics ────────────────▶ copies.py: by origin ───┘                  metrics

@@ -70,7 +70,7 @@ class GroupCopies:
     dead: Counter[str] = field(default_factory=Counter)
     dismissed: Counter[str] = field(default_factory=Counter)  # of `dead`
     dead_deleted: int = 0
-    uncounted: int = 0  # at most so many more retries wait for their delay
+    uncounted: int = 0  # an upper bound of further retries that wait for their delay
     unproven: int = 0  # retries that were skipped, or passed without a recorded delivery
 
 
@@ -265,7 +265,7 @@ class Balances:
 
     @staticmethod
     def _count_pop_retries(group: str, sheets: dict[str, TopicSheet], copies: GroupCopies) -> None:
-        """A group may have a retry topic for each topic that it pops."""
+        """Add the retries in the group's pop retry topics, which exist for each popped topic."""
         for topic in sheets:
             for name_of in (names.pop_retry_topic_v1, names.pop_retry_topic_v2):
                 retries = sheets.get(name_of(group, topic))
@@ -295,7 +295,7 @@ class Balances:
             first.dead_deleted = copies.dead_deleted
 
     def _mark_recreated_topics(self, sheets: dict[str, TopicSheet]) -> None:
-        """Mark their copies as estimates, since a copy has only the name of its topic."""
+        """Mark the copies of recreated topics as estimates: they may be of the deleted topic."""
         for topic, (total, _) in sheets.items():
             if topic in self._store.queues.deletions.topics:
                 total.mark_estimates(RETRYING_OR_DONE, total.retry_copies)

@@ -40,7 +40,7 @@ class DismissalRecord(msgspec.Struct, frozen=True):
 
 @final
 class Dismissals:
-    """The dismissed runs of one broker."""
+    """The offset ranges (*runs*) of one broker's dismissed dead letters."""
 
     def __init__(
         self, store: Store, admission: Admission, topics: BrokerTopics, clock: Clock
@@ -97,7 +97,7 @@ class Dismissals:
         self._table[key] = merge_runs([*self._table.get(key, []), *dismissal.runs])
 
     def append(self, dismissal: DismissalRecord) -> int:
-        """Write its record, and return the log's end to wait for. Raises `Refused`."""
+        """Append a dismissal, and return the log's end to wait for. Raises `Refused`."""
         self._check_room(dismissal)
         body = cbor.dumps(msgspec.structs.asdict(dismissal))
         try:
@@ -122,7 +122,10 @@ class Dismissals:
         return self._store.log.max_offset
 
     def _list_topic(self) -> None:
-        """A dismissal holds without the topic's entry, which a start adds even to a full table."""
+        """Add the dismissals' system topic to the table of topics.
+
+        A failure is only logged: dismissals work without the entry, and the next start adds it.
+        """
         config = TopicConfig(
             DISMISSALS_TOPIC, read_queue_nums=1, write_queue_nums=1, perm=Perm.READ
         )

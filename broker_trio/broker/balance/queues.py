@@ -94,7 +94,7 @@ def queue_balance(
     if deleted:
         balance.skipped["retention"] = balance.skipped.get("retention", 0) + deleted
     if has_members and not progress.is_read_here and progress.offset < progress.end:
-        # They may have pulled from another process.
+        # The members may have pulled before a restart, or from the other replica.
         balance.mark_estimates(IN_FLIGHT_OR_WAITING, balance.waiting)
     return balance
 

@@ -27,7 +27,7 @@ class StoreTimes:
     def __init__(self, marks_max: int = MARKS_MAX) -> None:
         assert marks_max >= TRIM
         self._marks: list[tuple[int, int]] = []  # (commit-log offset, time), both ascending
-        self._read = 0  # so many of the first marks have their record's own store time
+        self._read = 0  # the number of leading marks that have their record's own store time
         self._marks_max = marks_max
 
     @property

@@ -69,7 +69,10 @@ class UnreadFinder:
         return [one for one in self._groups.table if one not in started and not is_tool_group(one)]
 
     def _list_candidates(self) -> Iterator[UnreadBy]:
-        """The last one found goes first: retention asks each second, and it is mostly the same."""
+        """Yield each group with each topic that it may want, possibly more than once.
+
+        The last result goes first, because retention asks each second and it seldom changes.
+        """
         if self._last_found is not None:
             yield self._last_found
         for key in list(self._offsets.table):

@@ -3,7 +3,7 @@
     consumer offsets ─▶ poll: the next `QUEUES_PER_POLL` queues ─▶ store times by group and queue
 
 The store time at an offset that does not move is read once. A round over all groups usually takes
-one call of `look`. With more queues it takes several, so the cost of one call is bounded.
+one call of `poll`. With more queues it takes several, so the cost of one call is bounded.
 """
 
 from collections.abc import Mapping
@@ -19,8 +19,8 @@ from broker_trio.store.store import Store
 
 QUEUES_MAX: Final = 50_000
 """The store times that a round caches, about 10 MB. Beyond it only recent messages have an age."""
-QUEUES_PER_POLL: Final = 4_000  # some 20 ms of CPU time where nothing moved
-QUEUES_A_STEP: Final = 100  # then other tasks run
+QUEUES_PER_POLL: Final = 4_000  # about 20 ms of CPU time if no offset has moved
+QUEUES_A_STEP: Final = 100  # queues that are polled before other tasks run
 
 
 class UnreadMessage(NamedTuple):

@@ -23,7 +23,7 @@ from broker_trio.store.queues.queues import ConsumeQueues
 
 
 def is_tool_group(group: str) -> bool:
-    """Whether its offsets are only bookmarks, for which no broker keeps a message."""
+    """Whether a group's offsets are only a tool's bookmarks, for which no message is kept."""
     return group in TOOL_GROUPS or group == names.CONSUME_GROUP or names.is_system_group(group)
 
 
@@ -93,7 +93,7 @@ class WantedMessages:
         return all(variant.topics and topic not in variant.topics for variant in online.variants)
 
     def is_broadcasting(self, group: str) -> bool:
-        """Such members keep their own offsets, so nothing here waits for them."""
+        """Whether the group broadcasts. Its members keep their own offsets, so it has no lag."""
         online = self._sessions.consumer_group(group)
         return online is not None and online.is_broadcasting
 

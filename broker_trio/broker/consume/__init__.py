@@ -4,4 +4,7 @@ pull.py       pulls; held_pulls.py: long polling; offset_requests.py: consumer o
 sessions.py   the members of all groups; heartbeats.py: how they join and leave
 subscriptions.py  how the subscriptions of a group's members differ
 query.py      finds messages by key or id, and offsets by time
+reading.py    permissions and reads, for pull and pop; sql_filters.py: SQL92 filters
+loss_guard.py moves consumers back after the log has lost its end; loss_causes.py: notices that
+crashes.py    finds the message that crashes a consumer
 """

@@ -26,7 +26,7 @@ from broker_trio.wire.headers.client import (
     ReportHandlingResponseHeader,
 )
 
-HISTORIES_MAX: Final = 20_000  # beyond it the one that was not used for longest is forgotten
+HISTORIES_MAX: Final = 20_000  # Beyond this, the least recently used history is dropped.
 
 
 class _HandledMessage(NamedTuple):
@@ -106,7 +106,10 @@ class ConsumerCrashes:
         return Response(ext=to_ext(response))
 
     def note_dead_letter(self, group: str, message: MessageExt) -> None:
-        """Another crash may bring the message back before the group has committed past it."""
+        """Remember that a message which crashed its consumer is now a dead letter.
+
+        After another crash it may be delivered again, if the group has not yet committed past it.
+        """
         history = self._histories.get(self._identify(group, message.topic, message.physical_offset))
         if history is not None and history.crashed_alone:
             history.is_dead_letter = True
@@ -125,7 +128,7 @@ class ConsumerCrashes:
         if history.client_id and self._has_vanished(message.group, history.client_id, client_id):
             history.crashes += 1
             history.crashed_alone = history.is_alone
-        # After a crash the client does not start the message yet: it first waits to be alone.
+        # After a crash, the client starts this message only once no other is in a handler.
         will_start = is_alone or not history.crashes
         history.client_id = client_id if will_start else ""
         history.is_alone = is_alone

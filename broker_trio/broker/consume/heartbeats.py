@@ -83,9 +83,10 @@ class HeartbeatRequests:
     def _select_permitted_groups(
         self, request: Request, client_id: str, consumers: list[ConsumerData]
     ) -> tuple[list[ConsumerData], Refused | None]:
-        """The groups that the sender may join, and the first refusal. It leaves the other groups.
+        """Return the groups that the sender may join, and the first refusal.
 
-        A process names all its groups in one heartbeat, and a forbidden one must not stop the rest.
+        The sender is removed from the other groups. A process names all its groups in one
+        heartbeat, and a forbidden one must not stop the rest.
         """
         if request.caller is None:
             return consumers, None

@@ -38,11 +38,11 @@ from broker_trio.runtime.seams import Clock
 from broker_trio.runtime.slices import for_each, in_slices
 from broker_trio.store.entry import Entry
 
-CODES_MAX: Final = 2_000_000  # All held pulls together may want so many tag codes.
-CODE_BYTES: Final = 70  # A code takes so much memory. An SQL92 expression counts by its length.
+CODES_MAX: Final = 2_000_000  # tag codes in the filters of all held pulls together
+CODE_BYTES: Final = 70  # the memory of one tag code; an SQL92 expression counts by its length
 ANSWERED_A_STEP: Final = 16
 PAUSED_OFFSET: Final = 1 << 63  # A paused group's pull waits for this offset, which no message has.
-DROPPED_A_STEP: Final = 500  # One step handles so many pulls of a closed connection, or deadlines.
+DROPPED_A_STEP: Final = 500  # deadlines, or pulls of a closed connection, in one task step
 IDLE_S: Final = 3600.0
 
 Resume = Callable[[], Response | Parked | Later]
@@ -57,7 +57,7 @@ class HeldPull(msgspec.Struct, eq=False):
     offset: int
     codes: frozenset[int] | None
     deadline: float
-    resume: Resume  # It is `PullRequests._resume_pull`, except in a pause or at a stop.
+    resume: Resume  # `PullRequests._resume_pull`, except in a pause or at a stop
     may_match: Callable[[bytes], bool] | None = None  # An SQL92 filter judges the properties.
     sql_length: int = 0
     number: int = 0  # `hold` assigns it.
@@ -118,7 +118,7 @@ class HeldPulls:
             self._wake_task.set()
 
     def has_filter(self, topic: str, queue_id: int) -> bool:
-        """Return whether a pull waits at this queue that not every new message wakes."""
+        """Return whether a pull with a tag filter or an SQL92 filter waits at this queue."""
         waiting = self._by_queue.get((topic, queue_id))
         return waiting is not None and any(
             held.codes is not None or held.may_match is not None for held in waiting.values()

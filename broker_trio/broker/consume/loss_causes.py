@@ -1,9 +1,12 @@
 """Notices that the commit log may have lost its end, and records where each queue ends then.
 
-The broker cannot tell whether records were lost, so it records a loss point whenever they might
-have been. It records none where it has seen that the log is complete, since a point also moves back
-a consumer that seeks. A replica that goes on as a slave gets the missing end from its master, and
-that one's points in place of its own.
+A queue's end at that moment is its *loss point*. New messages reuse the offsets after it, so
+loss_guard.py moves back the consumers that were further ahead.
+
+The broker cannot tell whether records were lost, so it records points whenever they might have
+been. It records none if it knows that the log is complete, because a point also moves back a
+consumer that seeks ahead on purpose. A replica that continues as a slave gets the missing end from
+its master, and the master's points replace its own.
 """
 
 from collections.abc import Callable
@@ -35,10 +38,11 @@ class LossCauses:
         self._is_new_release = False  # Another release ran last, and the role is not known yet.
 
     def note_start(self, *, is_pair: bool) -> None:
-        """Call this once the topics and the points are loaded."""
+        """Record loss points if recovery doubts the log's end. Load topics and points first."""
         recovered = self._store.recovered
         assert recovered is not None
-        if recovered.was_other_release:  # It has neither aged the points nor noted their readers.
+        # That release has neither expired the points nor noted their readers.
+        if recovered.was_other_release:
             self._points.clear()
             self._is_new_release = is_pair
         if recovered.end_doubt == "durable":
@@ -47,7 +51,7 @@ class LossCauses:
             self._record_all_ends("a power loss with ASYNC_FLUSH")
 
     def note_role(self, machine: Machine) -> None:
-        """Call this after each change of the role in a pair."""
+        """Record loss points if a promotion may have lost messages. Call it at each role change."""
         record = machine.current
         if self._is_new_release:
             self._is_new_release = False
@@ -79,12 +83,15 @@ class LossCauses:
             self._record(cause, self._find_end_if_empty, default_point=NO_POINT)
 
     def _find_end_if_empty(self, topic: str, queue_id: int) -> int:
-        """A queue's last record proves where it ends, so only an empty one can be behind."""
+        """Return an empty queue's end, or else `NO_POINT`: a last record proves the true end."""
         end = self._store.queues.next_offset(topic, queue_id)
         return end if end == self._store.queues.min_offset(topic, queue_id) else NO_POINT
 
     def _record_all_ends(self, cause: str) -> None:
-        """An unknown queue has the point 0, since the lost part may have had all its messages."""
+        """Record the end of every queue as its loss point.
+
+        An unknown queue gets the point 0, since the lost part may have had all its messages.
+        """
         self._record(cause, self._store.queues.next_offset, default_point=0)
 
     def _record(

@@ -1,10 +1,15 @@
-"""Moves a consumer back whose offset may date from before a loss, and limits its commits.
+"""Keeps consumers from skipping messages after the commit log has lost its end.
 
-Requests do not say from when their offset is. It is *valid* if it is at or before the loss point or
-the group's stored offset, or if the broker has just told it to this connection. A reader whose pull
-had a valid offset has *passed* the loss, and is not checked again in that queue.
+Example: a consumer has read a queue up to offset 100, and a power loss cuts the queue back to 90,
+its *loss point*. New messages get the offsets from 90 on. A pull at 100 would skip ten of them, so
+the consumer is moved back, and its commit of 100 is lowered.
 
-A reader is a client id, so that one member does not vouch for another. A connection shows its id
+A request does not say whether its offset dates from before the loss. The offset is *valid* if it is
+at or before the loss point or the group's stored offset, or if the broker has reported it to this
+connection since. A reader whose pull had a valid offset has *passed* the loss, and is not checked
+again in that queue.
+
+A *reader* is a client id, so that one member does not vouch for another. A connection shows its id
 only with a heartbeat. Until then, in a group without stored offsets, its host stands in for the id.
 Otherwise each restart of the broker would move a broadcasting consumer all the way back again.
 """
@@ -39,8 +44,8 @@ OFFSET_LOOKUPS: Final = frozenset(
     }
 )
 TOOL_GROUPS: Final = frozenset({TOOL_GROUP, LEDGER_GROUP})
-REMEMBERED_MAX: Final = 100_000  # This limits the connections' queues, and their told offsets.
-REWINDS_MAX: Final = 3  # A client that ignores so many wants its offset on purpose.
+REMEMBERED_MAX: Final = 100_000  # entries in each of `_readers` and `_told`
+REWINDS_MAX: Final = 3  # A client that ignores this many rewinds has chosen its offset on purpose.
 FORWARDED_SESSION_ID: Final = 0
 
 ConsumerHeader = PullMessageRequestHeader | UpdateConsumerOffsetRequestHeader
@@ -68,9 +73,9 @@ class _ConnectedReader:
 
     has_passed: bool = False
     has_read_at_slave: bool = False  # from a valid offset, so it may commit what was read here
-    is_saved: bool = False  # The table has its client id.
+    is_saved: bool = False  # whether `LossPoints` has noted that this client id has passed
     rewind_count: int = 0
-    stale_offset: int = NONE  # It was moved back from there.
+    stale_offset: int = NONE  # the offset from which the reader was last moved back
 
 
 @final
@@ -164,7 +169,10 @@ class LossGuard:
         return rewind
 
     def _applies_to(self, session: Session, header: ConsumerHeader) -> bool:
-        """Tools choose their offsets freely, and a slave has limited what it forwards."""
+        """Return whether a request must be checked against the loss points.
+
+        Tools choose their offsets freely, and a slave has already limited what it forwards.
+        """
         self._drop_outdated()
         is_exempt = header.consumer_group in TOOL_GROUPS or session.id == FORWARDED_SESSION_ID
         return bool(self._points.losses) and not is_exempt
@@ -217,7 +225,7 @@ class LossGuard:
             self._told.popitem(last=False)
 
     def _is_known_offset(self, session: Session, header: ConsumerHeader, offset: int) -> bool:
-        """Whether the broker has told it, or no readable message lies before it."""
+        """Whether `offset` was reported to this connection, or skips no readable message."""
         is_told = (session.id, header.topic, header.queue_id, offset) in self._told
         return is_told or offset <= self._queues.min_offset(header.topic, header.queue_id)
 
@@ -256,10 +264,11 @@ def _name_host(session: Session) -> str:
 
 
 def _choose_rewind(request: Request, valid_to: int, stored: int, *, is_lite_pull: bool) -> Rewind:
-    """After PULL_OFFSET_MOVED, Java's push consumer drops the messages that it has not handled.
+    """Choose the response code and the offset that move this kind of client back.
 
-    So it must go back to its commit. One that commits nothing is moved by the other code, and keeps
-    them. Our client goes back only for PULL_OFFSET_MOVED.
+    After PULL_OFFSET_MOVED, Java's push consumer drops the messages that it has not handled, so it
+    must go back to its committed offset. A lite pull consumer, or one that commits nothing, gets
+    PULL_RETRY_IMMEDIATELY and keeps them. Our client goes back only for PULL_OFFSET_MOVED.
     """
     if stored != NONE and not is_lite_pull:
         return Rewind(ResponseCode.PULL_OFFSET_MOVED, stored)

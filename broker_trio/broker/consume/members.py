@@ -67,7 +67,10 @@ class OnlineGroup(msgspec.Struct):
 
     @property
     def disagrees(self) -> bool:
-        """Whether members differ. Broadcast members may, if each pull brings its own filter."""
+        """Whether the members' subscriptions conflict.
+
+        Broadcasting members may differ, as long as each pull brings its own filter.
+        """
         if len(self.variants) > 1 and self.consume_type == CONSUME_POP:  # no queue is left out
             filters = {one for key in self.variants for one in key.filters}
             return len(filters) > len({topic for topic, _ in filters})

@@ -8,10 +8,12 @@ from broker_trio.wire.records.record import RecordInfo, check_record
 
 
 async def named_record(request: Request, store: Store, physical_offset: int) -> bytes | None:
-    """None if there is no such record. Raises `Refused` without the right, and `OSError`.
+    """Return the record at a commit-log offset, or None if there is none.
 
-    A body may hold bytes that look like a record of its sender's topic, with lengths that reach
-    over the messages behind it. So a record counts only if its queue points to it.
+    A sender could forge a record of its own topic inside a body, with lengths that reach over the
+    following messages. So with accounts, a record counts only if its queue points to it.
+
+    Raises `Refused` if the sender may not read the record's topic, and `OSError`.
     """
     record = await store.reader.record_at(physical_offset)
     if record is None or request.caller is None:

@@ -169,7 +169,8 @@ class OffsetRequests:
         response = Response()
         if offset < header.commit_offset:
             response.remark = f"lowered to {offset}: the commit log may have lost its end"
-            # A member's next pull moves it back. Any other sender must not believe in its offset.
+            # A member is moved back by its next pull. Any other sender needs an error, or it would
+            # believe that its offset was stored.
             if not self._sessions.is_member(group, self._sessions.client_id_of(request.session)):
                 remark = (
                     f"offset {header.commit_offset} of topic [{topic}] queue {queue_id} was "

@@ -76,9 +76,9 @@ LITE_PULL_FLAG: Final = 16
 
 MASTER: Final = "0"
 COUNT_MAX: Final = 1_024
-SHORT_POLL_MS: Final = 1_000  # Without long polling, a pull is held at most so long.
-BACKLOG_READS_MAX: Final = 32  # Each is a task with a step in every loop iteration.
-DISK_READS_WHEN_LOADED: Final = 8  # With so many pulls waiting for the disk, a broker is loaded.
+SHORT_POLL_MS: Final = 1_000  # the longest hold while long polling is off
+BACKLOG_READS_MAX: Final = 32  # concurrent backlog reads; each takes time in every loop iteration
+DISK_READS_WHEN_LOADED: Final = 8  # pulls waiting for the disk at which the broker counts as loaded
 
 _CODE_BY_STATUS: Final = {
     GetStatus.NO_MATCHED_MESSAGE: ResponseCode.PULL_RETRY_IMMEDIATELY,
@@ -137,7 +137,7 @@ class PullRequests:
         self._config = config.pull
         self._settings = settings
         self._lag = lag
-        self._disk_reads = 0  # So many pulls wait for the disk now.
+        self._disk_reads = 0  # pulls that wait for the disk now
         self._backlog_reads = trio.Semaphore(BACKLOG_READS_MAX)
 
     def routes(self) -> tuple[Route[PullMessageRequestHeader], ...]:
@@ -445,7 +445,7 @@ class PullRequests:
         return self._role.replica is not None and self._role.replica.redirects
 
     def _redirect_to_master(self, response: Response) -> Response:
-        """On such a slave, change "no message" so that the consumer asks the master at once."""
+        """If `_redirects`, change "no message" so that the consumer asks the master at once."""
         if response.code == ResponseCode.PULL_NOT_FOUND and self._redirects:
             response.code = ResponseCode.PULL_RETRY_IMMEDIATELY
         return response

@@ -31,7 +31,7 @@ from broker_trio.wire.headers.query import (
     ViewMessageRequestHeader,
 )
 
-UNIQUE_KEY_COUNT: Final = 32  # a query by UNIQ_KEY always asks for so many (defaultQueryMaxNum)
+UNIQUE_KEY_COUNT: Final = 32  # the result limit of every query by UNIQ_KEY (defaultQueryMaxNum)
 COUNT_MAX: Final = 64
 KEY_CHARACTERS_MAX: Final = 4096
 PLAIN_KEYS: Final = frozenset({None, "K", "U"})  # index types whose keys have no prefix

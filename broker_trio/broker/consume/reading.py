@@ -21,7 +21,7 @@ from broker_trio.store.log.reader import GetResult, GetStatus, StoreReader
 from broker_trio.wire.records.record import queue_offset_of
 
 KEPT_CHARS_MAX: Final = 256  # An expression up to this length is parsed once for many requests.
-BACKLOG_MIN: Final = 64  # A read that leaves so many messages unread yields to other requests.
+BACKLOG_MIN: Final = 64  # A read that leaves at least this many messages yields to other requests.
 READ_PERMISSION: Final = int(Perm.READ)
 
 # These are the values of forbiddenType in a NO_PERMISSION response.

@@ -326,7 +326,10 @@ class Sessions:
         return changed
 
     def _restore_subscriptions(self, group: OnlineGroup) -> None:
-        """The members agree again: a filter of one that has left must not win by its version."""
+        """Adopt the only remaining subscriptions, once the members agree again.
+
+        Otherwise the filter of a member that has left could stay in force by its higher version.
+        """
         (variant,) = group.variants.values()
         known = group.subscriptions
         group.subscriptions = {
@@ -434,7 +437,11 @@ class Sessions:
 
 
 def _displace(group: OnlineGroup, old: Channel, new: Channel) -> None:
-    """Notify the old connection too: a consumer that still uses it then asks for the members."""
+    """Remember the old connection of a client id that has come on a new one.
+
+    The old connection is told to rebalance. If a consumer still uses it, that consumer asks for the
+    group's members, which reveals the shared id.
+    """
     displaced = DisplacedConnection(
         old.session, old.language, old.version, old.last_seen + EXPIRE_S
     )

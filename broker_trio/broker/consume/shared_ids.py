@@ -1,7 +1,8 @@
-"""Tells two consumers with one client id from one consumer that has reconnected.
+"""Distinguishes two consumers with one client id from one consumer that has reconnected.
 
-Either way, a heartbeat brings a known id on another connection, which displaces the old one. After
-a crash of its host, that one stays open and silent. So it counts only once it has been used again.
+Either way, a heartbeat brings a known id on a new connection, which *displaces* the old one. If the
+client's host has crashed, the old connection stays open but silent. So it counts as a second
+consumer only once it has been used again.
 """
 
 from dataclasses import dataclass
@@ -9,7 +10,7 @@ from typing import Final, final
 
 from broker_trio.remoting.dispatch import Session
 
-DISPLACED_MAX: Final = 16  # This limits the connections of one client id. The oldest is forgotten.
+DISPLACED_MAX: Final = 16  # connections remembered for one client id; the oldest is dropped
 
 
 @dataclass(slots=True)
@@ -19,7 +20,7 @@ class DisplacedConnection:
     session: Session
     language: int
     version: int
-    expires_at: float  # This is by the monotonic clock.
+    expires_at: float  # monotonic seconds
     is_in_use: bool = False
 
 
@@ -31,7 +32,10 @@ class DisplacedConnections:
         self._by_session: dict[int, DisplacedConnection] = {}
 
     def add(self, displaced: DisplacedConnection, *, successor: Session) -> None:
-        """If the successor was displaced itself, the two take turns with their heartbeats."""
+        """Remember a displaced connection.
+
+        If `successor` had been displaced before, both send heartbeats, so both are in use.
+        """
         displaced.is_in_use = self._by_session.pop(successor.id, None) is not None
         self._by_session[displaced.session.id] = displaced
         if len(self._by_session) > DISPLACED_MAX:

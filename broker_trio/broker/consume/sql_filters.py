@@ -27,7 +27,7 @@ from broker_trio.wire.bodies.client import decode_check_client_config
 KEPT_MAX: Final = 1_024  # compiled filters; a dropped one is compiled again when it is needed
 KEPT_CHARACTERS_MAX: Final = 256 << 10
 FORGET_EVERY: Final = 16  # compilations; only the filters that are still in use get new verdicts
-COMPILE_WORK: Final = 400  # for each character, and for 100 more
+COMPILE_WORK: Final = 400  # the cost of one character; each compilation is charged 100 extra
 WORK_PER_S: Final = 400_000_000
 RENEWED_PER_S: Final = 5 * WORK_PER_S
 COLD_MAX: Final = 4  # pulls that read from the device at the same time

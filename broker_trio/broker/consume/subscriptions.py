@@ -21,7 +21,10 @@ FilterKey = frozenset[str] | str
 
 
 class VariantKey(NamedTuple):
-    """Equal for members that agree. Only some clients subscribe to their retry topic."""
+    """Identifies a member's subscriptions, and is equal for members that agree.
+
+    Retry topics are left out, because only some clients subscribe to them.
+    """
 
     message_model: str
     filters: frozenset[tuple[str, FilterKey]]

@@ -1,4 +1,4 @@
-"""Owns where each consumer group stands: its start, offsets, resets, generations and counts.
+"""Keeps the progress of each consumer group: its start, offsets, resets and counts.
 
     pulls, pops, commits ─┐                     ┌─▶ topic_starts.py ◀─▶ peer_starts.py
     resets, deletions ────┼─▶ offsets.py ───────┤   where it begins     at the other brokers
@@ -15,4 +15,7 @@ that of a deletion is forgotten.
 collaborators.py names what this package is given. broker/balance/ only reads it.
 returned_letters.py has the dead letters that were sent back; old_starts.py and lmq_offsets.py read
 the files of release 0.8.0 and of Apache's broker.
+
+A group's *start* is its first offset in a queue. A *tally* records which messages of a queue the
+group has received, filtered out or skipped.
 """

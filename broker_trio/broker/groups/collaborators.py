@@ -37,7 +37,7 @@ class PopProgress(NamedTuple):
 
     cursor: int
     in_flight: int
-    waiting: int  # for a retry
+    waiting: int  # messages that wait for a retry
 
     @property
     def consumed(self) -> int:

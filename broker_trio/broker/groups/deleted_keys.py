@@ -15,7 +15,7 @@ FORGOTTEN_AT_ONCE_MAX: Final = 1_000  # An older store may have 500,000.
 
 
 class AwaitedMarker(NamedTuple):
-    """A marker that was requested after so many deletions."""
+    """A marker that the slave has yet to save, and the number of deletions that it covers."""
 
     number: int
     deletion_count: int
@@ -28,7 +28,7 @@ class DeletedKeys:
     def __init__(self) -> None:
         self._numbers: OrderedDict[str, int] = OrderedDict()
         self._count = 0
-        self._saved_count = 0  # The other replica has saved so many deletions.
+        self._saved_count = 0  # deletions that the other replica has saved
         self._awaited = AwaitedMarker(0, 0)
 
     def add(self, key: str) -> None:

@@ -64,6 +64,9 @@ def read_new_lite_offsets(disk: Disk, usual_path: str) -> list[LiteOffset]:
 
 
 def _read_write_times(disk: Disk, path: str, content: ConsumerOffsetsFile) -> tuple[int, int]:
-    """The time in the content goes first, since copying a store changes its files' times."""
+    """Return a key that orders two offset files by when they were written.
+
+    The timestamp in the content goes first, since copying a store changes its files' times.
+    """
     modified_ms = disk.stat(path).modified_ms if disk.exists(path) else 0
     return content.data_version.timestamp, modified_ms

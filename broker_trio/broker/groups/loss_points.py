@@ -31,12 +31,12 @@ NO_POINT: Final = 2**63 - 1
 
 
 class LogLoss(msgspec.Struct, kw_only=True):
-    """A moment from which offsets may be used again. `points` are by topic and queue id."""
+    """One possible loss of the log's end. `points` has the queues' ends by topic and queue id."""
 
     number: int
     cause: str
     points: dict[str, list[int]]
-    default_point: int  # This holds for the queues that are not listed.
+    default_point: int  # the loss point of queues that are not in `points`
     age_s: int = 0
 
     def find_point(self, topic: str, queue_id: int) -> int:
@@ -59,7 +59,7 @@ class LossPoints:
     def __init__(self, disk: Disk, clock: Clock) -> None:
         self.file = MetadataFile(disk, PATH, interval_s=PERSIST_S)
         self.losses: list[LogLoss] = []
-        self.revision = 0  # It changes whenever what was known of a connection becomes void.
+        self.revision = 0  # changes when `LossGuard` must forget what it knows of connections
         self.has_unchecked_ends = False  # No master has said where the expired queues end.
         self._readers: dict[str, dict[int, int]] = {}
         self._content: bytes | None = None
@@ -67,7 +67,7 @@ class LossPoints:
         self._aged_at = clock.monotonic()
 
     def load(self) -> None:
-        """Read the file. A damaged one stops no start."""
+        """Read the file. If it is damaged, the broker still starts."""
         saved = self.file.load(_decode_losses, self._encode, log_is_empty=True) or SavedLosses()
         self.losses = saved.losses
         self._readers = saved.readers
@@ -103,7 +103,7 @@ class LossPoints:
         self._save_at_once()
 
     def expire(self) -> None:
-        """Forget the losses that every running consumer has long passed."""
+        """Age the losses, and forget those older than `KEPT_S`."""
         elapsed_s = int(self._clock.monotonic() - self._aged_at)
         if elapsed_s < AGING_STEP_S or not self.losses:
             return
@@ -130,7 +130,7 @@ class LossPoints:
         return min(points, default=NO_POINT)
 
     def note_passed(self, reader: str, group: str, topic: str, queue_id: int) -> None:
-        """Note that the reader's offset means the messages that the queue has now."""
+        """Note that the reader has continued at a valid offset since the latest loss."""
         if self.find_point(reader, group, topic, queue_id) == NO_POINT:
             return
         queues = self._readers.setdefault(f"{topic}@{group} {reader}", {})
@@ -157,7 +157,7 @@ class LossPoints:
             self._replace(SavedLosses())
 
     def _replace(self, saved: SavedLosses) -> None:
-        # The master sends the table again for each new reader and age, which voids nothing.
+        # The master resends the table when a reader or an age changes, which is no new loss.
         if _without_ages(saved.losses) != _without_ages(self.losses):
             self.revision += 1
         self.losses = saved.losses

@@ -83,7 +83,7 @@ class ConsumerOffsets:
         self.backwards = 0  # commits that lowered an offset
         self.on_backwards: list[Callable[[str, int], None]] = []  # for the simulator's checks
         self.refused = 0
-        self._announced_resets: dict[str, set[int]] = {}  # a pull was told of these pending ones
+        self._announced_resets: dict[str, set[int]] = {}  # pending resets already sent to a pull
         self._queues = queues
         self._pulls = pulls
         self._clock = clock
@@ -102,7 +102,7 @@ class ConsumerOffsets:
         return NONE if queues is None else queues.get(queue_id, NONE)
 
     def query_chosen(self, group: str, topic: str, queue_id: int) -> int:
-        """The same, but -1 for a tentative offset too."""
+        """Like `query`, but -1 for a tentative offset too."""
         if self.tallies.is_tentative(f"{topic}@{group}", queue_id):
             return NONE
         return self.query(group, topic, queue_id)
@@ -133,9 +133,10 @@ class ConsumerOffsets:
         return True
 
     def _undoes_reset(self, key: str, tally: QueueTally, offset: int) -> bool:
-        """Java's lite pull consumer follows a reset, but commits its old offset until a message.
+        """Return whether a commit is a stale one that would undo a forward reset.
 
-        A consumer that goes back on purpose reads the skipped messages, which takes the skip back.
+        Java's lite pull consumer follows a reset, but commits its old offset until it gets a
+        message. A consumer that goes back on purpose reads the skipped messages first.
         """
         last = tally.skips[-1]
         if SKIP_CAUSES[last.cause] != "reset" or self.table[key].get(tally.queue_id) != last.end:
@@ -236,7 +237,10 @@ class ConsumerOffsets:
             self.tallies.expect(f"{topic}@{group}", queue_id)
 
     def start_tentatively(self, group: str, topic: str, queue_id: int, offset: int) -> None:
-        """Store the first offset of a group that has not come here. Raises like `commit`."""
+        """Store the first offset of a group that started at another broker.
+
+        Raises like `commit`.
+        """
         key = f"{topic}@{group}"
         is_choosing = self.tallies.is_expected(key, queue_id)
         self.tallies.expect(key, queue_id)
@@ -246,7 +250,7 @@ class ConsumerOffsets:
         self._store(key, queue_id, offset)
         if is_choosing:
             self.tallies.expect(key, queue_id)
-        if offset > self._queues.min_offset(topic, queue_id):  # or else nothing is earlier
+        if offset > self._queues.min_offset(topic, queue_id):  # else no earlier start is possible
             self.tallies.set_tentative(key, queue_id, is_tentative=True)
 
     def start(self, group: str, topic: str, queue_id: int) -> int:
@@ -309,7 +313,11 @@ class ConsumerOffsets:
         return NONE if reads is None else reads.end
 
     def release_pulled(self, group: str, topics: Iterable[str]) -> None:
-        """Note that a group's last member has left. One that assigns its queues names no topic."""
+        """Mark the pulled messages as waiting again, because the group's last member has left.
+
+        A member that assigns its own queues names no `topics`. Then all of the group's topics
+        count.
+        """
         for topic in list(topics) or self.topics_of(group):
             self.tallies.release(f"{topic}@{group}")
 

@@ -42,7 +42,7 @@ from broker_trio.wire.headers.offset import GroupStartedRequestHeader, StartedGr
 
 ROUTE_S: Final = 0.9  # this and the next together stay below the 2 s that a first pop may take
 PEER_S: Final = 0.9
-ASKED_S: Final = 5.0  # for so long a group is not asked for again
+ASKED_S: Final = 5.0  # the least time between two queries about one group and topic
 ASKED_MAX: Final = 10_000  # pairs of topic and group; the oldest are forgotten first
 AGAIN_S: Final = 10.0  # until a request is repeated, if a broker was silent
 PAUSE_S: Final = 0.01  # between two topics, so that a new master with thousands stays responsive
@@ -74,7 +74,7 @@ class PeerReports(NamedTuple):
 
 
 class Exchange(NamedTuple):
-    """A start to announce, or with no group, a topic whose starts must be fetched."""
+    """A pending request: announce a group's start or, without `group`, fetch a topic's starts."""
 
     topic: str
     group: str | None = None
@@ -285,7 +285,7 @@ class PeerStarts:
             self._wake.set()
 
     async def _exchange(self, exchange: Exchange) -> bool:
-        """Return False if it must be tried again."""
+        """Announce or fetch starts. Return False if that must be tried again."""
         if self._topics.get(exchange.topic) is None or not self._role.is_master():
             return True
         if exchange.group is None:

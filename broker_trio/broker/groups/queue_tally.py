@@ -20,7 +20,7 @@ from broker_trio.wire.balance import SKIP_CAUSES, SkipCause
 from broker_trio.wire.dismissals import subtract_runs
 
 SKIPS_MAX: Final = 8  # ranges of one queue; earlier ones are kept as sums
-UNSEEN_MAX: Final = 8  # the same
+UNSEEN_MAX: Final = 8  # unseen ranges of one queue; earlier ones are kept as a sum
 
 Offset = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 CauseNumber = Annotated[int, msgspec.Meta(ge=0, lt=len(SKIP_CAUSES))]
@@ -53,10 +53,10 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
     summed_to: Offset = 0
     has_pending_reset: bool = False  # no consumer has followed the last reset yet
     is_tentative: bool = False  # the broker has stored the start, and no consumer has come yet
-    seen_to: Offset = 0  # the messages before it are seen, but for the next two fields
+    seen_to: Offset = 0  # Earlier messages are seen, except `unseen` and `unseen_summed`.
     unseen: tuple[tuple[Offset, Offset], ...] = ()  # ascending ranges
-    unseen_summed: Offset = 0  # at most so many more, whose offsets are no longer known
-    rejected: Offset = 0  # so many adjacent messages before `filtered_to` are all filtered out
+    unseen_summed: Offset = 0  # an upper bound of further unseen messages, at unknown offsets
+    rejected: Offset = 0  # the length of the run of filtered messages that ends at `filtered_to`
 
     @property
     def counted_from(self) -> int:
@@ -213,7 +213,7 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
         self.origin = min(self.origin, offset)
 
     def _rewind_sums(self, offset: int) -> None:
-        """The offsets of summed skips are not known, so they are taken to be evenly spread."""
+        """Reduce the summed skips to those before `offset`, assuming an even spread."""
         begin = max(self.start, self.unknown_to)
         kept_span = max(offset - begin, 0)
         span = max(self.summed_to - begin, 1)

@@ -31,7 +31,10 @@ RUNS_MAX: Final = 20_000  # of all queues; the table is encoded in one task step
 
 @final
 class ReturnedLetters:
-    """The runs of one broker. Each change replaces `table`, so a copy shows what was."""
+    """The offset ranges (*runs*) of one broker's dead letters that were sent back.
+
+    Each change replaces `table` with a new dict, which is how replication notices it.
+    """
 
     entry_type: Final = list[tuple[Number, Number]]
 
@@ -42,7 +45,7 @@ class ReturnedLetters:
         self._queues = queues
 
     def load(self) -> None:
-        """Read the file, after the offsets. A damaged one stops no start."""
+        """Read the file, after the offsets. If it is damaged, the broker still starts."""
         saved = self.file.load(decode_runs, self._encode, log_is_empty=True)
         self.table = saved.runs if saved else {}
         self.drop_stale()

@@ -1,7 +1,7 @@
 """Holds what is saved and replicated about groups, by the key `topic@group`.
 
-Offsets, tallies and generations share one file, so that they are of one moment after a restart.
-Whoever changes an entry says so here, which marks it for the file and for each slave.
+Offsets, tallies and generations share one file, so that they are consistent with each other after a
+restart. Code that changes an entry calls `touch`, which marks it for the file and for each slave.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -112,7 +112,7 @@ class OffsetTable:
         self.save_at_once()
 
     def next_generation(self, key: str) -> int:
-        """Count up, and add the epoch: two masters never give one number to different resets."""
+        """Return a key's next generation. It includes the epoch, so two masters never share one."""
         count = self.generations.get(key, 0) // GENERATION_STEP + 1
         return count * GENERATION_STEP + self.epoch.counter % GENERATION_STEP
 

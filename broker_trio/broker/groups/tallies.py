@@ -27,7 +27,7 @@ from broker_trio.wire.balance import LOSSES, SkipCause
 EXPECTED_MAX: Final = 20_000  # queues in which a group is about to start; the oldest go first
 READ_KEYS_MAX: Final = 500_000
 RUNS_MAX: Final = 200_000  # of filtered messages that no offset has passed yet, in all queues
-QUEUE_RUNS_MAX: Final = 2_000  # the same in one queue; a consumer fetches about 1,000 messages
+QUEUE_RUNS_MAX: Final = 2_000  # such runs in one queue; a consumer fetches about 1,000 messages
 
 Run = tuple[int, int]
 """Adjacent offsets of a queue: the first, and the one behind the last."""
@@ -93,7 +93,10 @@ class GroupTallies:
         return self._queues.min_offset(key.rpartition("@")[0], queue_id)
 
     def _find_origin(self, key: str, queue_id: int) -> int:
-        """Where a recreated topic begins. A member may still commit offsets of the deleted one."""
+        """Return a recreated topic's first offset, or else 0.
+
+        A member may still commit offsets of the deleted topic.
+        """
         is_recreated = key.rpartition("@")[0] in self._queues.deletions.topics
         return self._first_offset(key, queue_id) if is_recreated else 0
 
@@ -112,7 +115,7 @@ class GroupTallies:
         return (key, queue_id) in self._expected
 
     def _note_later_start(self, key: str, queue_id: int, stored: int, offset: int) -> None:
-        """The broker has stored a start while a consumer was choosing its own."""
+        """Record a skip if a consumer chose a later start than the broker stored meanwhile."""
         del self._expected[key, queue_id]
         reads = self.find_reads(key, queue_id)
         chosen = offset if reads is None else min(offset, reads.begin)
@@ -183,7 +186,7 @@ class GroupTallies:
         return reads
 
     def note_delivery(self, key: str, queue_id: int, begin: int, end: int) -> QueueReads:
-        """The same for a read that has found messages."""
+        """Like `note_read`, for a read that has found messages."""
         reads = self.note_read(key, queue_id, begin, end)
         reads.delivered_at = self._clock.monotonic()
         tally = self.find(key, queue_id)
@@ -247,7 +250,10 @@ class GroupTallies:
             self._count_rejected(key, queue_id, reads)
 
     def _note_filter(self, key: str, queue_id: int) -> None:
-        """A broker that lost this note would count the filtered messages as done, and as exact."""
+        """Record that the group filters this queue, and save that at once.
+
+        A broker that lost this note would report filtered messages as consumed, and as exact.
+        """
         tally = self._edit(key, queue_id)
         if not tally.has_filter:
             tally.has_filter = True
@@ -279,7 +285,10 @@ class GroupTallies:
                 self._run_count -= 1
 
     def note_end_of_pops(self, key: str, queue_id: int, offset: int) -> None:
-        """Pulls go on at an offset, beyond which pops may have counted with another filter."""
+        """Mark the counts after `offset` as uncertain, because the group changes from pop to pull.
+
+        The pops may have counted those messages with another filter.
+        """
         tally = self.find(key, queue_id)
         if tally is not None and offset < tally.filtered_to:
             self._edit(key, queue_id).has_gap = True
@@ -314,8 +323,10 @@ class GroupTallies:
             self.acknowledged_at[key] = self._clock.monotonic()
 
     def note_passed(self, key: str, queue_id: int, runs: list[Run], cause: SkipCause) -> None:
-        """Record messages that a read could not deliver, unless the group is still choosing its
-        start or has consumed them before."""
+        """Record messages that a read could not deliver as skipped.
+
+        Nothing is recorded before the group's offset, or while it has none.
+        """
         offset = self._offsets.get(key, {}).get(queue_id)
         if offset is not None:
             self.skip(key, queue_id, [(max(begin, offset), end) for begin, end in runs], cause)
@@ -344,7 +355,10 @@ class GroupTallies:
             self._pass_unread(key, queue_id, max(before, reads.end), offset)
 
     def _pass_unread(self, key: str, queue_id: int, begin: int, end: int) -> None:
-        """The group has read these before a restart or at the other replica, or not at all."""
+        """Record that a commit has passed messages which this process did not read for the group.
+
+        The group has read them before a restart, at the other replica, or not at all.
+        """
         tally = self.find(key, queue_id) or QueueTally(queue_id)
         begin = tally.pass_rejected(max(begin, tally.counted_from))
         if end - begin <= tally.skipped_within(begin, end):

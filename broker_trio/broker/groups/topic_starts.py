@@ -1,4 +1,4 @@
-"""Decides where a group goes on in a queue in which it has no offset.
+"""Decides where a group continues in a queue in which it has no offset.
 
 A group starts once in a topic: when it stores its first offset in any queue, at any broker. All
 messages that are stored from then on are meant for it, also those in queues and at brokers that
@@ -6,6 +6,9 @@ come later. A client may choose an earlier offset in such a queue, but no later 
 
 The ends of the queues at that moment are kept in memory only. If they are not known, as after a
 restart or a failover, the group goes on at a queue's first message, which skips nothing.
+
+Example: a topic grows from 4 to 8 queues while a group is offline. The group begins at the first
+message of each new queue, even if it is set to consume from the last offset.
 """
 
 from collections.abc import Callable

@@ -1,4 +1,8 @@
-"""Lite topics at the broker: one more kind of ordered pop, and their expiry.
+"""Serves the consumers of lite topics, by a kind of ordered pop, and expires lite topics.
+
+A *lite topic*, or *name*, is an ordered stream of messages within a *parent* topic, such as one for
+each chat session. A name is *in work* for a group while it has a queue in the lease table, and
+*idle* otherwise. A *wildcard group* consumes all names of its parent.
 
     subscribing ─▶ subscriptions ─▶ ready: the names that a client can pop now
     popping ─▶ ready ─▶ cursors: a name in work is an ordered queue of the lease table

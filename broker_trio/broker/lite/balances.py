@@ -128,7 +128,7 @@ def _add_totals(
 def _excuse_before_start(
     skipped: Counter[str], totals: ParentTotals, own: GroupTotals | None
 ) -> None:
-    """What was deleted before a wildcard group had its first cursor is no loss of that group."""
+    """Count what was deleted before a wildcard group's first cursor as "started_later"."""
     if own is None:
         before = {
             "retention": totals.stored - totals.live - totals.expired,

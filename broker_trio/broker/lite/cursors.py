@@ -241,7 +241,7 @@ class LiteCursors:
         return indexed is None or queue.lowest > indexed
 
     async def _log_start(self, parent: str, group: str, leases: LiteLeases) -> None:
-        """A group's losses count from its first cursor, which must not wait for an idle name."""
+        """Log one cursor of a new group now, because its losses count from its first cursor."""
         totals = self._index.totals(parent)
         if totals is not None and totals.of_group(group) is None:
             queues = await self.load(parent, list(islice(leases.queues.values(), 1)))
@@ -266,9 +266,9 @@ class LiteCursors:
     # -- deletions --------------------------------------------------------------------------------
 
     def drop_expiring(self, parent: str, names: Iterable[str] | None) -> None:
-        """Drop the queues of names that are about to expire, or all. Raises `Refused`.
+        """Drop the queues of names that are about to expire; of all for None. Raises `Refused`.
 
-        The expiry counts the unread messages by the cursors in the index, so these go first.
+        The named queues' cursors are logged first, since expiry counts unread messages by them.
         """
         self._state.check_leads()
         groups = [leases for key, leases in self._table.lite.items() if key[0] == parent]

@@ -87,7 +87,10 @@ class LiteParents:
     # -- deleting ---------------------------------------------------------------------------------
 
     def delete_lite_topics(self, topic: str) -> bool:
-        """Delete those of a topic that is being deleted; False if it has none. Raises `Refused`."""
+        """Delete the lite topics of a parent that is being deleted. Raises `Refused`.
+
+        Return False if the topic is no parent and has no lite topics.
+        """
         store = self._store
         if self._find_parent(topic) is None and store.lite.totals(topic) is None:
             return False

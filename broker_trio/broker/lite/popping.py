@@ -157,9 +157,9 @@ class LitePopRequests:
         return name_line(asker.client_id, is_wildcard=is_wildcard_group(config))
 
     def _find_client(self, asker: LiteAsker, config: SubscriptionGroupConfig) -> LiteClient | None:
-        """Return None if the request must wait, whatever there is. Raises `Refused`."""
+        """Return the requesting client, or None if its request must wait. Raises `Refused`."""
         if not self._state.journal.leads:
-            return None  # it is woken when the table is complete
+            return None  # The request is woken when the lease table is loaded.
         client = self._subscriptions.client(asker.group, asker.client_id)
         if is_wildcard_group(config):
             client = client or self._members.join(config, asker.client_id, asker.request.session)

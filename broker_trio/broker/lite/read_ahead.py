@@ -1,7 +1,7 @@
-"""Reads the next names of a ready list from the device, for a pop that has found one not in memory.
+"""Prefetches the next lite topics of a ready list, when a pop has to read from disk.
 
-A pop reads only the queue at which it has stopped. That is enough for a few long queues, but a
-backlog in many short lite topics would then come one name in a response.
+By itself, a pop reads only the queue at which it has stopped. That is enough for a few long queues.
+With a backlog in many short lite topics, each response would carry only one of them.
 """
 
 from collections.abc import Awaitable, Callable

@@ -93,7 +93,7 @@ class ReadyLists:
             self._state.waiting.wake(group.name, ready.line)
 
     def _has_message(self, group: LiteGroup, name: LiteName, queue: QueueLeases | None) -> bool:
-        """The one test. Raises `trio.WouldBlock`."""
+        """Return whether a pop could take a message from this name. Raises `trio.WouldBlock`."""
         if queue is not None and queue.has_running_lease:
             return False
         topic = self._index.find_nowait(name.parent, name.name)
@@ -104,7 +104,7 @@ class ReadyLists:
         return topic.unread_by(group.name) > 0
 
     def _start_counting(self, group: LiteGroup, name: LiteName) -> None:
-        """Give the group a cursor, without which the name is not in its lag if nobody pops."""
+        """Give the group a cursor in the name, so that it counts as lag even if nobody pops."""
         topic = self._index.find_nowait(name.parent, name.name)
         if topic is None or topic.cursor_of(group.name) is not None:
             return
@@ -128,7 +128,7 @@ class ReadyLists:
     # -- reading ----------------------------------------------------------------------------------
 
     def find_next(self, group: LiteGroup, ready: ReadyNames) -> LiteName | None:
-        """Return the first name that a pop can take from, and leave it. Raises `Unfinished`."""
+        """Return the first name with a message to pop, without removing it. Raises `Unfinished`."""
         name = self._find_first(group, ready.repeats)
         if name is not None:
             return name

@@ -118,7 +118,7 @@ class BrokerLite:
         return self._state.table.lite_queue_count
 
     def progress(self, parent: str, name: str, group: str) -> PopProgress | None:
-        """Return None unless the name is in work; then its cursor in the index is the truth."""
+        """Return a group's progress in a name in work. For an idle one, None: see the index."""
         queue = self._cursors.find(parent, name, group)
         if queue is None:
             return None
@@ -137,7 +137,7 @@ class BrokerLite:
             self._lists.poll_again(found, client_id)
 
     def count_balance(self, group: str, topic: str) -> Balance | None:
-        """Return None unless the group consumes lite topics there."""
+        """Return a lite group's balance in its parent or its pop retry topic, or else None."""
         binding = read_binding(self._groups.get(group))
         if binding is None:
             return None
@@ -171,7 +171,7 @@ class BrokerLite:
         self._members.forget_rebound()
 
     def handle_take_over(self) -> None:
-        """Another master may have served the clients meanwhile, so their sets may be outdated."""
+        """Forget all subscriptions on becoming master: they may have changed at another master."""
         self.subscriptions.clear()
         if self._state.table.lite:
             self._is_needed.set()
@@ -201,7 +201,7 @@ class BrokerLite:
             await self._try(self._lists.search_some)
 
     async def _try(self, work: Callable[[], Awaitable[None]]) -> None:
-        """All work here can be done later, so a full disk or a busy index only delays it."""
+        """Run background work and only log a failure, because all of it can be done later."""
         try:
             await work()
         except (Refused, OSError) as error:
@@ -231,7 +231,10 @@ class BrokerLite:
         return binding is not None and binding.parent == popped_topic(group, parent)
 
     async def _end_void_leases(self, parent: str, group: str) -> None:
-        """A group without members does not pop, so nothing else would end these leases."""
+        """End the leases of deleted messages, and of groups no longer bound to the parent.
+
+        A group without members does not pop, so nothing else would end these leases.
+        """
         leases = self._state.table.lite.get((parent, group))
         leased = [] if leases is None else [one for one in leases.queues.values() if one.count]
         for begin in range(0, len(leased), RETIRED_A_STEP):

@@ -1,7 +1,8 @@
 """Counts the messages that a group has passed in one lite topic without getting them. No I/O.
 
-The counts are stored with the cursor, by cause. Beside them stands the offset at which the last
-skip by choice ended, so that a reset to an earlier offset can take skips back.
+The counts are stored with the cursor, by cause. The key `CHOSEN_TO` holds the offset at which the
+last deliberate skip (a reset or a later start) ended, so that a reset to an earlier offset can take
+skips back.
 """
 
 from collections.abc import Mapping

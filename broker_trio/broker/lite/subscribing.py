@@ -113,7 +113,7 @@ class SubscriptionRequests:
         )
 
     async def _apply(self, change: LiteSubscriptionChange, session: Session) -> bool:
-        """Return whether the change had to set a cursor."""
+        """Apply one change of subscriptions, and return whether it has set a cursor."""
         client = self._subscriptions.client(change.group, change.client_id)
         if change.action == COMPLETE_REMOVE:
             if client is not None and self._group_of(client).binding.parent == change.topic:
@@ -240,7 +240,10 @@ class SubscriptionRequests:
 
 
 def _check_name_counts(changes: list[LiteSubscriptionChange]) -> None:
-    """A client's first request has its set twice: as a partial change, and as a complete one."""
+    """Refuse a request that names too many lite topics.
+
+    A client's first request has its set twice: as a partial change, and as a complete one.
+    """
     counts = [len(change.lite_topic_set) for change in changes]
     if max(counts) > LITE_SET_NAMES_MAX or sum(counts) > 2 * LITE_SET_NAMES_MAX:
         raise Refused(
@@ -272,7 +275,7 @@ def _check_change(change: LiteSubscriptionChange) -> None:
 
 
 def _notify_loser(client: LiteClient, name: str) -> None:
-    """A client that misses the notice gets no more messages of the name all the same."""
+    """Tell a client that it has lost a name. Its deliveries stop even if it misses the notice."""
     header = NotifyUnsubscribeLiteRequestHeader(
         lite_topic=name, consumer_group=client.group, client_id=client.client_id
     )

@@ -41,7 +41,7 @@ class GroupBinding(NamedTuple):
 
 
 def read_binding(config: SubscriptionGroupConfig | None) -> GroupBinding | None:
-    """Return None for a plain group, and for one that does not exist."""
+    """Return a lite group's binding, or None for an ordinary or unknown group."""
     parent = None if config is None else bound_parent(config)
     if config is None or parent is None:
         return None
@@ -184,7 +184,7 @@ class LiteSubscriptions:
         self.client_count = 0
 
     def check_room(self, held: Collection[str], wanted_count: int, quota: int) -> None:
-        """Raise `Refused` unless a client that has the names `held` may have so many instead."""
+        """Raise `Refused` unless a client with the names `held` may grow to `wanted_count`."""
         if wanted_count <= len(held):
             return  # a lowered limit must not keep a client from unsubscribing
         if wanted_count > quota:

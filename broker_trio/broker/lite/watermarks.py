@@ -28,7 +28,7 @@ NAME_PROPERTY: Final = PROPERTY_LITE_TOPIC.encode()
 
 @final
 class LiteWatermarks:
-    """Moves these offsets on the master."""
+    """Moves the queue offsets of lite groups, on the master."""
 
     def __init__(self, state: PopState, cursors: LiteCursors, balances: LiteBalances) -> None:
         self._state = state

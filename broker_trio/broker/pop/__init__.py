@@ -6,4 +6,9 @@ acking ────────────────────────�
                                             the same table on the slave, and after a restart
 
 docs/internals/pop.md has the rules.
+
+A *lease* hides a delivered message from other members until it is acknowledged or its invisible
+time ends. It is unrelated to the lease of a pair's master. A queue's *cursor* is the first offset
+that was never delivered. A *holder* is a proxy's client, whose leases are extended while it is
+connected (proxies.py).
 """

@@ -121,7 +121,7 @@ class AckRequests:
         return queue
 
     def _find_cursor(self, target: AckTarget, queue: QueueLeases | None) -> int:
-        """Return the first offset that the target's handle cannot stand for. Raises `Refused`."""
+        """Return the offset below which the target's handle is valid. Raises `Refused`."""
         state = self._state
         if queue is not None:
             is_old_handle = 0 < target.pop_time < state.find_oldest_pop_time(queue)
@@ -144,7 +144,10 @@ class AckRequests:
         return None if leases is None else leases.queues.get(target.lite_topic)
 
     def _find_idle_cursor(self, parent: str, name: str, group: str) -> int:
-        """A name that is not in memory has no lease, so nothing depends on the result."""
+        """Return a group's cursor in a lite topic that has no leases.
+
+        Return 0 instead of reading the index from disk: without a lease there is nothing to change.
+        """
         try:
             topic = self._state.store.lite.find_nowait(parent, name)
         except trio.WouldBlock:
@@ -190,11 +193,17 @@ class AckRequests:
         self._acknowledge(target, offsets, is_ordered=is_ordered)
 
     def _is_ordered(self, group: str, revive_qid: int) -> bool:
-        """Our proxy goes by the group's setting. Java's consumers choose, and say so in handles."""
+        """Return whether a request is for ordered consumption.
+
+        Behind our proxy the group's setting decides. Java's consumers choose, and mark the handle.
+        """
         return revive_qid == ORDERED_REVIVE_QID or self._state.is_ordered(group)
 
     def _respond_when_durable(self, response: Response) -> Later:
-        """Write the changes now. SYSTEM_BUSY makes the sender repeat its request, which is safe."""
+        """Log the changed leases now, and send `response` once they are as durable as a send.
+
+        A failure raises SYSTEM_BUSY, after which the sender safely repeats its request.
+        """
         state = self._state
         try:
             state.journal.write()
@@ -260,7 +269,7 @@ class AckRequests:
         if header.attempt is not None and header.attempt < lease.attempt:
             text = f"offset {offset} was delivered again since attempt {header.attempt}"
             raise Refused(ResponseCode.NO_MESSAGE, text)
-        if not header.suspend and not header.extend:  # the handler has failed, and said so
+        if not header.suspend and not header.extend:  # the consumer reports a failure
             queue.lapsed.discard(offset)
         wait_ms = self._choose_wait_ms(header, lease)
         state = lease.state | WAITING
@@ -375,7 +384,10 @@ def _read_target(header: LeaseRequestHeader, pop_time: int) -> tuple[AckTarget, 
 
 
 def _translate_returned(target: AckTarget, offsets: list[int]) -> tuple[AckTarget, list[int]]:
-    """Translate the topic and offsets that dead letters which were sent back have in a lite pop."""
+    """Map a lite pop's offsets from `RETURNED_OFFSETS` on to the group's pop retry topic.
+
+    Dead letters that were sent back are stored there, but delivered under the parent's name.
+    """
     if not target.lite_topic or offsets[0] < RETURNED_OFFSETS:
         return target, offsets
     topic = pop_retry_topic_v2(target.group, popped_topic(target.group, target.topic))

@@ -108,7 +108,7 @@ class QueueChooser:
         except KeyError:
             pass
         if wish.has_started and key not in self._offsets.table:
-            # Its member may have left, and a new start would undo the deletion.
+            # The popping member may have left, and a new start would undo the deletion.
             remark = "the group's offsets were deleted while this pop waited: try again"
             raise Refused(ResponseCode.SYSTEM_BUSY, remark)
         if self._peers.must_ask(wish.group, topic):
@@ -129,7 +129,10 @@ class QueueChooser:
         return self._table.open(key, queue_id, cursor)
 
     def _choose_start(self, wish: PopWish, topic: str, queue_id: int) -> int:
-        """Return where a group without an offset begins. It gets all of a young queue."""
+        """Return where a group without an offset begins.
+
+        It gets the whole queue if that began within `pull.young_queue_bytes` of the log's end.
+        """
         queues = self._store.queues
         log = self._store.log
         first = queues.min_offset(topic, queue_id)

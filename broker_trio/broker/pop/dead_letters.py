@@ -1,7 +1,7 @@
 """Moves leased messages to their group's dead-letter topic.
 
-The copy is appended before its lease goes, so it precedes the record that says so. A log that has
-lost the dead letter has lost that record too, and the message comes again.
+The dead letter is appended before the record that removes its lease. So a log that has lost the
+dead letter still has the lease, and the message is delivered again.
 """
 
 from typing import final

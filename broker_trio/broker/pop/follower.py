@@ -25,7 +25,10 @@ log = structlog.get_logger()
 
 @final
 class LeaseFollower:
-    """The position of the table in the log. The master's journal moves it as it appends."""
+    """Reads lease records into the table, and tracks how far the table reflects the log.
+
+    On the master, the journal advances this position as it appends.
+    """
 
     def __init__(self, store: Store, table: LeaseTable) -> None:
         self._store = store
@@ -55,7 +58,7 @@ class LeaseFollower:
         return self.end != self._store.queues.max_offset(LEASES_TOPIC, 0)
 
     def passed(self, base: int, offset: int, position: int, size: int) -> None:
-        """Note a record that the table has."""
+        """Advance past a record whose changes are in the table."""
         if base != self.base:
             self.base = base
             self.base_position = position

@@ -46,7 +46,7 @@ POLL_S: Final = 1.0
 DELETED_S: Final = 10.0  # between two searches for leases whose messages retention has deleted
 SNAPSHOT_S: Final = 3_600.0
 SNAPSHOT_FACTOR: Final = 4
-SNAPSHOT_AFTER_BYTES: Final = 256 << 10  # fewer bytes of changes are not worth one
+SNAPSHOT_AFTER_BYTES: Final = 256 << 10  # fewer bytes of changes are not worth a snapshot
 HELD_SPANS: Final = 4
 
 log = structlog.get_logger()
@@ -61,7 +61,7 @@ class UnconfirmedRecord(NamedTuple):
 
 @final
 class LeaseJournal:
-    """Writes or follows the records. Implements `PendingKind`."""
+    """Writes lease records on a master, and reads them on a slave. Implements `PendingKind`."""
 
     kind = "lease"
 
@@ -87,7 +87,7 @@ class LeaseJournal:
         self._segment_bytes = segment_bytes
         self._follower = LeaseFollower(store, table)
         self._unconfirmed: deque[UnconfirmedRecord] = deque()
-        self._kept_base = 0  # of a snapshot that is on disk
+        self._kept_base = 0  # the queue offset at which the last flushed snapshot begins
         self._snapshot_at = 0.0
         self._searched_at = 0.0
         self._alarm = Alarm()
@@ -118,7 +118,7 @@ class LeaseJournal:
             self._write_record()
 
     def write_if_possible(self) -> None:
-        """Append all changes, for a caller to whom a refusal only means repeats after a crash."""
+        """Append all changes, but ignore a refusal: it only risks redeliveries after a crash."""
         if self.leads:
             with suppress(Refused):
                 self.write()
@@ -168,7 +168,7 @@ class LeaseJournal:
             return appender.append(draft)
 
     def commit_confirmed(self) -> None:
-        """Give the table of offsets what the confirmed records say."""
+        """Commit each queue's lowest unacknowledged offset, as of the confirmed records."""
         while self._unconfirmed and self._unconfirmed[0].log_end <= self._store.confirm_offset:
             for queue, lowest in self._unconfirmed.popleft().lowest.items():
                 if not queue.is_dropped:
@@ -184,7 +184,7 @@ class LeaseJournal:
 
     @property
     def _spans_since_base(self) -> float:
-        """How far the log has grown, in units after which a snapshot frees it for retention."""
+        """The log's growth since the last snapshot, scaled so that the next one is due at 1."""
         span = max(self._segment_bytes, SNAPSHOT_FACTOR * self._table_bytes)
         return (self._store.log.max_offset - self._follower.base_position) / span
 
@@ -231,7 +231,10 @@ class LeaseJournal:
             self.count_deleted(queue, leased)
 
     def _forget_deleted_leases(self) -> None:
-        """A group without members does not pop, and its leases would stay in its lag."""
+        """Drop the leases of messages that retention has deleted, at most every `DELETED_S`.
+
+        A pop does that too, but a group without members would keep them in its lag.
+        """
         now = self._clock.monotonic()
         if now >= self._searched_at + DELETED_S:
             self._searched_at = now
@@ -337,7 +340,7 @@ class LeaseJournal:
     # -- for the register of pending work ---------------------------------------------------------
 
     def counts(self) -> list[PendingCount]:
-        """Every release delivers these messages again, from the table of offsets."""
+        """Count the leases. Every release can redeliver their messages, from the offsets."""
         return [PendingCount(self.kind, self._table.count)]
 
     async def count_of(self, topic: str, queues: range | None) -> int:
@@ -348,7 +351,10 @@ class LeaseJournal:
         )
 
     async def needed_from(self) -> int:
-        """Keep the last snapshot, unless the master is of a release that writes no new one."""
+        """Return the log offset of the last flushed snapshot, which retention must keep.
+
+        Nothing is kept after `HELD_SPANS`, because a master of an older release writes no new one.
+        """
         store = self._store
         follower = self._follower
         queue = store.queues.get(LEASES_TOPIC, 0)
@@ -364,5 +370,5 @@ class LeaseJournal:
         return NO_BOUND if unit is None else unit.physical_offset
 
     def cancel(self, _topic: str) -> bool:
-        """The leases go with the topic's offsets, and their messages with its queues."""
+        """Do nothing: leases are dropped with the topic's offsets, messages with its queues."""
         return False

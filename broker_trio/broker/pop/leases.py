@@ -10,6 +10,9 @@ bound of its deadlines and how many of its leases are ready, so no operation vis
 In an ordered queue, an ack is *early* while a message before it has none. If that one is delivered
 again, those behind it must follow, or the oldest update would be applied last. So the lease stays,
 as one that is `READY` and not `WAITING`. A release that knows no early acks repeats its message.
+
+Example: offsets 4 and 5 are in flight, and only 5 is acknowledged. If 4 is acknowledged too, both
+leases end. If 4 times out, both are delivered again, in order.
 """
 
 from array import array
@@ -62,7 +65,7 @@ def _has_early_ack(due_ms: int, state: int) -> bool:
 
 @dataclass(slots=True)
 class LitePart:
-    """What the queue of a lite topic has beyond that of a topic."""
+    """The additional state of a `QueueLeases` that stands for a lite topic."""
 
     parent: str
     name: str
@@ -116,12 +119,12 @@ class QueueLeases:
         self.lite = None if parent_and_name is None else LitePart(*parent_and_name)
         self.count = 0
         self.waiting = 0
-        self.ready = 0  # ready leases are waiting too, but for those with an early ack
+        self.ready = 0  # leases that are `READY`; those without an early ack are in `waiting` too
         self.early_acks = 0
         self.logged_cursor = cursor
         self.changed: set[int] = set()  # offsets below `logged_cursor` that the next record needs
         self.lapsed: set[int] = set()  # leases that ran out with no failure reported; not stored
-        self.restored_cursor = 0  # where it stood when this broker became the master
+        self.restored_cursor = 0  # the cursor when this broker became the master
         self.is_dropped = False
         self._blocks: list[_Block] = []
 
@@ -228,7 +231,7 @@ class QueueLeases:
     def remove(self, offset: int) -> int | None:
         """Remove a lease, and return its grant, or None if there is no such lease.
 
-        Small neighbours merge, or each lease might keep a block.
+        Small neighbouring blocks are merged, so that scattered leases do not keep a block each.
         """
         if not self._blocks:
             return None

@@ -150,10 +150,11 @@ class PopRequests:
         state = self._state
         group = self.check_access(wish)
         if not state.journal.leads:
-            return None  # it is woken when the table is complete
+            return None  # The pop is woken when the lease table is loaded.
         queues = self._chooser.choose(wish, group)
         if is_paused(group):
-            return None  # only now, so that a new group does not start at its resumption
+            # Checked after `choose`, so that a new group starts now and not when it is resumed.
+            return None
         batch = self._taker.take(wish, group, queues)
         if not batch.deliveries:
             return None

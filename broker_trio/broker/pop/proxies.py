@@ -27,7 +27,7 @@ from broker_trio.wire.pop.bodies import PROXY_CLIENTS_MAX, ProxyClient, ProxyCli
 
 GONE_MS: Final = 10_000
 HELD_MS: Final = 3 * 3_600_000
-RECEIVED_MS: Final = 35_000  # after a pop, a proxy has passed its response on or has given it back
+RECEIVED_MS: Final = 35_000  # by then a proxy has delivered a pop's response or given it back
 POLL_S: Final = 1.0
 PARTS_MAX: Final = 1_000  # of all proxies
 MEMBERS_MAX: Final = 10 * PROXY_CLIENTS_MAX  # pairs of client and group or topic, in one part
@@ -127,7 +127,7 @@ class ProxyRoster:
                 table.events["released"] += 1
 
     def _start_grace_time(self, member: ClientRole) -> None:
-        """Another proxy that has the client names it again within 5 s."""
+        """End a departed client's leases in `GONE_MS`, unless a proxy names it again by then."""
         if (holder := self._table.holders.get(member.client_id)) is not None:
             holder.until_ms = min(holder.until_ms, self._table.now_ms() + GONE_MS)
 

@@ -105,7 +105,7 @@ class RecordDraft:
         self._resets = resets
         self._room = RECORD_BYTES
         self.entries: list[QueueEntry] = []
-        self.queues: list[QueueLeases] = []  # whose changes it has
+        self.queues: list[QueueLeases] = []  # the queues whose changes are in this record
 
     @property
     def is_full(self) -> bool:

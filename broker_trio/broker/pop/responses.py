@@ -74,7 +74,7 @@ def build_response(batch: PopBatch, pop_time: int, rest: int, broker_name: str) 
 
 
 def build_lite_response(batch: PopBatch, pop_time: int, rest: int, broker_name: str) -> Response:
-    """A record names its lite topic and its lite offset, so there are no lists of offsets."""
+    """Build a lite pop's response. It lists no offsets, because each record has its lite offset."""
     wish = batch.wish
     records = []
     attempts = []

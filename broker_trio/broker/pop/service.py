@@ -1,4 +1,4 @@
-"""Creates the parts of pop, and shows them in a scrape."""
+"""Creates the parts of pop consumption, and reports their metrics."""
 
 from collections.abc import Iterable, Iterator
 from typing import Any, final
@@ -86,7 +86,7 @@ class BrokerPop:
             await self._proxies.run(task_status=task_status)
 
     def samples(self) -> Iterator[Sample]:
-        """Only the master shows its leases, so that sums count a pair once."""
+        """Yield the metrics. Only the master reports leases, so that sums count a pair once."""
         table = self.state.table
         limits = self.state.limits
         yield sample("brokertrio_pop_waiting_requests", self.state.waiting.count)

@@ -1,7 +1,7 @@
 """Joins the lease table, its journal and the waiting pops, and ends leases on time.
 
-A holder's lease may last for hours, and a crash may have lost its ack. So a master that takes the
-table over without plan shortens these leases:
+A holder's lease may last for hours, and a crash may have lost its ack. So after a crash or a
+failover, but not after a clean stop or a switchover, the master shortens these leases:
 
     any                                           ─▶ 60 s at most
     ordered, in a mode that may lose durable acks ─▶ 5 s after the start, or the queue's last ack
@@ -35,14 +35,14 @@ from broker_trio.store.store import Store
 from broker_trio.wire.pop.handles import popped_topic
 from broker_trio.wire.pop.headers import NotificationRequestHeader
 
-EXPIRE_EVERY_S: Final = 0.02  # at most; a redelivery is late by as much
+EXPIRE_EVERY_S: Final = 0.02  # the least time between two expiry scans; redelivery may lag as much
 RESTORED_MS: Final = 60_000
 DOUBTED_MS: Final = 5_000
 
 
 @final
 class PoppedLeases:
-    """Shows the cursors and leases to the state of groups. Implements `PoppedQueues`."""
+    """Gives `ConsumerOffsets` access to cursors and leases. Implements `PoppedQueues`."""
 
     def __init__(self, table: LeaseTable, stored: OffsetTable) -> None:
         self.groups = table.groups
@@ -50,7 +50,10 @@ class PoppedLeases:
         self._stored = stored
 
     def drop(self, key: str, queue_id: int | None) -> None:
-        """A slave learns of it from its master's record, and a new master from the offsets."""
+        """On the master, drop a group's cursor and leases in one queue, or in all for None.
+
+        A slave learns of the drop from its master's record, and a new master from the offsets.
+        """
         if self._table.is_logged and key in self.groups:
             for queue in list(self.groups[key].queues.values()):
                 if queue_id in {None, queue.queue_id}:
@@ -78,7 +81,7 @@ class PoppedLeases:
 
 
 class LitePopping(Protocol):
-    """Pop leaves this to `BrokerLite` in broker/lite/service.py."""
+    """The work that pop delegates to `BrokerLite` in broker/lite/service.py."""
 
     def offer_queue(self, queue: QueueLeases) -> None: ...
 
@@ -123,7 +126,9 @@ class PopState:
         self._config = config
         self._was_slave = False  # since this process last took the table over
         self._has_led = False
-        self._doubted_below: dict[QueueLeases, int] = {}  # the cursors at that time
+        # The cursors, when this broker began to lead, of ordered queues whose leases were cut to
+        # `DOUBTED_MS`.
+        self._doubted_below: dict[QueueLeases, int] = {}
         self._confirmed_grants: set[int] | None = None  # those known as a slave, until it leads
         self._alarm = Alarm()
         table.attach(self)
@@ -151,7 +156,7 @@ class PopState:
         return max(self.clock.wall_ms(), self.find_oldest_pop_time(queue))
 
     def find_oldest_pop_time(self, queue: QueueLeases | None) -> int:
-        """A handle with an earlier time is from before a failover, a reset or an expiry."""
+        """Return the earliest current `popTime`. Older ones predate a failover, reset or expiry."""
         if queue is None or queue.lite is None:
             return self.led_since_ms
         return max(self.led_since_ms, queue.lite.opened_ms)
@@ -223,7 +228,10 @@ class PopState:
                     table.put(queue, lease._replace(due_ms=due_ms, state=lease.state | UNCOUNTED))
 
     def note_progress(self, queue: QueueLeases) -> None:
-        """After an ack, leave the rest of a doubted batch with the holder that works through it."""
+        """After an ack, extend the queue's leases that were cut to `DOUBTED_MS`.
+
+        The ack shows that their holder did receive the batch, and is working through it.
+        """
         if queue not in self._doubted_below:
             return
         cursor = self._doubted_below[queue]

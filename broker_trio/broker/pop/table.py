@@ -32,7 +32,7 @@ from broker_trio.runtime.seams import Clock
 
 GRANTS_MAX: Final = 100_000  # beyond it a pop's leases have neither holder nor attempt id
 EXPIRED_A_STEP: Final = 1_000
-NAMED_MS: Final = 30_000  # a holder counts as connected for so long after a proxy has named it
+NAMED_MS: Final = 30_000  # how long a holder counts as connected after a proxy has named it
 EVENTS: Final = ("acknowledged", "redelivered", "expired", "released", "deleted")
 
 
@@ -65,7 +65,7 @@ class GroupLeases(msgspec.Struct, eq=False):
 
 
 class LiteLeases(msgspec.Struct, eq=False):
-    """One group's lite topics in work in one parent, by name, and the count of their leases."""
+    """One group's active lite topics in one parent, by name, and the count of their leases."""
 
     queues: dict[str, QueueLeases] = {}
     count: int = 0
@@ -202,7 +202,7 @@ class LeaseTable:
     # -- leases -----------------------------------------------------------------------------------
 
     def lend(self, queue: QueueLeases, offsets: Sequence[int], due_ms: int, grant: int) -> None:
-        """Lease messages at or behind the cursor. The caller moves the cursor past them."""
+        """Lease messages at or after the cursor. The caller moves the cursor past them."""
         queue.extend(offsets, due_ms, ATTEMPT, grant)
         self._add_to_counts(queue, len(offsets))
         if grant:
@@ -252,7 +252,7 @@ class LeaseTable:
             self.remove(queue, queue.lowest)
 
     def void_early_acks(self, queue: QueueLeases) -> None:
-        """Let the messages with an early ack follow one that is delivered again."""
+        """Cancel the queue's early acks, so that those messages follow a redelivered one."""
         acknowledged = (lease for lease in queue.leases_from(0) if lease.has_early_ack)
         for lease in list(islice(acknowledged, queue.early_acks)):
             self.release(queue, lease)

@@ -34,7 +34,7 @@ BYTES_MAX: Final = 256 << 10  # of a response; its last message may exceed it
 EMPTY_READS_MAX: Final = 4  # in one task step, after which other tasks get their turn
 UNCONFIRMED_MS: Final = 60_000  # a holder's lease, until its proxy is known to have the response
 DEAD_LETTER_AGAIN_MS: Final = 5_000
-CRASH_ATTEMPTS: Final = 40  # beyond the limit, for a client to find which message kills it
+CRASH_ATTEMPTS: Final = 40  # extra attempts in which a client finds the message that crashes it
 
 
 class ColdRead(NamedTuple):
@@ -101,7 +101,7 @@ class MessageSource(Protocol):
     """Reads the messages of leased queues, and counts those that a group passes."""
 
     def find_end(self, queue: QueueLeases) -> int:
-        """Return the offset behind the last readable message."""
+        """Return the offset after the last readable message."""
         ...
 
     def get_nowait(self, position: QueuePosition, count: int, wanted: Wanted) -> GetResult:
@@ -324,7 +324,7 @@ class PopTaker:
         self._journal.count_deleted(queue, 1)
 
     def _try_dead_letter(self, queue: QueueLeases, lease: PopLease, record: bytes) -> bool:
-        """Make a dead letter. If the log takes none now, other messages must not wait for it."""
+        """Make a dead letter. If the log refuses it, postpone the lease and return False."""
         try:
             self._dead.bury(queue, lease, record, f"not acknowledged in {lease.attempt} attempts")
         except Refused:
@@ -372,7 +372,10 @@ def count_earlier_attempts(wish: PopWish, queue: QueueLeases, record: bytes) -> 
 
 
 def _number_next_attempt(wish: PopWish, queue: QueueLeases, lease: PopLease) -> int:
-    """A crash costs no attempt of the messages that only waited behind a lite topic's first."""
+    """Return the number of a message's next delivery.
+
+    A crash costs no attempt of the messages that only waited behind a lite topic's first.
+    """
     is_behind_first = queue.lite is not None and lease.offset > queue.lowest
     if wish.finds_crashes and is_behind_first and lease.offset in queue.lapsed:
         return lease.attempt

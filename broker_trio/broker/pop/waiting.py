@@ -33,14 +33,12 @@ from broker_trio.store.entry import Entry
 
 SERVED_A_STEP: Final = 16
 EXPIRED_A_STEP: Final = 100
-FIRST_TRY_S: Final = 2.0  # beyond its own time, for a pop that has not looked everywhere yet
+FIRST_TRY_S: Final = 2.0  # extra time for a pop whose first try has not finished
 FILTER_CHARS_MAX: Final = 8 << 20  # of all waiting pops together
 
 
 class Unfinished(Exception):
-    """A pop must be tried again after `wait`: it needs the disk, or has had its share of a
-    task step.
-    """
+    """A pop must be tried again after `wait`, because it needs I/O or must let other tasks run."""
 
     def __init__(self, wait: Callable[[], Awaitable[None]]) -> None:
         self.wait = wait
@@ -58,7 +56,7 @@ class Poll:
     is_pop: bool
     until: float
     attempt: Callable[[], Response | Parked | None]  # returns None if there is no message
-    respond_empty: Callable[[bool], Response]  # takes whether it was not allowed to wait
+    respond_empty: Callable[[bool], Response]  # the argument says whether a limit forbade waiting
     attempt_id: str = ""
     client_id: str = ""  # of a lite consumer
     filter_chars: int = 0
@@ -150,7 +148,7 @@ class WaitingPops:
             self._wake(line)
 
     def _finish(self, poll: Poll, result: Response | Parked) -> None:
-        """Remove a request, and answer it unless that is somebody else's job."""
+        """Remove a request, and send `result` unless that is `PARKED`."""
         if self._all.pop(poll.number, None) is None:
             return
         mine = self._by_session[poll.request.session.id]
@@ -218,7 +216,7 @@ class WaitingPops:
                 self._wake(line)
 
     def _wake(self, line: _Line) -> None:
-        """A task serves, since a pop may append, which must not happen inside a dispatch."""
+        """Serve a line in a task. A pop may append, which must not happen inside a dispatch."""
         line.is_woken = True
         if not line.is_served:
             line.is_served = True
