@@ -12,4 +12,12 @@ role.py         tells features whether this is the master; pairing.py: connects 
 store_user.py   tells the store which old messages are still needed
 pair/           replication and failover; apache/: replication with an Apache broker
 failover/       actions that a replica takes by itself; forwarding/: holds sends and forwards them
+pop/            consumption by single messages; lite/: the same for lite topics
+integrity/      repairs damaged files; address/: one address for a pair
+
+Begin with pipeline.py, which follows a send from the socket to its response.
+
+A *task step* is the code between two awaits. Nothing else runs meanwhile, so it is atomic. Long
+work is cut into *slices*, between which other tasks run. A request handler returns a `Response`,
+a `Later` (an async function that a task runs), or `PARKED` (some later event responds).
 """

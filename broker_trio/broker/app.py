@@ -208,7 +208,7 @@ class BrokerApp:
             nursery.cancel_scope.cancel()
 
     async def _follow_pair_address(self, pairing: Pairing, registrar: Registrar) -> None:
-        """Register the balancer's or the floating address, if the pair has one, while it works."""
+        """Register the pair's load balancer address or floating address while that works."""
         assert self._server is not None
         if self._config.balancer.is_on:
             connections = self._server.connections.values()
@@ -221,7 +221,10 @@ class BrokerApp:
             )
 
     async def _show_long_work(self, nursery: trio.Nursery) -> None:
-        """Let playbooks, `doctor` and Prometheus see a long start, and all later long work."""
+        """Open the HTTP port if the start is slow, then keep watching long-running work.
+
+        Playbooks, `doctor` and Prometheus can then see the progress.
+        """
         if self._config.http.address:
             await trio.sleep(LONG_START_S)
             await self._open_http(nursery)
@@ -268,7 +271,7 @@ class BrokerApp:
             config=self._config,
         )
         await nursery.start(store.run, files.surround_recovery)
-        # Nothing may wait until the tables are loaded: retention does not know pending work yet.
+        # Do not await before the tables are loaded: retention does not know pending work yet.
         parts = BrokerParts(
             self._clock,
             self._disk,
@@ -342,7 +345,7 @@ class BrokerApp:
         return store
 
     async def _run_apache_client(self, *, task_status: trio.TaskStatus[RemotingClient]) -> None:
-        """Keep a client for the Apache master, which knows `classic.user` and not our servers."""
+        """Run a separate client for the Apache master, which signs requests as `classic.user`."""
         async with RemotingClient(
             through(self._network), sign=self._apache_credentials.sign
         ) as client:
@@ -434,7 +437,10 @@ class BrokerApp:
         log.info("broker.stopped", broker=self._config.broker_name)
 
     async def _stop_deliveries(self, parts: BrokerParts) -> None:
-        """End the tasks whose progress is in a table. They may wait for a repair or a slave."""
+        """Stop delayed delivery and the retry mover, so that their progress can be saved.
+
+        The wait is limited, because either may be waiting for a repair or for the slave.
+        """
         with trio.move_on_after(self._config.stop_grace_s / 4) as waiting:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(parts.schedule.stop)
@@ -502,7 +508,7 @@ class BrokerApp:
                 yield from classic_samples(parts.classic, self._clock.monotonic())
 
     def _role(self) -> str:
-        """The role that metrics show. It follows the pair's record, never the configuration."""
+        """Return the role for metrics. In a pair the epoch record decides, not the settings."""
         if self._config.classic.follow and self.parts is not None:
             classic = self.parts.classic
             return "slave" if classic is not None and not classic.is_master else "master"

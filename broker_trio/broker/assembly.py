@@ -137,7 +137,7 @@ class BrokerParts(BrokerCore):
         )
 
     def _attach_to_store(self, clock: Clock) -> None:
-        """Let retention delete, now that everything exists which may need old messages."""
+        """Tell the store who may still need old messages, after which retention may delete."""
         delayed = DelayedWork(self.schedule, self.store)
         kinds = (delayed, self.timers, self.pop.state.journal, self.transactions)
         self.pending = PendingWork(self.store, self.admission, clock, kinds)

@@ -29,7 +29,11 @@ log = structlog.get_logger()
 
 @final
 class ChangeConfirmer:
-    """Every success that stands for a changed table passes through `confirm`."""
+    """Waits until changes of the tables are saved here and, in a pair, on the slave.
+
+    Every successful response to such a change passes through `confirm`. A *start* is a group's
+    first offset in a queue.
+    """
 
     def __init__(
         self,
@@ -50,9 +54,10 @@ class ChangeConfirmer:
         self._failure_log = LogLimit()
 
     async def confirm(self, step_downs: int | None, *, is_start: bool) -> list[str]:
-        """Wait for all changes so far. Return the keys of the `CHANGE_WARNINGS` that apply.
+        """Wait until all changes so far are durable. Return the applicable `CHANGE_WARNINGS`.
 
-        `step_downs` is what `count_step_downs` returned before the change. Raises `Refused`.
+        The result has their keys. `step_downs` is what `count_step_downs` returned before the
+        change. Raises `Refused`.
         """
         markers = self._role.markers
         start_count = self._starts.count
@@ -76,14 +81,20 @@ class ChangeConfirmer:
         return warnings
 
     def count_step_downs(self) -> int | None:
-        """Return None unless this broker leads a pair. A slave stores the starts of groups too."""
+        """Return how often this replica has stepped down, or None unless it leads a pair.
+
+        A slave gets here too, because it also stores the starts of groups.
+        """
         role = self._role
         if role.markers is None or not (role.is_master() or role.leads):
             return None
         return role.markers.step_downs
 
     async def _save(self, *, is_start: bool) -> bool:
-        """Return False if the disk has no room for a start. Any other change raises `Refused`."""
+        """Save the changed tables, and return whether that worked.
+
+        On a full disk, a group's start returns False, and any other change raises `Refused`.
+        """
         try:
             await self._saver.save(self._store.log.max_offset)
         except OSError as error:
@@ -98,7 +109,7 @@ class ChangeConfirmer:
     def respond_when_confirmed(
         self, handled: Response | Parked | Later, *, is_start: bool = False
     ) -> Later:
-        """Wrap what a handler has just returned."""
+        """Wrap a handler's result, so that a success is sent only after `confirm`."""
         assert not isinstance(handled, Parked), "nobody would confirm a parked change"
         step_downs = self.count_step_downs()
 

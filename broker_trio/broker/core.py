@@ -94,12 +94,12 @@ class BrokerCore:
         self._build_starts(clock, config)
 
     def _add_table(self, holder: Holder) -> Holder:
-        """Have a table saved and replicated as the catalogue says. `load` must read it."""
+        """Register a table for saving and replication. `load` needs a line that reads it."""
         self._holders.append(holder)
         return holder
 
     def _add_late_table(self, holder: Late) -> Late:
-        """Add a table, and have it read after those that the start reconciles with the log."""
+        """Register a table that `load` reads last, once the others agree with the commit log."""
         self._late_tables.append(holder)
         return self._add_table(holder)
 

@@ -218,7 +218,10 @@ class Pairing:
         )
 
     def _act(self, request: Request, header: object) -> Later:
-        """Confirm a pause only once no send or change waits: the switchover would fail it."""
+        """Run a PAIR_ORDER command. After a pause, respond only once no send or change waits.
+
+        The switchover that follows the pause would fail whatever still waited.
+        """
         obey = self.requests.act(request, header)
 
         async def later() -> Response | Parked:

@@ -190,7 +190,7 @@ class Pipeline(Dispatcher):
             self._apache_stream.progressed()
 
     def _replicate_and_fsync(self) -> None:
-        """Begin both copies of what is written, unless that is left to the slave's next ack."""
+        """Stream and fsync what is written, unless both are deferred to the slave's next ack."""
         if self._replication is None or self._replication.master.stream_written():
             self._store.request_fsync()
 

@@ -151,7 +151,7 @@ class Registrar:
         self._change(self._identity._replace(broker_id=broker_id, store_id=store_id))
 
     def withhold(self, reason: str) -> None:
-        """Keep the broker out of all routes for this reason. With "", register it again."""
+        """Unregister the broker, and report `reason` as the cause. "" registers it again."""
         if reason != self._why_withheld:
             self._why_withheld = reason
             self._tell_all()

@@ -72,14 +72,14 @@ class BrokerRole:
         self._is_in_pair = config.replication.is_on
         self.pair: JoinedPair | None = None
         self.replica: SlaveReads | None = None
-        self.acks: Acks | None = None  # Only a pair has them.
+        self.acks: Acks | None = None  # None outside a pair
         self.markers: SentMarkers | None = None
         self.forwarding: SendForwarding | None = None
         self._apache: ApacheFollowing | None = None
-        self.on_change: list[Callable[[], None]] = []  # These are called only in a pair.
-        self.before_pause: list[Callable[[], None]] = []  # These may write before a switchover.
+        self.on_change: list[Callable[[], None]] = []  # called only in a pair
+        self.before_pause: list[Callable[[], None]] = []  # hooks that write before a switchover
         self.leads = False
-        """In a pair, no other broker changes the log, even if this one may not write just now."""
+        """Whether this replica controls its pair's log, even if it may not write just now."""
 
     def attach_pair(
         self,
@@ -166,11 +166,14 @@ class BrokerRole:
     # -- after a write ----------------------------------------------------------------------------
 
     def when_confirmed(self, end: int, done: Done) -> None:
-        """Call `done`, now or later, when the log up to `end` is as durable as a send, or late."""
+        """Call `done` once the log up to `end` is as durable as a send, or the wait times out.
+
+        The call may happen before this method returns.
+        """
         self.when_each_confirmed((end,), lambda outcome, _count: done(outcome))
 
     def when_each_confirmed(self, ends: Sequence[int], done: BurstDone) -> None:
-        """Do the same for messages that were appended together. See `Acks.wait_burst`."""
+        """Like `when_confirmed`, for messages appended together. See `Acks.wait_burst`."""
         if self.acks is not None:
             self.acks.wait_burst(ends, done)
         elif self._store.is_sync:

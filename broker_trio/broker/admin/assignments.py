@@ -147,5 +147,5 @@ class AssignmentRequests:
         return Response()
 
     def all_modes(self, request: Request, _header: None) -> Response:
-        """GET_ALL_MESSAGE_REQUEST_MODE (402)."""
+        """GET_ALL_MESSAGE_REQUEST_MODE (402): list which groups pop which topics."""
         return Response(body=encode_body(self._modes.whole(), request.command.serialize))

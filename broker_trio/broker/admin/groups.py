@@ -132,7 +132,7 @@ class GroupAdmin:
         )
 
     def pause(self, request: Request, header: PauseGroupRequestHeader) -> Response | Later:
-        """PAUSE_GROUP (26103, ours). It creates the group if a first pull here would do so."""
+        """PAUSE_GROUP (26103, ours): pause a group, which is created if a pull would create it."""
         before = self._topics.data_version
         with self._note_change(request.notes, header.group):
             self._groups.pause(header.group)
@@ -141,7 +141,7 @@ class GroupAdmin:
         )
 
     def resume(self, request: Request, header: PauseGroupRequestHeader) -> Response:
-        """RESUME_GROUP (26104, ours)."""
+        """RESUME_GROUP (26104, ours): end a group's pause."""
         with self._note_change(request.notes, header.group):
             self._groups.resume(header.group)
         return Response()
@@ -152,7 +152,7 @@ class GroupAdmin:
         return Response()
 
     def delete_list(self, request: Request, _header: None) -> Response:
-        """DELETE_SUBSCRIPTION_GROUP_LIST (5003): the same for all of the groups, or for none."""
+        """DELETE_SUBSCRIPTION_GROUP_LIST (5003): check the list, then delete each group."""
         deletion = decode_group_deletion(request.command.body, request.command.serialize)
         for group in names_to_delete("groups", deletion.group_name_list):
             self._delete(group, request.notes, with_offsets=deletion.clean_offset)

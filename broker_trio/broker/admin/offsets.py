@@ -144,7 +144,10 @@ class OffsetAdmin:
         return later
 
     def _topics_read(self, group: str, with_offsets: list[str], serialize: Serialize) -> list[str]:
-        """Apache's tools expect no topic without offsets, unless members disagree about it."""
+        """Return the topics for which a group's progress is reported.
+
+        Apache's tools get only the topics with offsets, unless the members' subscriptions differ.
+        """
         online = self._sessions.consumer_group(group)
         topics = self._balances.wanted.list_topics(group, with_offsets)
         if serialize is Serialize.CBOR or (online is not None and online.disagrees):

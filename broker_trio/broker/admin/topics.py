@@ -194,7 +194,10 @@ class TopicAdmin:
             self._check_reservation(config)
 
     def _check_reservation(self, config: TopicConfig) -> None:
-        """Retries and dead letters stay on the broker of their message, so their topics pass."""
+        """Refuse a new topic without a retention, because this broker is reserved.
+
+        Retry and dead-letter topics are exempt: they stay on the broker of their original messages.
+        """
         topic = config.topic_name
         if self._topics.get(topic) is not None or names.is_retry(topic) or names.is_dlq(topic):
             return

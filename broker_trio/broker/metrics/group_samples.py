@@ -65,7 +65,7 @@ def group_samples(parts: GroupParts, now_ms: int) -> Iterator[Sample]:
 def _lag(
     parts: GroupParts, group: str, balance: Balance, now_ms: int, *, is_system: bool
 ) -> Iterator[Sample]:
-    """RocketMQ's families. An age is 0 only if no message waits."""
+    """Yield RocketMQ's lag metrics of a group in a topic. An unknown age has no sample."""
     topic = balance.topic
     offsets = parts.offsets
     committed = offsets.queues(group, topic)
@@ -99,7 +99,10 @@ def _lag(
 
 
 def _states(group: str, balance: Balance) -> Iterator[Sample]:
-    """The messages of a retry topic are among those of their origins, but its skips are not."""
+    """Yield a balance's skips and states.
+
+    A retry topic has only skips, because its messages count in the topics that they came from.
+    """
     topic = balance.topic
     for cause, count in balance.skipped.items():
         yield sample("brokertrio_consumer_skipped_messages", count, topic, group, cause)

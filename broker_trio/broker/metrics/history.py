@@ -87,7 +87,7 @@ class LastHour:
         yield from for_each(self._rings, drop_if_deleted, KEYS_A_SLICE)
 
     def read(self, key: SubjectKey) -> list[MinuteFigures | None]:
-        """The newest minute first."""
+        """Return a subject's figures, newest minute first, with None for unrecorded minutes."""
         ring = self._rings.get(key)
         found: list[MinuteFigures | None] = []
         for minute in range(self._newest, self._newest - MINUTES, -1):

@@ -16,7 +16,7 @@ def lite_index_samples(
     *,
     is_master: bool,
 ) -> Iterator[Sample]:
-    """Only the master shows its lite topics, so that sums count a pair once."""
+    """Yield the index's metrics. Only the master counts lite topics, so a pair counts once."""
     if not index.is_started:
         return
     for parent in index.parents():

@@ -36,7 +36,7 @@ class LoadReading(msgspec.Struct):
     saturated_s: float = 0.0
     refused: int = 0
     work: dict[int, float] = {}  # The key is the id of a connection.
-    messages: dict[str, int] = {}  # Those that were stored in a topic or read from it.
+    messages: dict[str, int] = {}  # messages stored or read, by topic
 
 
 def name_client(client_id: str, account: str, address: str) -> str:
@@ -132,7 +132,7 @@ class LoadMeter:
         return messages
 
     def _find_heaviest_clients(self, before: LoadReading) -> Slices[dict[str, float]]:
-        """Return their shares of the work of all connections that are still open."""
+        """Return the heaviest clients, with their shares of the work of all open connections."""
         work = Counter[str]()
 
         def add(connection: Connection) -> None:

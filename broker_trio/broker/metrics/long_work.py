@@ -1,6 +1,7 @@
-"""Measures a broker's long work for `pair status`, /readyz, the metrics and the log.
+"""Measures a broker's long-running work for `pair status`, /readyz, the metrics and the log.
 
-It reads the positions that the work keeps anyway, so the work itself pays nothing.
+That work is the store's recovery, a rebuild of the key index, or a slave's copy of the log. This
+module reads the positions that the work keeps anyway, so measuring does not slow it.
 """
 
 from collections.abc import Iterator
@@ -26,7 +27,7 @@ log = structlog.get_logger("broker")
 
 @final
 class LongWork:
-    """Exists before the store and the replication do, which the start attaches when it has them."""
+    """Estimates progress and time left. The store and the role are attached once they exist."""
 
     def __init__(self, clock: Clock, replica_id: int) -> None:
         self._clock = clock
@@ -86,7 +87,7 @@ class LongWork:
                 )
 
     async def watch(self) -> None:
-        """Observe the rates before anybody asks, and log the work that has moved."""
+        """Measure every `MEASURE_S`, so that estimates are ready, and log the progress."""
         logged: tuple[WorkProgress, ...] = ()
         while True:
             for _ in range(MEASURES_PER_LOG):

@@ -8,7 +8,7 @@ from broker_trio.metrics.collector import Sample, sample
 
 
 def timer_samples(timers: TimerService, pending_max: int) -> Iterator[Sample]:
-    """Only the master shows what is pending or late, so that sums count a pair once."""
+    """Yield the timers' metrics. A slave reports none as pending or late, so a pair counts once."""
     pending = timers.tracker.pending
     is_master = timers.role.is_master()
     yield sample("rocketmq_timer_enqueue_lag", timers.tracker.behind, *LOCAL)

@@ -45,7 +45,10 @@ class DelayedWork:
         return found
 
     def counts(self) -> list[PendingCount]:
-        """A cancelled message counts until those before it in its level are delivered."""
+        """Count the waiting messages, by the oldest release that can deliver them on time.
+
+        A cancelled message counts until those before it in its level are delivered.
+        """
         delays_s = self._store.queues.delay_levels.seconds
         by_release = Counter[str]()
         for at, offsets in self._find_waiting_offsets().items():
@@ -84,7 +87,7 @@ class DelayedWork:
         return real_topic == topic and not is_cancelled and (queues is None or queue_id in queues)
 
     async def needed_from(self) -> int:
-        """A message is needed until its delivery is on disk."""
+        """Return the log offset of the oldest message whose delivery is not on disk yet."""
         store = self._store
         first = NO_BOUND
         for queue_id, offsets in self._find_waiting_offsets(durable=True).items():
@@ -97,5 +100,5 @@ class DelayedWork:
         return first
 
     def cancel(self, topic: str) -> bool:
-        """Only the records name their topics, so any message may be one of this topic."""
+        """Return whether any message waits. Only reading them all would reveal their topics."""
         return bool(self._find_waiting_offsets(durable=True))

@@ -41,7 +41,7 @@ class PendingKind(Protocol):
         ...
 
     async def count_of(self, topic: str, queues: range | None) -> int:
-        """Count those for these queues of a topic, or for all. Raises `Refused`, `OSError`."""
+        """Count a topic's messages in `queues`, or in all queues. Raises `Refused`, `OSError`."""
         ...
 
     async def needed_from(self) -> int:
@@ -58,7 +58,7 @@ class PendingKind(Protocol):
 
 
 def _is_topic(name: str) -> bool:
-    """A request may name anything, but work waits only for topics with legal names."""
+    """Return whether a name is a legal topic. No work can wait for any other."""
     try:
         check_topic(name)
     except ValueError:
@@ -93,7 +93,8 @@ class PendingWork:
     def cancel(self, topic: str) -> bool:
         """Cancel all work for a topic, and return whether there may have been any.
 
-        It lasts once the commit log is flushed. Raises `Refused` if the log takes no record now.
+        The cancellation is durable once the commit log is flushed. Raises `Refused` if the log
+        accepts no record now.
         """
         if not _is_topic(topic):
             return False
@@ -127,7 +128,7 @@ class PendingWork:
         )  # fmt: skip
 
     async def _count(self, request: Request, header: CountPendingRequestHeader) -> Response:
-        """COUNT_PENDING (26321)."""
+        """COUNT_PENDING (26321): count the pending work of the broker, a topic or some queues."""
         if not header.topic:
             counts = self.counts()
         elif header.queue_end is None:

@@ -105,7 +105,8 @@ class Admission:
     ) -> Appender:
         """Admit sends with these topics and accounts as `admit` does, but count no refusal.
 
-        Each quota must have room for all sends of the batch, so a smaller one may still pass.
+        Each quota involved must have room for all sends of the batch. After a refusal, a part of
+        the batch may therefore still be admitted.
         """
         appender = self.admit(None, count=len(topics), size=size, refusals=0)
         for target in targets.values():

@@ -54,7 +54,7 @@ class SendColumns(msgspec.Struct, gc=False):
 
 @final
 class Bursts:
-    """Stores the bursts of one broker."""
+    """Stores bursts. A *burst* is a run of sends that one connection delivered together."""
 
     def __init__(self, send: Send, gate: AccessGate | None) -> None:
         self._send = send

@@ -40,7 +40,7 @@ def _scale(fill: float, slows_at: float, stops_at: float) -> float:
 
 @final
 class Congestion:
-    """The congestion of one broker."""
+    """Computes one measure of back pressure from the four places where sends wait."""
 
     def __init__(
         self, store: Store, config: StoreConfig, role: BrokerRole, lite_queue: LiteSendQueue
@@ -80,7 +80,7 @@ class Congestion:
         return self._store.flush_running_s >= self._flush_timeout_s
 
     def count_refused(self) -> int:
-        """Return the number of sends that have met a full queue all the same."""
+        """Return the number of sends that a full queue has refused despite the back pressure."""
         count = self._lite_queue.refused_full
         if self._role.acks is not None:
             count += self._role.acks.refused_busy

@@ -80,13 +80,13 @@ log = structlog.get_logger()
 PATH: Final = catalogue.DELAY_OFFSETS.path
 PERSIST_INTERVAL_S: Final = 2.0
 POSSIBLE_LEVELS: Final = range(1, DELAY_LEVELS_MAX + 1)
-BATCH_MAX: Final = 256  # So many messages of a level are delivered before other tasks run.
+BATCH_MAX: Final = 256  # messages of one level that are delivered before other tasks run
 RETRY_S: Final = 0.1  # A refused append is repeated after this time.
 _TOPIC_OF: Final = itemgetter(Entry._fields.index("topic"))
 _DELAY_NAME: Final = PROPERTY_DELAY.encode()
 _LEVEL_BY_TEXT: Final = {str(level): level for level in POSSIBLE_LEVELS}
-IDLE_S: Final = 3600.0  # The task sleeps so long while nothing waits. An arrival wakes it.
-POLL_S: Final = 1.0  # It sleeps at most so long while messages wait: the wall clock may jump.
+IDLE_S: Final = 3600.0  # the sleep while no message waits; an arrival ends it
+POLL_S: Final = 1.0  # the longest sleep while messages wait, because the wall clock may jump
 HALF_TOPICS: Final = frozenset({names.TRANS_HALF_TOPIC, names.TRANS_OP_HALF_TOPIC})
 TIMER_PROPERTIES: Final = (
     PROPERTY_TIMER_DELAY_SEC, PROPERTY_TIMER_DELAY_MS, PROPERTY_TIMER_DELIVER_MS,
@@ -199,9 +199,9 @@ class DelayedDelivery:
         self.file = MetadataFile(disk, PATH, interval_s=PERSIST_INTERVAL_S, clock=clock)
         self.data_version = DataVersion()
         self.delivered = 0
-        self.passed = 0  # So many records were skipped as undeliverable.
+        self.passed = 0  # records skipped as undeliverable
         self.refused = 0
-        self._stalled_levels: set[int] = set()  # A refused delivery of these levels was logged.
+        self._stalled_levels: set[int] = set()  # levels whose refused delivery has been logged
         self._store = store
         self._admission = admission
         self._clock = clock
@@ -228,7 +228,10 @@ class DelayedDelivery:
         return POSSIBLE_LEVELS[: max(len(queues.delay_levels.seconds), max(stored, default=0))]
 
     def _waiting_since(self, level: int) -> WaitingSince:
-        """A level's arrival times. They begin anew if a slave takes another delay from Apache."""
+        """Return a level's arrival times, which restart if its delay changes.
+
+        That happens when a slave adopts the delay levels of an Apache master.
+        """
         levels_s = self._store.queues.delay_levels.seconds
         delay_s = levels_s[level - 1] if level <= len(levels_s) else DELAY_LEVEL_S_MAX
         since = self._since.get(level)
@@ -320,7 +323,7 @@ class DelayedDelivery:
         self.file.touch()
 
     async def rewind(self, replica_log: ReplicaLog, physical_end: int) -> None:
-        """On a slave, forget the deliveries behind the offset up to which its master agrees.
+        """On a slave, move the offsets back over the deliveries after `physical_end`.
 
         Call this before the log is cut there. Raises `OSError` for a full disk, and `StoreFailed`.
         """
@@ -351,7 +354,7 @@ class DelayedDelivery:
                 self.file.touch()
 
     async def _step_back(self, level: int, offset: int, deliveries: int) -> int:
-        """Return the level's offset so many deliveries earlier. Skipped records do not count."""
+        """Move `offset` back by `deliveries` messages, not counting undeliverable records."""
         if not deliveries:
             return offset
         queues = self._store.queues

@@ -29,9 +29,10 @@ class Diversion(Protocol):
     def append(
         self, appender: Appender, messages: BurstMessages, uniq_keys: Sequence[bytes]
     ) -> DivertedBurst:
-        """Store all, or raise `Refused` and store none. Their properties differ only in UNIQ_KEY.
+        """Store all messages, or raise `Refused` and store none.
 
-        They have one topic. It may change `messages`.
+        The messages have one topic, and their properties differ only in UNIQ_KEY. The method may
+        modify `messages`.
         """
         ...
 

@@ -50,7 +50,7 @@ HandleSend = Callable[[Request, SendMessageRequestHeader], Response | Parked | L
 
 
 class NameNotLoaded(Exception):
-    """A send cannot be appended yet. Nothing has changed."""
+    """A send must wait until its lite topic is loaded from the index. Nothing has changed."""
 
     def __init__(self, key: LiteKey) -> None:
         super().__init__(key)
@@ -175,7 +175,7 @@ class LiteSendQueue:
             else:
                 for _ in sends:
                     self._handle_first()
-                for send in sends:  # It may have closed meanwhile, and must not stay cached.
+                for send in sends:  # A connection that closed meanwhile must not stay cached.
                     self._forget_session(send.request.session)
                 self._store.write_out()
 
@@ -194,7 +194,7 @@ class LiteSendQueue:
             send.request.respond(result)
 
     def _refuse_all(self, refusal: Refused) -> None:
-        """If later sends stayed, they would overtake the refused ones."""
+        """Refuse every waiting send, because any that stayed would overtake the refused ones."""
         while self._waiting:
             self._take_first().request.respond(error_response(refusal))
 

@@ -63,9 +63,9 @@ class Scanned(msgspec.Struct, gc=False):
     diverted_to: str = ""  # A half message or a timer waits in this system topic.
     wait: bool = True
     delay_level: int = 0
-    lite_topic: str = ""  # It is the value of __LITE_TOPIC, which is not checked yet.
+    lite_topic: str = ""  # the value of __LITE_TOPIC, not checked yet
     refusal: Refused | None = None
-    pairs: dict[str, str] | None = None  # These are the sender's pairs, if the scan parsed them.
+    pairs: dict[str, str] | None = None  # the sender's properties, if the scan parsed them
 
 
 class ScannedBurst(msgspec.Struct, gc=False):
@@ -116,7 +116,7 @@ class Scanner:
         return scanned
 
     def scan_for_parent(self, raw: bytes) -> Scanned:
-        """The same for a parent of lite topics, where `__LITE_TOPIC` is too common for a parse."""
+        """Like `scan`, for a parent of lite topics: `__LITE_TOPIC` stays on the fast path."""
         plain = plain_properties((raw,), NOTICED_IN_PARENT, self._suffix)
         if plain is None:
             return self.scan(raw)
@@ -146,7 +146,7 @@ class Scanner:
         return ScannedBurst(stored, [shape.tags_code] * len(keys), keys, shape.diverted_to)
 
     def added_to_batch(self, body: bytes) -> bytes | None:
-        """Return what is stored behind the properties of each item, if all items are plain."""
+        """Return the properties to append to each item of a batch, or None unless all are plain."""
         return self._suffix if is_plain_batch(body, NOTICED, self._suffix) else None
 
     def parse_stored(self, scanned: Scanned) -> dict[str, str]:

@@ -21,7 +21,7 @@ from broker_trio.remoting.dispatch import Throttled
 from broker_trio.runtime.seams import Clock, Entropy
 
 DELAY_S: Final = (0.1, 0.9)  # Three attempts fit into the 3 s of a Java producer.
-BUCKETS_MAX: Final = 100_000  # With so many buckets, a quota drops all and begins again.
+BUCKETS_MAX: Final = 100_000  # At this number of buckets, a quota drops them all.
 
 
 class Bucket(msgspec.Struct, gc=False):
@@ -30,7 +30,7 @@ class Bucket(msgspec.Struct, gc=False):
     rate: int
     tokens: float
     filled_at: float
-    refused: int = 0  # It counts the refused sends.
+    refused: int = 0  # refused sends
 
 
 @final
@@ -45,7 +45,7 @@ class Quota:
         self.buckets: dict[str, Bucket] = {}
 
     def change_rates(self, rates: dict[str, int]) -> None:
-        """A name that still has a limit keeps its bucket, with the count of its refusals."""
+        """Apply new rates. A name that is still limited keeps its bucket and its refusal count."""
         self.rates = rates
         for name, bucket in list(self.buckets.items()):
             bucket.rate = rates.get(name, rates.get(ANY_NAME, 0))

@@ -41,15 +41,15 @@ class StoredSend(msgspec.Struct, gc=False):
     """A single send or a batch that has been appended, and has no response yet."""
 
     reply: ReplyValues
-    sizes: Sequence[int]  # Each record of it has a size.
-    log_end: int  # Its last record ends at this offset of the commit log.
-    wait: bool  # It is False if the sender has set WAIT=false.
+    sizes: Sequence[int]  # the bytes of each record
+    log_end: int  # the commit-log offset at which the last record ends
+    wait: bool  # False if the sender has set WAIT=false
 
 
 class StoredBatch(msgspec.Struct):
     """The sends that were appended together. Each sequence has one item for each send."""
 
-    bursts: deque[Burst]  # These still wait for responses.
+    bursts: deque[Burst]  # the bursts that still wait for responses
     serializations: Sequence[int]
     opaques: Sequence[int]
     log_offsets: Sequence[int]
@@ -57,8 +57,8 @@ class StoredBatch(msgspec.Struct):
     queue_ids: Sequence[int]
     queue_offsets: Sequence[int]
     uniq_keys: Sequence[bytes]
-    recall_handles: Sequence[bytes]  # It is empty unless the sends are timers.
-    responded: int = 0  # So many sends have their responses.
+    recall_handles: Sequence[bytes]  # empty unless the sends are timers
+    responded: int = 0  # the number of sends that have their responses
 
     def reply_columns(self, begin: int, end: int) -> Columns:
         """Return the fields of these sends in the order in which the encoders expect them."""
@@ -154,7 +154,7 @@ class SendReceipts:
         return self._build_suffix(durability)
 
     def _build_late_suffix(self, log_end: int) -> SendSuffix:
-        """Return the fields for a send that timed out, which state what this copy has of it."""
+        """Return the response fields for a send that timed out, with its local durability."""
         is_on_disk = self._store.is_sync and self._store.own_end >= log_end
         return self._build_suffix("disk" if is_on_disk else "memory")
 

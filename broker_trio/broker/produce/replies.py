@@ -48,8 +48,8 @@ from broker_trio.wire.records.properties import format_properties, parse_propert
 from broker_trio.wire.records.record import dispatch_tags_code
 
 PUSH_S: Final = 10.0
-REQUESTER_BYTES_MAX: Final = 16 << 20  # One requester may leave so many bytes unconfirmed.
-PUSHING_BYTES_MAX: Final = 128 << 20  # This limits the same for all requesters together.
+REQUESTER_BYTES_MAX: Final = 16 << 20  # unconfirmed replies to one requester
+PUSHING_BYTES_MAX: Final = 128 << 20  # unconfirmed replies to all requesters together
 NAME_MAX: Final = 255  # A requester would close its connection at an oversized header.
 RESULTS: Final = ("delivered", "no_requester", "unconfirmed")
 
@@ -75,7 +75,7 @@ class ReplyRelay:
         self._config = config
         self._address = address
         self._host = encode_host(address)
-        self._pushing: Counter[int] = Counter()  # It counts bytes by the requester's session id.
+        self._pushing: Counter[int] = Counter()  # unconfirmed bytes by the requester's session id
         self._pushing_total = 0
 
     def routes(self) -> tuple[Route[SendMessageRequestHeader], ...]:
@@ -165,7 +165,10 @@ class ReplyRelay:
             del self._pushing[requester.id]
 
     def _count_failure(self, result: str, client_id: str, why: str) -> Refused:
-        """With SYSTEM_ERROR a Java replier tries another broker, which may know the requester."""
+        """Count a reply that was not delivered, and return the refusal for the replier.
+
+        After SYSTEM_ERROR a Java replier tries another broker, which may know the requester.
+        """
         self.counts[result] += 1
         remark = f"{NOT_PUSHED} failed: the requester {client_id[:CLIENT_ID_MAX]!r} {why}"
         return Refused(ResponseCode.SYSTEM_ERROR, remark)
@@ -206,7 +209,7 @@ class ReplyRelay:
         )
 
     def _build_response(self, stored_as: str = "0", queue_offset: int = 0) -> Response:
-        """Clients need all fields of a send's response. The id "0" says that there is no copy."""
+        """Build a complete send response, as clients need. The id "0" means no stored copy."""
         header = SendMessageResponseHeader(
             msg_id=stored_as,
             queue_id=0,

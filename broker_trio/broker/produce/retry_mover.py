@@ -42,7 +42,7 @@ from broker_trio.wire.pop.handles import popped_topic
 from broker_trio.wire.records.record import decode_record
 
 ROUND_S: Final = 1.0
-POPPING_S: Final = 30.0  # for so long after its last request a group counts as one that pops
+POPPING_S: Final = 30.0  # how long after its last pop a group still counts as popping
 MOVED_A_STEP: Final = 32
 STEPS_A_ROUND_MAX: Final = 100  # for one queue, so that the others get their turn
 CHECKED_A_STEP: Final = 200  # groups
@@ -118,7 +118,7 @@ class RetryMover:
         await self._working.acquire()  # It is never released.
 
     def _find_pop_retry_topics(self) -> None:
-        """Find those that an earlier master has left, by their offsets, which name the group."""
+        """Find the pop retry topics that an earlier master left, by the keys of their offsets."""
         self._must_search = False
         for key in self._offsets.table if self._role.is_master() else ():
             if key.startswith(names.RETRY_PREFIX):
@@ -200,7 +200,10 @@ class RetryMover:
         return got.next_begin_offset > offset
 
     def _find_lite_retry_parent(self, group: str) -> str | None:
-        """A lite group gets its copies in lite topics of its own, so that no other group does."""
+        """Return the parent topic for a lite group's retries, or None for any other group.
+
+        Each lite group has its own, so that no other group receives its retries.
+        """
         config = self._groups.get(group)
         parent = None if config is None else bound_parent(config)
         return None if parent is None else names.pop_retry_topic_v2(group, parent)

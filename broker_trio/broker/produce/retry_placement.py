@@ -46,7 +46,7 @@ class PlacementUnknown(Exception):
 
 
 class TopicRetentions(NamedTuple):
-    """The topic's retention in hours, by each other broker that takes the group's retries."""
+    """A topic's cached retention in hours on each other broker that takes the group's retries."""
 
     hours: dict[str, int]
     expires_at: float
@@ -91,7 +91,10 @@ class RetryPlacement:
             )
 
     def _serves(self, topic: str) -> bool:
-        """Every broker that a refusal names passes this, so two never refer to each other."""
+        """Return whether the topic is writable here, or has a retention of its own here.
+
+        That is true on every broker that a refusal names, so two never refer to each other.
+        """
         config = self._topics.get(topic)
         return config is not None and bool(
             config.perm & Perm.WRITE or promised_hours(config.attributes)
@@ -128,7 +131,7 @@ class RetryPlacement:
         }
 
     async def _ask_retention(self, address: str, topic: str) -> int:
-        """Return 0 if that broker does not report one."""
+        """Ask a broker for the topic's retention in hours. Return 0 if it reports none."""
         command = Command(RequestCode.GET_TOPIC_CONFIG, ext={"topic": topic})
         try:
             response = await self._client.call(address, command)

@@ -186,7 +186,7 @@ class Send:
         except MustForward:  # The role changed while it waited.
             return self._role.queue_for_forwarding(request)
         finally:
-            self.session_closed(request.session)  # It may have closed, and must not stay cached.
+            self.session_closed(request.session)  # A closed connection must not stay cached.
         if not isinstance(result, Response | Parked):  # Its topic now has another namespace.
             return await result()
         self._store.write_out()
@@ -238,7 +238,7 @@ class Send:
         return born_host
 
     def _refuse_transaction_bits(self, header: SendMessageRequestHeader) -> None:
-        """Refuse them on anything but a half message, since it would be delivered."""
+        """Refuse transaction flags on a send that is no half message: it would be delivered."""
         if header.sys_flag & SysFlag.TRANSACTION_MASK:
             raise self.admission.forbidden(
                 f"sysFlag {header.sys_flag} marks a transaction, which needs a single message "

@@ -61,13 +61,13 @@ from broker_trio.wire.records.record import decode_record
 
 log = structlog.get_logger()
 
-RECONSUME_TIMES_MAX: Final = 2**31 - 1  # A client may send this limit of the record's field.
-FIRST_RETRY_LEVEL: Final = 3  # It is 10 s. Each further attempt waits one level longer.
+RECONSUME_TIMES_MAX: Final = 2**31 - 1  # the limit of the record's field, which a client may send
+FIRST_RETRY_LEVEL: Final = 3  # 10 s by default. Each further attempt waits one level longer.
 DELAY_OF_RETURNED: Final = "0"  # RocketMQ puts this DELAY into a dead letter that was sent back.
-DELAY_OF_SENT: Final = "-1"  # It puts this one into a dead letter sent to the retry topic.
+DELAY_OF_SENT: Final = "-1"  # RocketMQ's DELAY in a dead letter that was sent to the retry topic
 CAUSE_CHARS_MAX: Final = 200
 TIMER_TRACES: Final = (*TIMER_PROPERTIES, "TIMER_OUT_MS", "TIMER_ROLL_TIMES")
-MAX_TIMES_SINCE_VERSION: Final = 121  # Before this V3_4_9, maxReconsumeTimes is ignored.
+MAX_TIMES_SINCE_VERSION: Final = 121  # V3_4_9. An older client's maxReconsumeTimes is ignored.
 
 
 def retry_level(reconsume_times: int, wanted: int) -> int:
@@ -292,7 +292,7 @@ def _properties_of_copy(message: MessageExt, cause: str | None) -> dict[str, str
 
 
 def _is_returned_letter(draft: Draft, properties: dict[str, str]) -> bool:
-    """Return whether it comes from `dlq send-back`. A consumer's own retry would have a delay."""
+    """Return whether a message comes from `dlq send-back`. A consumer's retry has a delay."""
     is_untried = draft.reconsume_times == 0 and PROPERTY_DELAY not in properties
     return is_untried and PROPERTY_RETRY_TOPIC in properties
 

@@ -1,7 +1,8 @@
-"""Remembers how far the backups have copied the commit log, as their programs report it.
+"""Remembers how far each kind of backup has copied the commit log, as the backups report it.
 
-Only an operator's request to free space heeds this. Retention does not, so no bucket can fill a
-disk. Each replica keeps the reports that it got itself.
+Only an operator's request to free space respects these offsets. Retention ignores them, so a
+stalled backup cannot fill the disk. The table is not replicated: each replica keeps the reports
+that it received.
 """
 
 from typing import Final, final
@@ -41,7 +42,7 @@ class BackupEnds:
         self._by_kind: dict[str, BackupEnd] = {}
 
     def load(self) -> None:
-        """Read the file. A damaged one stops no start."""
+        """Read the file. If it is damaged, the broker still starts."""
         self._by_kind = self.file.load(_decode_ends, self._encode, log_is_empty=True) or {}
 
     def _encode(self) -> bytes:

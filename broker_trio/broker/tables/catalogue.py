@@ -64,7 +64,7 @@ def _rank_groups(data: bytes) -> TableRank:
 
 
 def _rank_offsets(data: bytes) -> TableRank:
-    """Each replica counts this file's versions by itself, so the progress is compared."""
+    """Rank a copy by its progress, because each replica numbers this file's versions itself."""
     file = tables.decode_consumer_offsets_file(data)
     resets = sum((file.pair_resets or {}).values())
     positions = [offset for queues in file.offset_table.values() for offset in queues.values()]
@@ -184,7 +184,7 @@ TABLES: Final = {
 
 
 def _list_tables(*first: DeclaredTable) -> Iterable[DeclaredTable]:
-    """Return all tables, these first. A table whose place does not matter needs no mention."""
+    """Return all tables: those in `first`, then the others in the order of `TABLES`."""
     return dict.fromkeys((*first, *TABLES.values()))
 
 

@@ -238,7 +238,7 @@ class BrokerGroups:
 
 
 def _drop_ended_pause(config: SubscriptionGroupConfig) -> SubscriptionGroupConfig:
-    """Any tool that enables a group ends its pause, so a later disabling is not taken for one."""
+    """Remove the pause mark from an enabled group, so that a later disabling is no pause."""
     if not config.consume_enable or PAUSED_SINCE not in config.attributes:
         return config
     attributes = dict(config.attributes)

@@ -42,9 +42,9 @@ log = structlog.get_logger()
 class ConfigFile(NamedTuple):
     """The file that a broker was started with, and the environment that overrides it."""
 
-    read: Callable[[], str]  # It raises `OSError` or `ValueError`.
+    read: Callable[[], str]  # raises `OSError` or `ValueError`
     environ: Mapping[str, str]
-    started: BrokerConfig  # The file said this at the start.
+    started: BrokerConfig  # the file's settings when the broker started
 
     def load(self, text: str | None = None) -> BrokerConfig:
         """Return the settings of the file, or of a text in its place. Raises `ConfigError`."""
@@ -56,7 +56,11 @@ class ConfigFile(NamedTuple):
 
 
 class LiveEntry(msgspec.Struct, frozen=True, kw_only=True):
-    """One changed setting. `changed_ms` tells this change from others, on both replicas."""
+    """One changed setting.
+
+    `changed_ms` identifies the change on both replicas. `file_text` is the value that this
+    replica's file had then.
+    """
 
     text: str
     changed_ms: int

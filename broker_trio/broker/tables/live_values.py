@@ -110,7 +110,7 @@ def _read_retention(text: str) -> int:
 
 
 def _read_quota(config: BrokerConfig, name: LiveName, text: str) -> dict[str, int]:
-    """A single number in place of a table would silently drop the entries that are there."""
+    """Return a quota's new table of rates. A single number changes one entry and keeps the rest."""
     is_table = text.lstrip().startswith("{")
     if name.entry and is_table:
         raise ValueError("one entry takes a number, not a table")
@@ -140,8 +140,9 @@ def write_plain_change(name: LiveName, text: str) -> str:
 def fit_disk_limits(config: BrokerConfig, values: Mapping[str, object]) -> dict[str, float]:
     """Return the other disk limits that must move so that these values keep the three in order.
 
-    Apache takes each limit alone, and `mqadmin` changes one at a time. No limit moves in a way that
-    deletes more unread messages, so a lower limit for sends never pulls the forced deletion down.
+    Apache's broker accepts each limit alone, and `mqadmin` changes one at a time. No limit moves in
+    a way that deletes more unread messages: lowering the limit that refuses sends never lowers the
+    limit for forced deletion.
     """
     delete_key, force_key, refuse_key = RATIO_KEYS
     delete, force, refuse = (get_value(replace_values(config, values), key) for key in RATIO_KEYS)

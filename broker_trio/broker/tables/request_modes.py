@@ -1,6 +1,6 @@
 """Keeps which groups pop which topics, in memory and in `config/messageRequestMode.json`.
 
-It only tells Java's push consumers what to do: any client may pop without an entry.
+The table only tells Java's push consumers what to do: any client may pop without an entry.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -31,7 +31,7 @@ def rank_copy(data: bytes) -> tuple[int, ...]:
 
 @final
 class RequestModeTable:
-    """The modes by `topic@group`. Each change replaces `table`, so a copy shows what was."""
+    """The modes by `topic@group`. Each change replaces `table`, so that replication notices it."""
 
     entry_type: Final = RequestMode
 
@@ -79,6 +79,6 @@ class RequestModeTable:
 
 
 def _index_modes(modes: Iterable[RequestMode]) -> dict[str, RequestMode]:
-    """The last mode of a key counts, and pulling needs no entry."""
+    """Index the pop modes by `topic@group`. The last mode of a key wins; pull is the default."""
     table = {f"{mode.topic}@{mode.consumer_group}": mode for mode in modes}
     return {key: mode for key, mode in table.items() if mode.mode == POP}

@@ -14,7 +14,10 @@ from broker_trio.store.store import Store
 
 @final
 class ChangeSaver:
-    """The `Persister` has mostly begun these writes already. Only this class uses spare files."""
+    """Waits until changed tables are on disk, and uses spare files if the disk is full.
+
+    The `Persister` has usually begun these writes already, but never uses a spare file.
+    """
 
     def __init__(self, disk: Disk, store: Store, files: Sequence[MetadataFile]) -> None:
         self._disk = disk
@@ -47,7 +50,7 @@ class ChangeSaver:
     async def _save_file(self, file: MetadataFile) -> None:
         try:
             await file.persist_if_dirty()
-        except OSError:  # It is raised only for a full disk.
+        except OSError:  # raised only for a full disk
             async with self._using_spare:
                 await file.persist_if_dirty(uses_spare=True)
 

@@ -15,9 +15,9 @@ from broker_trio.runtime.paths import parent_of
 from broker_trio.runtime.seams import Disk
 
 SPARE_PATHS: Final = tuple(f"broker_trio/spare-{number}" for number in range(8))
-"""A restart and a switchover take five saves together, and a pause with its end takes two."""
+"""Spares for the pair's state: a restart and a switchover take five, a pause and its end two."""
 TABLE_SPARE_PATHS: Final = tuple(f"broker_trio/spare-table-{number}" for number in range(3))
-"""One change can touch topics, groups and offsets."""
+"""Spares for tables: one change can touch topics, groups and offsets."""
 GROWTH_BYTES: Final = 1_024  # The content grows by less during these saves.
 
 
@@ -34,7 +34,10 @@ async def replace_on_any_disk(disk: Disk, path: str, content: bytes) -> None:
 
 
 async def replace_by_spare(disk: Disk, path: str, content: bytes, paths: Sequence[str]) -> bool:
-    """Return False if no spare file is large enough. Calls must not overlap. Raises `OSError`."""
+    """Replace a file by overwriting and renaming a spare. Return False if none is large enough.
+
+    Calls must not overlap. Raises `OSError`.
+    """
     spares = [one for one in paths if _has_size(disk, one, len(content))]
     if not spares:
         return False
@@ -54,7 +57,7 @@ def _has_size(disk: Disk, path: str, size: int) -> bool:
 
 
 def allocate_spares(disk: Disk, content_bytes: int, paths: Sequence[str]) -> None:
-    """Allocate as many as there is room for. The next save tries the others again."""
+    """Allocate the missing spare files while there is room. The next save tries the rest again."""
     try:
         for path in paths:
             if not _has_size(disk, path, content_bytes + GROWTH_BYTES):

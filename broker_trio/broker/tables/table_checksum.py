@@ -30,7 +30,7 @@ class CheckedContent(NamedTuple):
 
     data: bytes | None
     problem: str = ""
-    is_protected: bool = False  # It has a checksum and a time that would show damage.
+    is_protected: bool = False  # whether its checksum and its time would reveal damage
 
 
 def add_checksum(pieces: list[bytes], second: int) -> Slices[list[bytes]]:

@@ -81,7 +81,7 @@ class MetadataFile:
         self._persister: Persister | None = None
 
     def attach(self, persister: "Persister") -> None:
-        """Wake this task after a change. Without one, the caller must save the file."""
+        """Wake `persister` after each change. Without one, the caller must save the file."""
         self._persister = persister
 
     @property
@@ -90,7 +90,7 @@ class MetadataFile:
 
     @property
     def has_urgent_change(self) -> bool:
-        """Whether an unsaved change is more than progress, which may wait for `interval_s`."""
+        """Whether an unsaved change must not wait for `interval_s`, as mere progress may."""
         return self._persisted < (self._changed_urgently if self.interval_s else self._changed)
 
     def load(

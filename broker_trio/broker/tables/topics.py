@@ -49,7 +49,7 @@ RW: Final = Perm.READ | Perm.WRITE
 NEVER_LISTED: Final = (names.CANCELLED_TOPIC, names.LITE_EVENTS_TOPIC)  # Only the store reads them.
 CLOSED_IF_RESERVED: Final = (names.TBW102, names.TRACE_TOPIC)
 CLOSED_MARK: Final = {RESERVE_TIME: str(NO_PROMISE)}
-"""These attributes tell a topic that the reservation has closed from one that an operator has."""
+"""Marks a topic as closed by `topics.reserved`, and not by an operator."""
 
 
 def system_topics(cluster: str, broker_name: str, settings: Settings) -> list[TopicConfig]:

@@ -65,7 +65,10 @@ async def save(disk: Disk, reached: DoneBefore) -> None:
 
 
 async def remove(disk: Disk) -> None:
-    """Remove the checkpoint first: alone, it would make Apache skip timers. Raises `OSError`."""
+    """Remove Apache's timer files. Raises `OSError`.
+
+    The checkpoint goes first: left alone, it would make Apache's broker skip timers.
+    """
     if disk.exists(CHECKPOINT_PATH):
         disk.unlink(CHECKPOINT_PATH)
         await disk.sync_directory("config")
@@ -101,7 +104,8 @@ async def _write_log(disk: Disk, tracker: TimerTracker, first_s: int, last_s: in
                 timer_log.add(min(max(second, first_s), last_s), kind, *unit[:2])
         timer_log.write_out()
         await trio.lowlevel.checkpoint()
-    # Apache reads the queue on behind the record of the last unit, which is in no pending second.
+    # Apache's broker resumes reading the queue after the record of the last unit. So add a unit for
+    # the queue's last record, in a second that is already done.
     if unit := await tracker.unit(pending.end - 1):
         timer_log.add(first_s - 1, DELIVER, *unit[:2])
     timer_log.write_out()
@@ -117,7 +121,7 @@ async def _write_log(disk: Disk, tracker: TimerTracker, first_s: int, last_s: in
 
 
 class _TimerLog:
-    """Writes units, among which those of one second are neighbours."""
+    """Writes Apache's `timerlog`. The units of one second must be added consecutively."""
 
     def __init__(self, disk: Disk) -> None:
         self._disk = disk

@@ -53,7 +53,7 @@ class TimerListing:
         )  # fmt: skip
 
     async def _list(self, request: Request, header: ListTimersRequestHeader) -> Response:
-        """LIST_TIMERS (26311)."""
+        """LIST_TIMERS (26311): list the next pending timers, or those with a given key."""
         await self._timers.catch_up()
         most = min(header.count, LISTED_MAX)
         if most <= 0:

@@ -7,8 +7,8 @@ messages. Copying costs writes, so a timer moves only if that frees much more th
 from typing import Final, NamedTuple
 
 AGE_MS_MAX: Final = 24 * 3_600_000
-KEPT_FACTOR: Final = 8  # so at most an eighth of the log's bytes are copies
-KEPT_FACTOR_SHORT: Final = 2  # while the disk is short of space
+KEPT_FACTOR: Final = 8  # A timer moves if it retains this many times the pending timers' bytes.
+KEPT_FACTOR_SHORT: Final = 2  # the factor while the disk is short of space
 DONE_MIN: Final = 250_000
 
 

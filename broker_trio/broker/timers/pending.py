@@ -133,7 +133,7 @@ class PendingTimers:
 
     @property
     def first_second(self) -> int | None:
-        """No pending record has an earlier second. After `sweep`, one has this second."""
+        """A lower bound of the earliest pending second, exact after `sweep`; None if empty."""
         page = self._by_time.page(self._first, 1 << 64)
         return page[0] >> 32 if self.count else None
 
@@ -169,5 +169,5 @@ class PendingTimers:
 
 
 def _hash_name(name: TimerName, *, recall: bool) -> int:
-    """Python's hash has a random key, so that no client can choose names that collide."""
+    """Hash a name for the index. Python's hash is randomised, so clients cannot plan collisions."""
     return (hash((name, recall)) & LOW) << 32

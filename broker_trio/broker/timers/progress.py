@@ -30,7 +30,7 @@ class DoneBefore(NamedTuple):
 
 
 class TimerProgress(msgspec.Struct, frozen=True):
-    """The timers at queue offsets below `floor` are done, and so are those that were reached."""
+    """The timers that are done: those below the queue offset `floor`, and those in `reached`."""
 
     floor: int = 0
     reached: tuple[DoneBefore, ...] = ()

@@ -61,17 +61,17 @@ class Timer(msgspec.Struct, gc=False):
 
     @property
     def filed_second(self) -> int:
-        """A recall is kept a second longer than its timer, so that it is never done before it."""
+        """The second under which the record is indexed. A recall outlasts its timer by one."""
         return self.second + self.is_recall
 
 
 def second_of(due_ms: int) -> int:
-    """Return the second at whose end this time has come."""
+    """Return the second at whose end a timer for `due_ms` is delivered."""
     return (due_ms - 1) // 1_000
 
 
 def waiting(second: int, topic: str, queue_id: int) -> bytes:
-    """Return the properties that make a message a timer. They go last, so that they count."""
+    """Return the properties that make a message a timer. Appended last, they override others."""
     return b"TIMER_OUT_MS\x01%d\x02%b" % (second * 1_000, real_queue_properties(topic, queue_id))
 
 

@@ -37,7 +37,7 @@ from broker_trio.store.store import Draft, Store
 BATCH_MAX: Final = 32
 FLOOR_LAG_MAX: Final = 1_024  # finished timers that a start may read although none was delivered
 ADOPTED_MAX: Final = 16
-LINGER_S: Final = 0.01  # new timers wait for more, because a round for each socket read is costly
+LINGER_S: Final = 0.01  # batches new timers, because a round for each socket read is costly
 IDLE_S: Final = 3_600.0
 CATCH_UP_S: Final = 2.0
 
@@ -140,7 +140,7 @@ class TimerService:
             await self._round.wait()
 
     async def catch_up(self) -> None:
-        """The same, but raises `Refused` if that takes too long."""
+        """Like `caught_up`, but raises `Refused` after `CATCH_UP_S`."""
         with trio.move_on_after(CATCH_UP_S):
             await self.caught_up()
             return
@@ -160,10 +160,10 @@ class TimerService:
             self._wake.set()
 
     async def rewind(self, physical_end: int) -> None:
-        """Forget Apache's progress if it may count deliveries behind this offset.
+        """Forget Apache's progress if it may count deliveries after `physical_end`.
 
-        Its checkpoint does not say where they are, so all of it goes before a cut, until the master
-        sends it again. Raises `OSError`.
+        Apache's checkpoint does not say where in the log the deliveries are. So a cut drops all of
+        it, until the master sends it again. Raises `OSError`.
         """
         kept = (one for one in self._adopted if one[1] <= physical_end)
         self._adopted = deque(kept, ADOPTED_MAX)
@@ -190,7 +190,7 @@ class TimerService:
     # -- for the register of pending work ---------------------------------------------------------
 
     def _count(self) -> int:
-        """A record that the tracker has not read yet counts as a timer."""
+        """Count the pending timers. A record that the tracker has not read yet counts as one."""
         tracker = self.tracker
         read_end = 0 if tracker.is_stale else tracker.pending.end
         begin = max(read_end, self._store.queues.min_offset(TIMER_TOPIC, TIMERS))
@@ -261,7 +261,10 @@ class TimerService:
         return more
 
     async def _run_round(self) -> bool:
-        """Return whether more work waits. Raises `Refused` and `OSError`."""
+        """Follow the log, then deliver or move one batch. Return whether more work waits.
+
+        Raises `Refused` and `OSError`.
+        """
         if self.tracker.is_stale:
             self._begin()
         self._close_seconds()
@@ -407,7 +410,7 @@ class TimerService:
             self._wake.set()
 
     def _clamp_progress(self, reached: DoneBefore | None) -> DoneBefore | None:
-        """Apache's progress may be ahead of this log, and must not cover timers of the future."""
+        """Limit Apache's progress to this log, so that it covers no timer that is stored later."""
         return reached and reached._replace(end=min(reached.end, self.tracker.end_of(TIMERS)))
 
     async def _learn_from_apache(self) -> None:

@@ -196,7 +196,10 @@ class TimerTracker:
         self.progress_end = max(self.progress_end, end)
 
     async def _is_of_this_queue(self, progress: TimerProgress, position: int) -> bool:
-        """A queue that is rebuilt after its last record expired begins at offset 0 again."""
+        """Return whether a progress record at `position` refers to the present timer queue.
+
+        A queue that is rebuilt after its last record expired begins at offset 0 again.
+        """
         last = await self.unit(progress.end - 1)
         return last is not None and last.physical_offset < position
 
@@ -265,7 +268,7 @@ class TimerTracker:
                 self._find_safe_floor()
 
     def _find_safe_floor(self) -> _Floor:
-        """A timer is needed until its delivery or its copy is flushed and confirmed."""
+        """Return the newest floor whose deliveries and copies are flushed and confirmed."""
         safe_end = min(self._store.log.flushed_offset, self._store.confirm_offset)
         while len(self._floors) > 1 and self._floors[1].log_end <= safe_end:
             self._floors.popleft()

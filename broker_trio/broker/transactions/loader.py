@@ -21,7 +21,10 @@ from broker_trio.wire.records.record import decode_record
 
 @final
 class TransactionLoader:
-    """Has the half messages without an op record in `table`, or by offset in `unreadable`."""
+    """Loads the half messages without an op record into `table`.
+
+    `unreadable` has the queue offsets of those that cannot be read.
+    """
 
     def __init__(self, store: Store) -> None:
         self._store = store

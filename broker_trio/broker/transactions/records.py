@@ -77,7 +77,7 @@ def key_of(message: MessageExt) -> TransactionKey:
 
 
 def is_half(message: MessageExt) -> bool:
-    """Return whether a record is a half message or a copy, and names an offset for its commit."""
+    """Return whether a record is a half message or a copy with a valid target topic and queue."""
     properties = message.properties
     try:
         names.check_topic(properties.get(PROPERTY_REAL_TOPIC, ""))

@@ -263,7 +263,7 @@ class TransactionRequests:
         return self._enqueue(request, decode_message_id(header.msg_id or "")[1], resume)
 
     def _respond(self, request: Request) -> Response | Parked:
-        """Respond once the log is as durable as for a send."""
+        """Respond once the commit log, up to its present end, is as durable as a send."""
         if request.command.is_oneway or (self._role.acks is None and not self._store.is_sync):
             return Response()
         self._role.when_confirmed(
@@ -310,7 +310,7 @@ class TransactionRequests:
                 self._some = trio.Event()
 
     async def _read_ahead(self, waiting: WaitingRequest, halves: dict[int, MessageExt]) -> None:
-        """Do the reads of a usual decision, so that a batch shares its waits and its fsync."""
+        """Prefetch a decision's half message, so that a batch shares its disk waits and fsync."""
         offset = records.number(str(waiting.request.command.ext.get("tranStateTableOffset")))
         one = None if offset is None else self._writer.table.by_offset.get(offset)
         queue = self._store.queues.get(records.HALVES, 0)

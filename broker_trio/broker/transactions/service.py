@@ -167,7 +167,7 @@ class BrokerTransactions:
     # -- progress ---------------------------------------------------------------------------------
 
     def mark(self) -> None:
-        """Write the op records that are owed, without which Apache would ask about commits."""
+        """Write the outstanding op records, or Apache's broker would check closed transactions."""
         if self.writer.is_loaded and self.writer.unmarked:
             try:
                 with self._store.retention.reserve():
@@ -226,7 +226,7 @@ class BrokerTransactions:
     # -- for the register of pending work ---------------------------------------------------------
 
     def counts(self) -> list[PendingCount]:
-        """Without the master's table, every half message that is not known as closed counts."""
+        """Count the open transactions, or give an upper bound while the table is not loaded."""
         queues = self._store.queues
         count = len(self.writer.table.by_key)
         if not self.writer.is_loaded:
@@ -241,7 +241,7 @@ class BrokerTransactions:
         return [one for one in self.writer.table.by_key.values() if one.key.topic == topic]
 
     async def count_of(self, topic: str, queues: range | None) -> int:
-        """Those that were given up count too, because a late commit would deliver them."""
+        """Count a topic's undecided transactions, with the given-up ones: they may still commit."""
         found, given_up = self._open_for(topic), await self._history.given_up(topic)
         if queues is None:
             return len(found) + len(given_up)
@@ -255,7 +255,7 @@ class BrokerTransactions:
         return self._held_from if self._store.queues.next_offset(HALVES, 0) else NO_BOUND
 
     def cancel(self, topic: str) -> bool:
-        """Roll the open transactions back. Those that were given up are in no table."""
+        """Roll back a topic's open transactions. Return whether given-up ones may remain."""
         if found := self._open_for(topic):
             self.writer.roll_back_all(found)
         queues = self._store.queues

@@ -17,7 +17,7 @@ from broker_trio.broker.transactions.records import (
 from broker_trio.model.message import PROPERTY_CHECK_IMMUNITY_TIME_IN_SECONDS, MessageExt
 from broker_trio.store.store import Draft
 
-DRAFT_BYTES_MAX: Final = 32 << 20  # the commits of further messages read the commit log
+DRAFT_BYTES_MAX: Final = 32 << 20  # cached messages; beyond it a commit reads the commit log
 
 
 @final
@@ -65,7 +65,7 @@ class OpenTransaction(msgspec.Struct, gc=False, eq=False):
     def of(
         cls, half: MessageExt, ops_from: int, unverified: ClosedOffsets | None = None
     ) -> "OpenTransaction":
-        """Describe a stored half message. A copy knows its begin only by the producer's clock."""
+        """Describe a stored half message. For a copy, `began_ms` is by the producer's clock."""
         checks = checks_of(half)
         return cls(
             key_of(half),
@@ -82,7 +82,7 @@ class OpenTransaction(msgspec.Struct, gc=False, eq=False):
         return [*(self.earlier or ()), self.queue_offset]
 
     def is_due(self, now_ms: int, timeout_ms: int) -> bool:
-        """Return whether it may be checked, which it also may after the clock was set back."""
+        """Return whether a check is due. A clock that was set far back makes it due as well."""
         wait_ms = timeout_ms if self.immune_s is None else self.immune_s * 1_000
         return not -wait_ms <= now_ms - self.began_ms <= wait_ms
 

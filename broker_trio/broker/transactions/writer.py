@@ -1,7 +1,7 @@
-"""Changes transactions: each method appends to the commit log and updates the table in one
-task step.
+"""Stores half messages and their commits, rollbacks and checks.
 
-If a method raises `Refused`, its transaction is as before.
+Each change appends to the commit log and updates the table in one task step. If a method raises
+`Refused`, its transaction is unchanged.
 """
 
 from collections.abc import Sequence
@@ -32,7 +32,7 @@ from broker_trio.store.store import Store
 from broker_trio.wire.records.burst_records import BurstMessages
 from broker_trio.wire.records.properties import find_property
 
-OP_OFFSETS_MAX: Final = 512  # an op record is written once so many offsets wait for one
+OP_OFFSETS_MAX: Final = 512  # closed half messages at which an op record is written at once
 UNIQ_KEY_MAX: Final = 255
 REPEATS_MAX: Final = 32  # half messages of one key, besides the copies for its checks
 _IMMUNITY: Final = PROPERTY_CHECK_IMMUNITY_TIME_IN_SECONDS.encode()
@@ -47,7 +47,7 @@ def _may_keep(properties: bytes) -> bool:
 
 @final
 class TransactionWriter:
-    """Implements `Diversion`, and stores what becomes of them."""
+    """Stores half messages, as the `Diversion` to their topic, and then their outcomes."""
 
     def __init__(
         self,

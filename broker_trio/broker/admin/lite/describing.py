@@ -179,7 +179,10 @@ class LiteDescriptions:
     async def _add_worst(
         self, info: bodies.LiteGroupInfo, top_k: int, *, is_wildcard: bool
     ) -> bodies.LiteGroupInfo:
-        """The lists take a scan of all names, so consumers that poll their lag ask for none."""
+        """Add the group's total lag, and the `top_k` lite topics in which it lags most.
+
+        The lists need a scan of all names, so consumers that only poll their lag ask for none.
+        """
         await self._lookup.index.catch_up()
         balance = self._lite.count_balance(info.group, info.parent_topic)
         info = msgspec.structs.replace(info, total_lag_count=0 if balance is None else balance.lag)

@@ -46,7 +46,7 @@ class LiteListing:
         )  # fmt: skip
 
     def list_page(self, request: Request, header: ListLiteTopicsRequestHeader) -> Later:
-        """LIST_LITE_TOPICS (26410, ours)."""
+        """LIST_LITE_TOPICS (26410, ours): one page, ordered by name, backlog, age or lease."""
         lookup = self._lookup
         parent = lookup.require_parent(header.topic)
         if not 0 <= header.count <= ROWS_MAX:
@@ -118,12 +118,15 @@ class LiteListing:
         return [topic for topic in found if topic is not None]
 
     def _rank(self, queue: QueueLeases) -> tuple[bool, int]:
-        """Those that rest come first, then those that have been in flight for longest."""
+        """Return a sort key: leases that wait for a retry first, then those longest in flight."""
         lease = next(queue.leases_from(0))
         return not lease.state & WAITING, -(self._measure_held_ms(lease) or 0)
 
     def _measure_held_ms(self, lease: PopLease) -> int | None:
-        """None for a pop that named no holder, and for one at an earlier master."""
+        """Return how long ago a lease was granted, or None if that is unknown.
+
+        It is unknown for a lease without a grant, and for a pop at an earlier master.
+        """
         table = self._lookup.leases
         granted_ms = table.grants[lease.grant].granted_ms if lease.grant else 0
         return max(table.now_ms() - granted_ms, 0) if granted_ms else None

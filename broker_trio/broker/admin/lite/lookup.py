@@ -1,7 +1,7 @@
 """Finds parents and their groups, and a group's progress in a lite topic.
 
-The index has a group's offset as of a second ago. While a name is in work, the lease table has the
-newer one.
+The index has a group's offset as of about a second ago. While the group is consuming a lite topic
+(the name is *in work*), the lease table has the newer offset.
 """
 
 import heapq
@@ -126,7 +126,10 @@ class LiteLookup:
     async def find_worst(
         self, parent: str, group: str, count: int, *, started_only: bool
     ) -> WorstBacklogs:
-        """Scan all names of the parent. Some that it finds may have no backlog any more."""
+        """Find the lite topics with the group's largest and oldest backlogs, by a full scan.
+
+        Some of them may have no backlog any more.
+        """
         indexed = await self.reader.backlog(parent, group, count, with_cursor=started_only)
         # A name that is stuck at its first message has no offset in the index yet.
         in_work = []

@@ -16,7 +16,7 @@ COUNT_MAX: Final = 32
 
 @final
 class LiteReading:
-    """Reads by the index, so the size of the parent does not matter."""
+    """Reads one lite topic through the index, so the size of its parent does not matter."""
 
     def __init__(self, lookup: LiteLookup, consumer_reader: ConsumerReader) -> None:
         self._lookup = lookup
@@ -30,7 +30,7 @@ class LiteReading:
         )  # fmt: skip
 
     def read(self, _request: Request, header: ReadLiteTopicRequestHeader) -> Later:
-        """READ_LITE_TOPIC (26161, ours)."""
+        """READ_LITE_TOPIC (26161, ours): read messages from a lite offset on."""
         lookup = self._lookup
         lookup.require_parent(header.topic)
         self._consumer_reader.check(TOOL_GROUP, header.topic, None)

@@ -3,4 +3,5 @@
 settings.py      checks, previews and applies changes of the live settings
 freeing.py       deletes old segments on request; keeps.py: what must stay
 losses.py        counts the messages in the oldest segments, by topic and group
+following.py     frees on a slave what its master freed while it was away
 """

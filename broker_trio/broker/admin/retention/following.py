@@ -1,7 +1,7 @@
 """Frees on a slave what `cluster free` has freed on its master while the slave was away.
 
-The master reports that offset when the slave attaches. What it deleted for lack of space is not
-included, because the slave may have the only copy of that.
+The master reports how far it has freed when the slave attaches. Segments that the master deleted
+for lack of space are not included, because the slave may have their only copy.
 """
 
 from typing import Final, final
@@ -23,7 +23,7 @@ log = structlog.get_logger()
 
 @final
 class FreeingFollower:
-    """Asks retention to delete those segments, once no backup or pending work needs them here."""
+    """Asks retention to delete the freed segments, once no backup or pending work needs them."""
 
     def __init__(self, store: Store, role: BrokerRole, keeps: LogKeeps) -> None:
         self._log = store.log
@@ -42,7 +42,10 @@ class FreeingFollower:
                 log.warning("retention.freeing_postponed", problem=error.strerror)
 
     def _is_due(self) -> bool:
-        """After a promotion, groups may be reset to the segments that this replica still has."""
+        """Return whether this slave still has segments that its master has freed.
+
+        A promoted replica keeps them, because groups may now be reset to them.
+        """
         is_behind = self._log.min_offset < self._retention.master_freed_to
         return is_behind and self._retention.freeing is None and not self._role.is_master()
 

@@ -39,7 +39,10 @@ POLL_S: Final = 0.1
 
 @final
 class FreeingAdmin:
-    """Checks each request against this replica's own state, whatever the client has planned."""
+    """Plans and starts the deletion of old segments.
+
+    Each request is checked against this replica's own state, whatever the client has planned.
+    """
 
     def __init__(
         self,
@@ -82,7 +85,7 @@ class FreeingAdmin:
         return later
 
     def _note_backup(self, request: Request, _header: None) -> Response:
-        """NOTE_BACKUP (26334)."""
+        """NOTE_BACKUP (26334): remember how far a backup has copied the commit log."""
         progress = decode_body(request.command.body, request.command.serialize, BackupProgress)
         if progress.kind not in BACKUP_KINDS or progress.end < 0:
             remark = f"a backup has an end of 0 or more, and a kind of {', '.join(BACKUP_KINDS)}"
@@ -91,7 +94,10 @@ class FreeingAdmin:
         return Response()
 
     def _plan(self, request: Request, _header: None) -> Later:
-        """PLAN_FREEING (26332). With a body, it counts what that request would delete."""
+        """PLAN_FREEING (26332): list what keeps the oldest segments.
+
+        With a `FreeingRequest` as its body, also count what that request would delete.
+        """
         command = request.command
         if not command.body:
             return partial(self._respond_with_plan, request)
@@ -121,7 +127,7 @@ class FreeingAdmin:
         )
 
     def _free(self, request: Request, _header: None) -> Later:
-        """FREE_SPACE (26333). The response comes at once, and PLAN_FREEING shows the progress."""
+        """FREE_SPACE (26333): start the deletion and respond. PLAN_FREEING shows the progress."""
         asked = decode_body(request.command.body, request.command.serialize, FreeingRequest)
         ignored = [cause for cause in IGNORABLE if cause in asked.ignored]
         request.notes.action = "free space"

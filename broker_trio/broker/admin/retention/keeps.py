@@ -51,7 +51,10 @@ class LogKeeps:
         self._has_slave = config.replication.is_on or config.classic.serve
 
     async def list_all(self, *, is_master: bool) -> list[LogKeep]:
-        """A slave leaves groups and topics to its master, which knows who is online."""
+        """Return the reasons to keep the log, each with the first offset that it needs.
+
+        A slave leaves groups and topics to its master, which knows who is online.
+        """
         retention = self._store.retention
         keeps = [
             LogKeep(

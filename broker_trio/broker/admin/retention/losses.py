@@ -24,7 +24,7 @@ NAMES_MAX: Final = 1_000  # topics, and new groups, in a response
 
 @final
 class DeletionLosses:
-    """Says what a deletion would cost. Its methods raise `OSError`."""
+    """Counts the messages that deleting old segments would lose. Its methods raise `OSError`."""
 
     def __init__(
         self, store: Store, unread: UnreadFinder, returned: ReturnedLetters, dismissals: Dismissals

@@ -39,13 +39,13 @@ from broker_trio.wire.access.rights import ADMINISTRATORS
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.retention import SettingChange, SettingsPreview, SettingsQuestion
 
-TEXT_CHARS_MAX: Final = 64 << 10  # This limits one quota's table, and the text of a file.
+TEXT_CHARS_MAX: Final = 64 << 10  # the limit of one quota's table, and of a file's text
 SHOWN_CHARS_MAX: Final = 200
 
 
 @final
 class LiveSettingsAdmin:
-    """Every change of a live setting passes through here. The methods raise `Refused`."""
+    """Checks and applies changes of the settings that need no restart. Methods raise `Refused`."""
 
     def __init__(
         self,
@@ -85,13 +85,16 @@ class LiveSettingsAdmin:
             raise Refused(ResponseCode.SYSTEM_ERROR, "; ".join(problems))
 
     def _list_broken_promises(self, hours: int) -> list[str]:
-        """Only a shorter retention is refused: a topic may ask for more than it has ever had."""
+        """Return a problem if `hours` lowers the broker's retention below that of a topic.
+
+        A topic that already asks for more than the broker keeps blocks only a further reduction.
+        """
         promise = self._topics.find_longest_promise()
         config = self.live.config
         if promise is None or hours >= min(promise.hours, config.store.retention_hours):
             return []
         lower = f"--retention {retention_text(hours) if hours else 'none'}"
-        if not self._topics.require(promise.topic).perm & Perm.WRITE:  # The topic has moved on.
+        if not self._topics.require(promise.topic).perm & Perm.WRITE:  # It has moved elsewhere.
             lower = f"--retention none --broker {quote(config.broker_name)}"
         return [
             f"topic {promise.topic} has a retention of {retention_text(promise.hours)}, which "
@@ -161,7 +164,7 @@ class LiveSettingsAdmin:
         return from_file, list_restart_keys(source.started, from_file)
 
     def _reload(self, request: Request, _header: None) -> Later:
-        """RELOAD_SETTINGS (26331)."""
+        """RELOAD_SETTINGS (26331): apply the live settings from this replica's file."""
         wanted, needs_restart = self._read_file(None)
         self.check_change(wanted)
         before = self.live.config
@@ -179,7 +182,7 @@ class LiveSettingsAdmin:
     # -- previews ---------------------------------------------------------------------------------
 
     def _preview(self, request: Request, _header: None) -> Response | Later:
-        """PREVIEW_SETTINGS (26330)."""
+        """PREVIEW_SETTINGS (26330): report what new settings would change and delete."""
         command = request.command
         asked = decode_body(command.body, command.serialize, SettingsQuestion)
         if asked.changes:
@@ -193,7 +196,8 @@ class LiveSettingsAdmin:
         except Refused as refusal:
             if asked.file_text is None:
                 raise
-            # A playbook must tell this from a broker that cannot read a later release's file.
+            # Respond with success, so that a playbook can distinguish this refusal from the error
+            # of a broker that cannot read a later release's file.
             preview = SettingsPreview(refusal=refusal.remark)
             return Response(body=encode_body(preview, command.serialize))
         return partial(self._describe, request, wanted, needs_restart)
