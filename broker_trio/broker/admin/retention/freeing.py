@@ -153,6 +153,6 @@ class FreeingAdmin:
         if other_log is None:
             raise Refused(
                 ResponseCode.SERVICE_NOT_AVAILABLE,
-                "a slave frees only what its master has freed, and the master does not say",
+                "cannot free space: the master did not report where its log begins",
             )
         return other_log.start
