@@ -51,7 +51,7 @@ from broker_trio.ops.actions.dismissals import (
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import age_text, counted, now_ms, time_text
-from broker_trio.ops.views.groups import dead_group_tree
+from broker_trio.ops.views.groups import dead_group_to_json
 from broker_trio.ops.views.messages import preview
 
 BY: Final = ("cause", "topic", "tag", "attempts")
@@ -89,7 +89,7 @@ def list_groups(*, options: WatchOptions) -> None:
     """
     watch = Watch(
         lambda cluster: cluster.admin.dead_letters.groups(),
-        lambda groups: {"groups": [dead_group_tree(each) for each in groups]},
+        lambda groups: {"groups": [dead_group_to_json(each) for each in groups]},
         groups_table,
         lambda groups: {each.group: each.ever for each in groups},
     )

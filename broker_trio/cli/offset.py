@@ -30,7 +30,7 @@ from broker_trio.ops.actions.offsets import ResetPlan, apply_reset, plan_reset, 
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
-from broker_trio.ops.views.groups import lag_tree
+from broker_trio.ops.views.groups import lag_to_json
 
 
 @click.group()
@@ -52,7 +52,7 @@ def show_offsets(*, group: str, topic: str, options: WatchOptions) -> None:
 
     watch = Watch(
         lambda cluster: cluster.admin.offsets.lag(group, topic),
-        lambda found: lag_tree({group: found})["groups"][0],
+        lambda found: lag_to_json({group: found})["groups"][0],
         table,
         lambda found: lag_numbers({group: found}),
     )

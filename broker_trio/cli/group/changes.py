@@ -15,7 +15,7 @@ from broker_trio.client.admin.guard import Loss, LossRefused, refuse
 from broker_trio.ops.actions.consent import Consent
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import one_line
-from broker_trio.ops.views.groups import configs_tree
+from broker_trio.ops.views.groups import configs_to_json
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
@@ -89,7 +89,7 @@ def create(
 
     found = run(target, work, changes=True)
     brokers = list(found)
-    row = configs_tree(name, found)["brokers"][0]
+    row = configs_to_json(name, found)["brokers"][0]
     tree = {
         key: row[key] for key in ("retries", "ordered", "lite_parent", "lite_mode") if key in row
     }
@@ -151,7 +151,7 @@ def change(
 
     found, loss = confirmation.carry_out(work, {"group": name})
     print_result(
-        confirmation.tree(configs_tree(name, found), loss),
+        confirmation.tree(configs_to_json(name, found), loss),
         lambda: print_configs(f"dry run: {name}" if confirmation.dry_run else name, found),
         as_json=confirmation.as_json,
     )
@@ -163,7 +163,7 @@ def print_configs(title: str, found: "Mapping[str, SubscriptionGroupConfig]") ->
         "broker", "enabled", "default retries", "retry queues", "ordered", "may broadcast",
         "timeout",
     )  # fmt: skip
-    tree = configs_tree(title, found)
+    tree = configs_to_json(title, found)
     keys = ("broker", "enabled", "retries", "retry_queues", "ordered", "broadcast")
     shown = [(*(row[key] for key in keys), f"{row['timeout_min']} min") for row in tree["brokers"]]
     print_table(title, columns, shown)

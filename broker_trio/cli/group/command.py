@@ -25,7 +25,7 @@ from broker_trio.model.names import is_retry
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms, one_line, span_text
 from broker_trio.ops.views import balances as view
-from broker_trio.ops.views.groups import configs_tree, lag_tree
+from broker_trio.ops.views.groups import configs_to_json, lag_to_json
 from broker_trio.ops.views.lite import with_lite_backlogs
 
 BEHIND: Final = "behind "
@@ -85,7 +85,7 @@ def describe(*, name: str, target: ClusterTarget, as_json: bool) -> None:
     """
     asked = run(target, lambda cluster: cluster.admin.groups.asked(name))
     problems = reasons(asked.problems)
-    tree = {**configs_tree(name, asked.answers), **({"problems": problems} if problems else {})}
+    tree = {**configs_to_json(name, asked.answers), **({"problems": problems} if problems else {})}
     print_result(tree, lambda: print_configs(name, asked.answers), as_json=as_json)
     if not as_json:
         say_problems(problems)
@@ -121,7 +121,7 @@ def lag(
     table = partial(queues_table if queues else lag_table, show_all=show_all)
     watch = Watch(
         poll,
-        lag_tree,
+        lag_to_json,
         table if name is None or queues else partial(with_balances, table),
         lag_numbers,
     )

@@ -22,7 +22,7 @@ from broker_trio.model.parse.sizes import bytes_text
 from broker_trio.ops.actions.dead_letters import LetterFilter, export_letters
 from broker_trio.ops.diagnosis.diagnose import diagnose
 from broker_trio.ops.views.balances import shown_balances
-from broker_trio.ops.views.groups import lag_tree
+from broker_trio.ops.views.groups import lag_to_json
 from broker_trio.ops.views.overview import group_rows
 from broker_trio.wire.overview import GroupRow
 
@@ -88,7 +88,7 @@ async def group(visit: Visit) -> Response:
     diagnosis = await diagnose(cluster, visit.target, name, observe_s=0)
     lag = await cluster.admin.offsets.lag(name)
     visit.missing |= lag.problems
-    tree = lag_tree({name: lag})["groups"][0]
+    tree = lag_to_json({name: lag})["groups"][0]
     queues = [
         {**row, "holder": diagnosis.holders.get(queue, "")}
         for queue, row in zip(lag.queues, tree["queues"], strict=True)

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from broker_trio.client.admin.dead_letters import DeadGroup
 
 
-def lag_tree(lags: Mapping[str, Lag]) -> dict[str, Any]:
+def lag_to_json(lags: Mapping[str, Lag]) -> dict[str, Any]:
     """Lag as JSON, queue by queue."""
     groups = [
         {
@@ -44,14 +44,14 @@ def lag_tree(lags: Mapping[str, Lag]) -> dict[str, Any]:
                 for queue, progress in each.queues.items()
             ],
             **({"problems": each.problems} if each.problems else {}),
-            **_lite_tree(each),
+            **_lite_to_json(each),
         }
         for name, each in lags.items()
     ]
     return {"groups": groups}
 
 
-def _lite_tree(lag: Lag) -> dict[str, Any]:
+def _lite_to_json(lag: Lag) -> dict[str, Any]:
     if lag.lite_parent is None:
         return {}
     tree: dict[str, Any] = {"lite_parent": lag.lite_parent}
@@ -60,7 +60,7 @@ def _lite_tree(lag: Lag) -> dict[str, Any]:
     return tree
 
 
-def configs_tree(name: str, found: Mapping[str, SubscriptionGroupConfig]) -> dict[str, Any]:
+def configs_to_json(name: str, found: Mapping[str, SubscriptionGroupConfig]) -> dict[str, Any]:
     """The group on each of its brokers as JSON."""
     rows: list[dict[str, Any]] = [
         {
@@ -87,7 +87,7 @@ def configs_tree(name: str, found: Mapping[str, SubscriptionGroupConfig]) -> dic
     return tree
 
 
-def dead_group_tree(dead: "DeadGroup") -> dict[str, Any]:
+def dead_group_to_json(dead: "DeadGroup") -> dict[str, Any]:
     """One group as JSON."""
     return {
         "group": dead.group,

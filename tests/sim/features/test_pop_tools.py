@@ -12,7 +12,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.route import MessageQueue
 from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.doctor.groups import group_findings
-from broker_trio.ops.views.groups import lag_tree
+from broker_trio.ops.views.groups import lag_to_json
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.heartbeat import ConsumerData, HeartbeatData
 from broker_trio.wire.frames.command import Serialize
@@ -71,7 +71,7 @@ async def test_tools_count_and_track_each_popped_message(cluster):
         await popper.ack(popped[2])
         await trio.sleep(45)
         lags = {"G": await mq.admin.offsets.lag("G")}
-        (tree,) = lag_tree(lags)["groups"]
+        (tree,) = lag_to_json(lags)["groups"]
         assert (tree["lag"], tree["in_flight"], tree["retrying"]) == (3, 1, 1)
         assert all(table(lags, Moved()) for table in (lag_table, queues_table))
         tracks = [

@@ -186,11 +186,11 @@ async def run_of(
         master=master, slave=slave, mode="" if status is None else status.mode, flush=flush,
         versions=versions, config=config, rate=asked.rate, timeout_s=asked.timeout_s,
         attempts=drill.attempts, steady_s=asked.steady_s, human=asked.human,
-        lost_max=asked.lost_max, guards=checks, revert_s=revert_of(drill, asked),
+        lost_max=asked.lost_max, guards=checks, revert_s=seconds_until_revert(drill, asked),
     )  # fmt: skip
 
 
-def revert_of(drill: Drill, asked: DrillOptions) -> float:
+def seconds_until_revert(drill: Drill, asked: DrillOptions) -> float:
     """The seconds until the fault is undone by itself. Human mode adds the person's time limit."""
     return asked.revert_s or fault_seconds(drill) + (RECOVERY_S if asked.human else 0.0)
 

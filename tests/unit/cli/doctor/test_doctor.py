@@ -187,7 +187,7 @@ def test_doctor_reports_missing_nowait_insecure_listener_and_queue_lag() -> None
     assert one([NAMESERVER], [behind]).text == "1.0 GiB behind the log"
 
 
-def test_one_name_a_broker() -> None:
+def test_findings_name_a_broker_consistently() -> None:
     """By its broker name alone, or each replica of a pair by its number: in every line the same."""
     alone = BROKER._replace(alone=True, replica_id=0)
     broken = facts(nameservers=[NameserverView("10.0.0.1:9876", registered=False)])
