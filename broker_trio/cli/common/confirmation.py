@@ -16,7 +16,17 @@ import shlex
 import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeVar, cast
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Final,
+    Generic,
+    NamedTuple,
+    Protocol,
+    TypeVar,
+    cast,
+    runtime_checkable,
+)
 
 import click
 from click.core import ParameterSource
@@ -204,6 +214,14 @@ def was_typed(name: str) -> bool:
     return source is not ParameterSource.DEFAULT
 
 
+@runtime_checkable
+class FormatsValues(Protocol):
+    """A parameter's type that would not accept `str(value)`, such as one that needs a unit."""
+
+    def format_value(self, value: Any) -> str:
+        """Return text that this type reads as `value`."""
+
+
 def typed_again(*more: str) -> str:
     """This command as it was typed, with `more` at its end, quoted for a shell."""
     context = click.get_current_context()
@@ -217,10 +235,19 @@ def typed_again(*more: str) -> str:
 
 def _words(param: click.Parameter, value: Any) -> list[str]:
     if not isinstance(param, click.Option):
-        return list(map(str, value)) if isinstance(value, tuple) else [str(value)]
+        return [_format_value(param, each) for each in ([value] if param.nargs == 1 else value)]
     name = max(param.opts, key=len)
     if param.is_flag:
         return [name if value else max(param.secondary_opts, key=len)]
     if param.multiple:
-        return [word for each in value for word in (name, str(each))]
-    return [name, ";".join(value) if isinstance(value, tuple) else str(value)]
+        return [word for each in value for word in (name, _format_value(param, each))]
+    return [name, _format_value(param, value)]
+
+
+def _format_value(param: click.Parameter, value: Any) -> str:
+    """Turn a parsed value back into text that the parameter accepts."""
+    if isinstance(param.type, FormatsValues):
+        return param.type.format_value(value)
+    if isinstance(param.type, click.File):
+        return "-" if value.name == "<stdin>" else str(value.name)
+    return ";".join(value) if isinstance(value, tuple) else str(value)

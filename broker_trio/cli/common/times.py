@@ -1,7 +1,9 @@
 """The types of options that take a time, a delay or a pace. model/parse/ reads them."""
 
 import math
-from typing import Any
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from typing import Any, Final
 
 import click
 
@@ -9,12 +11,15 @@ from broker_trio.cli.common.amounts import read_option, warn_of_value
 from broker_trio.cli.common.param_type import ParamType
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.parse.times import (
+    MS_DIGITS,
     describe_ambiguity,
     read_duration,
     read_expiration,
     read_time,
 )
 from broker_trio.ops.text import describe_future, now_ms, span_text
+
+EARLIEST_MS: Final = -(10**13)  # The year 1653. `999999d` ago is too early for a datetime.
 
 
 class When(ParamType[int]):
@@ -43,6 +48,14 @@ class When(ParamType[int]):
             name = "" if param is None else f"{param.opts[0]} "
             click.echo(f"warning: {name}{value}: {future}", err=True)
         return time_ms
+
+    def format_value(self, value: int) -> str:
+        """Write the exact time, so that `10m` does not mean a later one when it is repeated."""
+        if value > 0 and len(str(value)) == MS_DIGITS:
+            return str(value)
+        # A time before September 2001 has fewer digits, which would not be read as milliseconds.
+        time = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=max(value, EARLIEST_MS))
+        return time.isoformat(timespec="milliseconds")
 
 
 class Rate(ParamType[float]):
@@ -78,6 +91,9 @@ class Delay(ParamType[float]):
         warn_of_value(describe_ambiguity(value), param)
         return seconds
 
+    def format_value(self, value: float) -> str:
+        return f"{Decimal(str(value)):f}s"  # A duration cannot have an exponent.
+
 
 class Expiration(ParamType[int]):
     """The expiration of lite topics, as 12h or never; its value is minutes, or -1."""
@@ -88,3 +104,6 @@ class Expiration(ParamType[int]):
         minutes = read_option(read_expiration, str(value), param, ctx)
         warn_of_value(describe_ambiguity(value), param)
         return minutes
+
+    def format_value(self, value: int) -> str:
+        return "never" if value < 0 else f"{value}m"
