@@ -47,13 +47,13 @@ def gaps_of(writer: Writer, broker: str = "") -> list[Gap]:
     begins = min((attempt.t for attempt in writer.attempts.values()), default=writer.heading.t)
     ends = max(writer.ends_at(), begins)
     edges = [begins, *acks, ends]
-    failures = sorted((o.t, o) for o in writer.outcomes.values() if o.how != "ok")
+    failures = sorted((o for o in writer.outcomes.values() if o.how != "ok"), key=lambda o: o.t)
     found = []
     at = 0
     for number, (low, high) in enumerate(pairwise(edges)):
         causes: dict[str, int] = {}
-        while at < len(failures) and failures[at][0] <= high:
-            cause = failures[at][1].cause or failures[at][1].how
+        while at < len(failures) and failures[at].t <= high:
+            cause = failures[at].cause or failures[at].how
             causes[cause] = causes.get(cause, 0) + 1
             at += 1
         is_open = number in {0, len(edges) - 2}

@@ -370,6 +370,16 @@ def test_the_longest_gap_is_the_recovery_time() -> None:
     )  # fmt: skip
 
 
+def test_sends_that_fail_at_the_same_time_are_both_counted() -> None:
+    drill = Drill()
+    for n in (1, 2):
+        drill.attempt(n, at=2.0)
+    for n in (1, 2):
+        drill.ends(n, "fail", at=3.0)
+    [gap] = drill.report().gaps
+    assert gap.failed == 2
+
+
 def test_a_cluster_that_never_came_back_is_one_open_gap() -> None:
     """From the last acknowledgement to the end of the run."""
     drill = sound()
