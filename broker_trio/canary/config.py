@@ -25,21 +25,21 @@ class CanaryAuth(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """
 
     mode: Literal["disabled", "permissive", "enforcing"] = "disabled"
-    user: str = CANARY_ACCOUNT  # its account
-    secret_file: str = ""  # has that account's secret; a change needs no restart
-    scrape_secret_sha256: tuple[str, ...] = ()  # in hexadecimal
+    user: str = CANARY_ACCOUNT  # the account that the canary signs in with
+    secret_file: str = ""  # the file with that account's secret; a new secret needs no restart
+    scrape_secret_sha256: tuple[str, ...] = ()  # hex digests of the passwords for /metrics
 
 
 class CanaryConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """All settings of the canary, which writes no files."""
 
     listen: ListenAddress = f"127.0.0.1:{CANARY_PORT}"  # host:port to bind, for /metrics
-    nameservers: NameserverAddresses = (f"127.0.0.1:{NAMESERVER_PORT}",)  # of the cluster
+    nameservers: NameserverAddresses = (f"127.0.0.1:{NAMESERVER_PORT}",)  # host:port of each
     proxies: dict[str, str] = {}  # host:port of each gRPC proxy, by its node_id in Prometheus
     name: str = ""  # unique among the cluster's canaries; by default the host's name and the port
-    cluster_name: str = "DefaultCluster"  # a label of its metrics
-    interval_s: Seconds = 1.0  # between the probes of one path
-    timeout_s: Seconds = 3.0  # of one probe
+    cluster_name: str = "DefaultCluster"  # the label `cluster` of the canary's metrics
+    interval_s: Seconds = 1.0  # time between two probes of the same path
+    timeout_s: Seconds = 3.0  # a probe fails if it takes longer
     allow_insecure_listen: bool = False  # listen beyond loopback without accounts and TLS
     log_json: bool = False  # log JSON instead of key=value
     auth: CanaryAuth = CanaryAuth()

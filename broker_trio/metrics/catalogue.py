@@ -1,9 +1,9 @@
 """Lists every metric family of broker_trio: for the exposition, the dashboards' lint and the docs.
 
-`rocketmq_*` are RocketMQ 5.3's own families, with the sample names and labels of a real broker, for
-dashboards that exist. No new name is ever made up there: upstream may use it tomorrow.
-`brokertrio_*` is what RocketMQ lacks, in base units. `process_*` and `python_gc_*` come from
-prometheus-client as they are, without our identity labels.
+`rocketmq_*` are RocketMQ 5.3's own families, with the same names and labels, so that existing
+dashboards work. We never add a name with that prefix, because RocketMQ may use the name later.
+`brokertrio_*` are the metrics that RocketMQ lacks, in base units. `process_*` and `python_gc_*`
+come from prometheus-client, without our identity labels.
 
 No label is a client id, a client's address, a message key or a queue id: such values have no bound.
 The one exception names the five heaviest clients, and only while a broker is busy.
@@ -32,10 +32,11 @@ from broker_trio.metrics.families_transactions import TRANSACTION_FAMILIES
 from broker_trio.metrics.families_worker import WORKER_FAMILIES
 
 SERIES_MAX: Final = 50_000
-"""Series of one server at most, as in RocketMQ; beyond it label sets are dropped by their rank."""
+"""The default limit on one server's series, as in RocketMQ. `rank_of` decides which to drop."""
 GROWING_LABELS: Final = frozenset({"topic", "consumer_group", "producer_group"})
 READ_BY_ALERTS: Final = (
-    # Few series, and a lag without its group's connections or leases would raise a false alert.
+    # These five come before the lag. They have few series, and a lag without its group's
+    # connections or leases would raise a false alert.
     "brokertrio_store_kept_unread",
     "brokertrio_transactions_unanswered",
     "brokertrio_consumer_subscriptions",
@@ -51,11 +52,11 @@ READ_BY_ALERTS: Final = (
     "rocketmq_consumer_queueing_latency_milliseconds",
     "brokertrio_consumer_offset",
 )
-"""The families with such a label that alerts read, the most important first."""
+"""The families with one of `GROWING_LABELS` that alerts read, the most important first."""
 
 
 def rank_of(family: Family) -> int:
-    """When a server has too many series, those with the highest rank are left out first."""
+    """Rank a family for the limit on series: those with the highest rank are dropped first."""
     if GROWING_LABELS.isdisjoint(family.labels):
         return 0
     if family.name in READ_BY_ALERTS:

@@ -38,8 +38,8 @@ STEP_LINES: Final = 250
 class Distribution(NamedTuple):
     """The counts and the sum of a histogram.
 
-    The counts are not cumulative, and one more than the family has bounds. The sum is in the
-    family's unit.
+    The counts are not cumulative. There is one for each bucket of the family, and a last one for
+    +Inf. The sum is in the family's unit.
     """
 
     counts: tuple[int, ...]
@@ -103,7 +103,7 @@ class Scrape:
         dropped: Mapping[Key, None],
         series_max: int,
     ) -> None:
-        """`admitted`, `dropped`: the label sets that the scrape before exposed and left out."""
+        """`admitted` and `dropped` are the label sets that the previous scrape kept and dropped."""
         self._families = families
         self._before = admitted
         self._left = series_max
@@ -121,7 +121,11 @@ class Scrape:
         self.newly_dropped = 0
 
     def add(self, item: Sample) -> None:
-        """Add one sample. Unless it is sure of its room, it waits for `finish`."""
+        """Add one sample.
+
+        Label sets that the catalogue lists are admitted at once, and so are those of rank 0 that
+        the previous scrape exposed. All others wait until `finish` shares out the remaining room.
+        """
         family = self._families.get(item.name)
         assert family is not None, f"{item.name} is not in the catalogue of this program"
         assert len(item.labels) == len(family.labels), f"{item.name}: labels {item.labels}"
@@ -272,7 +276,7 @@ class MetricsCollector(Collector):
 def pieces(family: Family, items: list[Sample]) -> Iterator[PagePiece]:
     """Move a family's samples out of `items` into pieces of about `STEP_LINES` lines.
 
-    So each piece is freed when it is written. To free 50,000 samples at once would take 10 ms.
+    Moving lets each piece be freed once it is written. Freeing 50,000 samples at once takes 10 ms.
     """
     per_piece = max(1, STEP_LINES // lines_of(family))
     while items:

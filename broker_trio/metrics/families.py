@@ -72,7 +72,7 @@ class Family:
 
     @property
     def label_names(self) -> tuple[str, ...]:
-        """Every label of its samples, `le` apart."""
+        """All label names of the family's samples, except a histogram's `le`."""
         return (*self.identity, *self.labels)
 
     @property
@@ -84,12 +84,16 @@ class Family:
 
 
 def counter(name: str, text: str, labels: str = "", known: str | Iterable[str] = "") -> Family:
-    """A counter. `labels` are words; so is `known`, with a `/` between the values of two labels."""
+    """Declare a counter.
+
+    `labels` and `known` are separated by spaces. With `labels="method code"`,
+    `known="get/200 get/404"` exposes these two series as 0 from the start.
+    """
     return _family(MetricKind.COUNTER, name, text, labels, known)
 
 
 def gauge(name: str, text: str, labels: str = "", known: str | Iterable[str] = "") -> Family:
-    """A gauge, written like a counter."""
+    """Declare a gauge. The arguments are those of `counter`."""
     return _family(MetricKind.GAUGE, name, text, labels, known)
 
 

@@ -60,10 +60,12 @@ class Readiness(NamedTuple):
 class Observed(NamedTuple):
     """The metrics and the readiness of a server, and who may see them.
 
-    `admits` gets user (empty for none), secret, the peer's address, and whether it speaks TLS.
-    `hides_reasons`: /readyz gives its reasons only to those who sign in.
-    `check_master` gets the peer's address and answers /master, which only brokers have.
-    `is_balancer`, also of brokers only, is that of `HttpServer`.
+    `admits` checks a scraper's account. Its arguments are the user (empty for none), the secret,
+    the peer's address, and whether the peer uses TLS. With `hides_reasons`, /readyz gives its
+    reasons only to clients that sign in.
+
+    Only brokers set the last two fields. `check_master` takes the peer's address and decides the
+    status of /master. `is_balancer` is passed to `HttpServer`.
     """
 
     exposition: Exposition
@@ -168,7 +170,10 @@ class _ProbePages:
         return False
 
     async def _sees_reasons(self, request: HttpRequest) -> bool:
-        """A probe without an account is not put to `admits`, which would count it as a failure."""
+        """Whether the client may see why the server is not ready.
+
+        A request without an account is not passed to `admits`, which would count it as a failure.
+        """
         if self._needs_tls(request):
             return False
         if not self._observed.hides_reasons:
@@ -185,9 +190,10 @@ async def serve(
     limits: HttpLimits = HTTP_LIMITS,
     task_status: trio.TaskStatus[str] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Serve on `host:port` until cancelled; `started` gets the address, in which port 0 is real.
+    """Serve on `host:port` until cancelled. `task_status.started` gets the bound address.
 
-    Raises `OSError` if the address is taken. A cancel cuts running responses: scrapes come again.
+    Raises `OSError` if the address is taken. Cancellation cuts off responses in progress, which is
+    harmless because Prometheus scrapes again.
     """
     network = network or RealNetwork()
     listeners = await _listen(network, address)

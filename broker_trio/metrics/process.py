@@ -15,7 +15,10 @@ from broker_trio.runtime import host
 
 @final
 class ProcessMetrics(Collector):
-    """Takes names, texts and the start time from the library once. Empty without /proc."""
+    """Collects the `process_*` metrics, or nothing on a system without /proc.
+
+    Names, help texts and the start time are read from prometheus-client once.
+    """
 
     def __init__(self) -> None:
         self._first = list(ProcessCollector(registry=None).collect())

@@ -36,7 +36,7 @@ from broker_trio.wire.java_properties import format_config, parse_config
 
 log = structlog.get_logger("namesrv")
 
-KEY_CHARS_MAX: Final = 128  # of a key that a response repeats
+KEY_CHARS_MAX: Final = 128  # A response quotes at most this many characters of a key.
 
 
 @final
@@ -96,7 +96,7 @@ class AdminRequests:
         return later
 
     def delete_kv(self, request: Request, header: headers.DeleteKVConfigRequestHeader) -> Later:
-        """DELETE_KV_CONFIG: delete one value; 0 for an unknown key, too."""
+        """DELETE_KV_CONFIG: delete one value. Also succeeds for an unknown key."""
 
         async def later() -> Response:
             before = {header.key: self._kv.get(header.namespace, header.key)}
@@ -174,7 +174,7 @@ class AdminRequests:
     def delete_topic(
         self, request: Request, header: headers.DeleteTopicFromNamesrvRequestHeader
     ) -> Response:
-        """DELETE_TOPIC_IN_NAMESRV: remove a topic's routes; 0 for an unknown topic, too."""
+        """DELETE_TOPIC_IN_NAMESRV: remove a topic's routes. Also succeeds for an unknown topic."""
         count = self._table.delete_topic(header.topic, header.cluster_name)
         if count:
             peer = request.session.peer_address

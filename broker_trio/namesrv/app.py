@@ -56,8 +56,8 @@ NOT_SERVING: Final = "the remoting listener is not open"
 class NameserverApp:
     """One nameserver. Once started, `address` and `http_address` are those that it listens on.
 
-    Raises `ConfigError` for settings that `check` refuses, so that no caller can make it listen on
-    a reachable address unprotected by mistake. `accounts` are in its table from the start.
+    Raises `ConfigError` for settings that `check` refuses, so that no caller can expose an
+    unprotected nameserver by mistake. `accounts` are the initial entries of its account table.
     """
 
     def __init__(
@@ -183,7 +183,7 @@ class NameserverApp:
         log.info("nameserver.stopped", address=self.address)
 
     def list_clients(self) -> list[tuple[Session, str]]:
-        """See `ReportedServer`. Clients tell a nameserver no id."""
+        """List the connections for `ReportedServer`. Clients send no id to a nameserver."""
         return [(session, "") for session in self.server.connections.values()]
 
     def list_pair_keys(self) -> tuple[bytes, ...]:

@@ -23,48 +23,48 @@ from broker_trio.remoting.limits import RemotingLimits
 
 
 class NameserverHttp(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The HTTP listener: /metrics, /livez, /readyz. Empty address = none."""
+    """The HTTP listener for /metrics, /livez and /readyz. An empty address turns it off."""
 
     address: ListenAddress = "127.0.0.1:9878"  # host:port to bind
-    series_max: int = 50_000  # time series in one scrape
+    series_max: int = 50_000  # the limit on time series in one scrape
 
 
 class RoutesSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """When a silent broker is dropped, and how large the route table may grow."""
 
     heartbeat_timeout_s: Seconds = 120.0  # a broker silent for longer is dropped
-    scan_interval_s: Seconds = 5.0  # between two checks for silent brokers
-    not_ready_s: Seconds = 45.0  # hot.need_wait_for_service: no routes this long after a start
-    brokers_max: int = 4_096  # broker addresses, all clusters together
-    topics_max: int = 200_000  # topics of all brokers together
-    entries_max: int = 1_000_000  # (topic, broker name) pairs
-    topics_per_registration_max: int = 100_000  # topics of one broker
+    scan_interval_s: Seconds = 5.0  # time between two checks for silent brokers
+    not_ready_s: Seconds = 45.0  # how long hot.need_wait_for_service withholds routes after a start
+    brokers_max: int = 4_096  # the limit on broker addresses, in all clusters together
+    topics_max: int = 200_000  # the limit on topics, on all brokers together
+    entries_max: int = 1_000_000  # the limit on topics, counted once for each broker that has them
+    topics_per_registration_max: int = 100_000  # the limit on topics in one broker's registration
 
 
 class HotSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Switches that may change at run time. Defaults are Apache's."""
 
     order_message_enable: bool = False  # add a topic's order configuration to its route
-    return_order_topic_config_to_broker: bool = True  # also send it to registering brokers
+    return_order_topic_config_to_broker: bool = True  # send order configurations to brokers
     enable_all_topic_list: bool = True  # serve the list of all topics
     enable_topic_list: bool = True  # serve partial topic lists, such as a cluster's
-    support_acting_master: bool = False  # Apache's supportActingMaster
+    support_acting_master: bool = False  # let routes show an Apache slave as acting master
     delete_topic_with_broker_registration: bool = False  # drop topics that a registration omits
     need_wait_for_service: bool = False  # serve no routes for routes.not_ready_s after a start
 
 
 class WitnessSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The epoch records of pairs: this nameserver keeps one for each broker name.
+    """How this nameserver keeps the epoch records, which name the master of each pair.
 
-    `others`: host:port of the other nameservers; without them only an operator can replace a lost
-    file. `new`: set it for the very first start of a cluster, in an empty directory, and never
-    again. `lease_ms` and `heartbeat_ms` must be those of the brokers.
+    A nameserver that has lost its file recovers the records from `others`. Without `others`, only
+    an operator can replace them. Set `new` for the very first start of a cluster, in an empty
+    directory, and never again.
     """
 
-    others: NameserverAddresses = ()  # the other nameservers
-    new: bool = False  # only for a cluster's first start
-    lease_ms: Milliseconds = 6_000  # the brokers' replication.lease_ms
-    heartbeat_ms: Milliseconds = 1_000  # the brokers' replication.heartbeat_ms
+    others: NameserverAddresses = ()  # host:port of each other nameserver
+    new: bool = False  # start with no epoch records; only for a cluster's first start
+    lease_ms: Milliseconds = 6_000  # must equal the brokers' replication.lease_ms
+    heartbeat_ms: Milliseconds = 1_000  # must equal the brokers' replication.heartbeat_ms
 
 
 class NameserverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -74,9 +74,9 @@ class NameserverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     """
 
     listen: ListenAddress = f"127.0.0.1:{NAMESERVER_PORT}"  # host:port to bind
-    name: str = ""  # a label of its metrics
-    cluster_name: str = "DefaultCluster"  # a label of its metrics
-    data: str = "/var/lib/broker-trio/nameserver"  # the directory of its files
+    name: str = ""  # the label `node_id` of the nameserver's metrics
+    cluster_name: str = "DefaultCluster"  # the label `cluster` of the nameserver's metrics
+    data: str = "/var/lib/broker-trio/nameserver"  # the directory for the nameserver's files
     allow_insecure_listen: bool = False  # listen beyond loopback without accounts and TLS
     log_json: bool = False  # log JSON instead of key=value
     http: NameserverHttp = NameserverHttp()

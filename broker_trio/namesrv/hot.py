@@ -1,8 +1,8 @@
 """Changes the nameserver's hot switches at run time, by UPDATE_NAMESRV_CONFIG.
 
-The request's body is text with lines `key=value`. It changes all its keys, or none if one of them
-is not a hot switch or its value not a boolean. Paths, limits and addresses are no hot switches, so
-that no request can set them.
+A *hot switch* is a boolean setting in `[hot]`. The request's body has lines `key=value`. If any key
+is not a hot switch, or any value is not a boolean, nothing changes. Paths, limits and addresses are
+not hot switches, so no request can set them.
 """
 
 from collections.abc import Mapping
@@ -27,13 +27,13 @@ BOOLEANS: Final = {"true": True, "false": False}
 
 @final
 class HotSwitches:
-    """The present values, in `now`. Readers must not keep a copy of it."""
+    """Holds the current switches in `now`. An update replaces `now`, so do not cache it."""
 
     def __init__(self, configured: HotSection) -> None:
         self.now = configured
 
     def update(self, texts: Mapping[str, str]) -> dict[str, str]:
-        """Change switches; return those that differ now. Raises `Refused` and changes none."""
+        """Set switches and return those that changed. If it raises `Refused`, none has changed."""
         values = {}
         for name, text in texts.items():
             if name not in NAMES:

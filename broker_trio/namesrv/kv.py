@@ -2,9 +2,9 @@
 
     kvConfig.json      {"configTable": {namespace: {key: value}}}
 
-A change replaces the whole file first, and readers see it afterwards. So the response 0
-means that it is durable, and on a full disk it is refused without having changed anything. Changes
-wait for each other; the limits keep the file small.
+A change replaces the whole file before readers see the new value. So a successful response means
+that the change is durable, and on a full disk the change is refused without any effect. Changes are
+written one at a time, and the limits below keep the file small.
 """
 
 import errno
@@ -111,7 +111,7 @@ class KeyValues:
         if len(data) > FILE_BYTES_MAX:
             raise refuse(f"{FILE} would have {len(data)} bytes, limit {FILE_BYTES_MAX}")
         path = f"{self._disk.root}/{FILE}"
-        with trio.CancelScope(shield=True):  # writing is short, and the change must end whole
+        with trio.CancelScope(shield=True):  # The write is short; file and memory must agree.
             try:
                 await self._disk.replace(FILE, data)
             except OSError as error:

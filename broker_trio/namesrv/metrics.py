@@ -86,7 +86,7 @@ class NameserverSource:
         yield sample("brokertrio_ns_route_requests_total", stats.route_found, "found")
         yield sample("brokertrio_ns_route_requests_total", stats.route_not_found, "not_found")
         yield sample("brokertrio_ns_route_duration_seconds", stats.route_duration)
-        # From 0 on: to Prometheus a series that begins at 1 has not increased.
+        # Expose 0 before the first loss: Prometheus sees no increase in a series that begins at 1.
         none_yet = {live.broker_name: 0 for live in table.live}
         for name, count in (none_yet | stats.expirations).items():
             yield sample("brokertrio_ns_expirations_total", count, name)

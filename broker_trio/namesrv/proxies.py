@@ -1,7 +1,7 @@
 """Lists the gRPC proxies that send heartbeats, for `doctor`, the console and drills.
 
-Routes do not depend on this list. A proxy that stops in order leaves it; one that falls silent
-stays for an hour, so that its loss is seen.
+Routes do not depend on this list. A proxy that shuts down cleanly is removed at once. One whose
+heartbeats just stop stays listed for an hour, so that operators can see that it is missing.
 """
 
 from typing import Any, Final, final

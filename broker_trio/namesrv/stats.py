@@ -7,14 +7,14 @@ from broker_trio.runtime.histogram import PUT_SECONDS, Histogram
 EXPIRED_NAMES_MAX: Final = 1_024
 """Broker names counted apart; further ones share `OTHER`, so that labels stay bounded."""
 OTHER: Final = "(other)"
-MISSES_MAX: Final = 1_000  # the oldest go first
-MISS_S: Final = 90.0  # clients ask for their routes every 30 s
+MISSES_MAX: Final = 1_000  # Remembered requests for unknown topics; the oldest are dropped.
+MISS_S: Final = 90.0  # How long such a request is reported. Clients repeat it every 30 s.
 MISS_CHARS_MAX: Final = 255  # no topic has a longer name
 
 
 @final
 class NameserverStats:
-    """Plain numbers; each scrape of the metrics reads them."""
+    """The nameserver's counters, as plain numbers that each scrape of the metrics reads."""
 
     def __init__(self) -> None:
         self.registrations = {"new": 0, "refresh": 0, "unchanged": 0, "rejected": 0}

@@ -16,28 +16,30 @@ SPARE_DESCRIPTORS: Final = 512  # for HTTP, brokers and nameservers
 
 
 class ProxyHttp(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The HTTP listener: /metrics, /livez, /readyz. Empty address = none."""
+    """The HTTP listener for /metrics, /livez and /readyz. An empty address turns it off."""
 
     address: ListenAddress = f"127.0.0.1:{PROXY_PORT + 2}"  # host:port to bind
-    series_max: int = 50_000  # time series in one scrape
+    series_max: int = 50_000  # the limit on time series in one scrape
 
 
 class GrpcLimits(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """How much memory, time and connections the clients of one worker may use."""
 
-    connections_max: int = 4_096  # lowered at the start if the process may open too few files
-    connections_per_address_max: int = 2_048  # a balancer is one address
+    connections_max: int = 4_096  # open connections; lowered at startup to fit the file limit
+    connections_per_address_max: int = 2_048  # from one IP address, such as a load balancer's
     streams_max: int = 1_024  # open calls of one connection
-    calls_max: int = 20_000  # open calls of all connections; one account: up to 80 %
-    buffered_bytes_max: Bytes = 256 * MIB  # partial requests, unsent responses; a connection: half
-    working_bytes_max: Bytes = 128 * MIB  # requests that wait for a broker; a connection: half
-    first_frame_s: Seconds = 10.0  # from connecting to the first HTTP/2 frame, with the handshake
-    request_s: Seconds = 30.0  # from a call's headers to the last byte of its request
-    idle_s: Seconds = 120.0  # without a byte from the client
-    write_stall_s: Seconds = 30.0  # in which a client takes no response, or answers no PING
+    calls_max: int = 20_000  # open calls of all connections; one account may use 80 %
+    # partial requests and unsent responses; one connection may use half
+    buffered_bytes_max: Bytes = 256 * MIB
+    # requests that wait for a broker; one connection may use half
+    working_bytes_max: Bytes = 128 * MIB
+    first_frame_s: Seconds = 10.0  # time allowed for the TLS handshake and first HTTP/2 frame
+    request_s: Seconds = 30.0  # time allowed from a call's headers to the end of its request
+    idle_s: Seconds = 120.0  # a connection is closed after this time without a byte received
+    write_stall_s: Seconds = 30.0  # time allowed for a client to read a response or answer a PING
 
     def within(self, descriptors: int) -> Self:
-        """These limits for a process that may open so many files (-1: any number)."""
+        """Lower `connections_max` to fit a limit of `descriptors` open files (-1: no limit)."""
         room = max(descriptors - SPARE_DESCRIPTORS, descriptors // 2)
         if descriptors < 0 or room >= self.connections_max:
             return self
@@ -52,14 +54,14 @@ class ProxyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """
 
     listen: ListenAddress = f"127.0.0.1:{PROXY_PORT}"  # host:port to bind, for gRPC
-    nameservers: NameserverAddresses = (f"127.0.0.1:{NAMESERVER_PORT}",)  # all of the cluster
-    name: str = ""  # a label of its metrics; by default its address
-    cluster_name: str = "DefaultCluster"  # a label of its metrics
+    nameservers: NameserverAddresses = (f"127.0.0.1:{NAMESERVER_PORT}",)  # host:port of each
+    name: str = ""  # the label `node_id` of the proxy's metrics; by default its address
+    cluster_name: str = "DefaultCluster"  # the label `cluster` of the proxy's metrics
     workers: int = 1  # processes that share the port; each uses one core at most
-    connect_via: dict[str, str] = {}  # the host to connect to in place of one that routes name
+    connect_via: dict[str, str] = {}  # maps a host in routes to the host to connect to instead
     allow_insecure_listen: bool = False  # listen beyond loopback without accounts and TLS
     log_json: bool = False  # log JSON instead of key=value
-    stop_grace_s: Seconds = 5.0  # from the stop signal until open calls are cut
+    stop_grace_s: Seconds = 5.0  # how long open calls may continue after the stop signal
     http: ProxyHttp = ProxyHttp()
     grpc: GrpcLimits = GrpcLimits()
     tls: TlsSection = TlsSection()

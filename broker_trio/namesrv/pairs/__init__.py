@@ -1,1 +1,1 @@
-"""Keeps the epoch record of each pair's master, and notes when masters ask."""
+"""Tracks each pair's master for failover: its epoch record, lease requests and reachability."""

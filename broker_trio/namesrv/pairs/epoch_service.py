@@ -1,4 +1,4 @@
-"""Stores the records of pairs in a file, answers requests about them, and recovers a lost file.
+"""Stores the epoch records of pairs, serves requests about them, and recovers a lost file.
 
     26001 confirm   from the record on disk, at once           26003 status
     26002 record    rule 1, write, fsync, then the response    26005 adopt
@@ -78,7 +78,9 @@ class EpochService:
             self.epoch_table.state = known
             self.epoch_table.kept = known if self._disk.exists(FILE) else None
         else:
-            say = log.warning if config.others else log.info  # a single one may serve no pair
+            # A lone nameserver may serve no pair at all, so its missing file is no cause for a
+            # warning.
+            say = log.warning if config.others else log.info
             say("witness.forgot", others=len(config.others), needed=self.epoch_table.needed)
 
     async def run(self, client: RemotingClient) -> None:
@@ -162,7 +164,10 @@ class EpochService:
         return Response(body=bodies.encode(verdict))
 
     def status(self, request: Request, _header: object) -> Response:
-        """PAIR_STATUS: one record, or with `table` all on disk, for a peer that lost its own."""
+        """PAIR_STATUS: report one pair.
+
+        With `table`, return all epoch records on disk, for a nameserver that has lost its own.
+        """
         asked = bodies.decode(request.command.body, bodies.Naming)
         if asked.table:
             kept = self.epoch_table.kept
@@ -173,7 +178,7 @@ class EpochService:
         return Response(body=bodies.encode(self._describe_status(asked.broker_name)))
 
     def report_probes(self, name: str) -> ProbeReport | None:
-        """Return what the probes have found of a pair's master in force, if it asks for them."""
+        """Return a pair's probe results; None unless its current master has requested probes."""
         if self._probes is None:
             return None
         return self._probes.report(name, self.epoch_table.master_of(name))

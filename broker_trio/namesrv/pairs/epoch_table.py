@@ -3,14 +3,17 @@
     start ──file──▶ knows ──────────────────────────▶ accepts (rule 1), confirms, shows the master
       └──no file──▶ forgot ──wait──▶ relearn from others ──▶ knows
 
-A nameserver holds one record for each broker name and confirms exactly that record's epoch.
-A master that acknowledges sends alone needs a majority of the nameservers for its lease. So a
-nameserver that lost its file stays silent until every lease that it may have given has run out, and
-then reads the records of the others (rule 15). It cannot tell a lost file from one that never was:
-an operator gives the nameservers of a new cluster their first records with `adopt`.
+An *epoch record* names a pair's master and the replicas that are in sync. A nameserver holds one
+for each broker name, and confirms only that record's epoch. A master that acknowledges sends
+without its slave needs this confirmation from a majority of the nameservers: that is its *lease*.
 
-This module does no I/O. Nothing is confirmed before it is on disk, that is while `unsaved` is not
-None. The rules are in docs/internals/failover-rules.md.
+So a nameserver that has lost its file (`forgot`) confirms nothing until every lease that it may
+have granted has expired, and then reads the records of the others (rule 15). A lost file looks the
+same as one that never existed, so an operator initialises the nameservers of a new cluster with
+`adopt`.
+
+This module does no I/O. While a change is not on disk (`unsaved` is not None), nothing is
+confirmed. The rules are in docs/internals/failover-rules.md.
 """
 
 from collections.abc import Iterable, Mapping
@@ -89,7 +92,11 @@ class EpochTable:
 
     @property
     def needed(self) -> int:
-        """How many others a nameserver without a file must read to meet one of each majority."""
+        """The number of other nameservers that must be read to recover a lost file.
+
+        They must include a member of every possible majority: both others in a cluster of three,
+        and three of the four others in a cluster of five.
+        """
         count = self.others + 1
         return count - pair.majority(count) + 1
 

@@ -1,8 +1,9 @@
-"""Remembers when each master of a pair last asked for its lease, and how well it was then.
+"""Remembers when each pair's master last requested its lease, and the health that it reported.
 
-A slave reads this before it takes over (T2 of docs/internals/failover-rules.md). The nameserver
-only reports ages on its own clock; the slave judges them by its own settings. Nothing is saved, so
-the report also says for how long this nameserver has listened. This module does no I/O.
+A slave reads this before an automatic failover (T2 of docs/internals/failover-rules.md). The
+nameserver only reports ages on its own clock, and the slave compares them with its own timeouts.
+Nothing is saved, so the report also says how long this nameserver has been running. This module
+does no I/O.
 """
 
 from dataclasses import dataclass
@@ -35,7 +36,7 @@ class HeardMasters:
     def asked(
         self, name: str, master: StoreId, vitals: Vitals, connection: int, now: float
     ) -> None:
-        """Note a request."""
+        """Record a lease request (PAIR_CONFIRM) of the store `master`."""
         if name not in self._names and len(self._names) >= NAMES_MAX:
             del self._names[next(iter(self._names))]
         masters = self._names.setdefault(name, {})
@@ -44,7 +45,7 @@ class HeardMasters:
             del masters[min(masters, key=lambda one: masters[one].at)]
 
     def closed(self, connection: int, now: float) -> None:
-        """Note the end of any connection."""
+        """Record that a connection has closed, if a master's last lease request came over it."""
         for masters in self._names.values():
             for last in masters.values():
                 if last.connection == connection:

@@ -1,7 +1,8 @@
 """Probes the replicas of each pair, so that a master which nobody can connect to is noticed (T13).
 
-The master's lease requests set the pace: each starts the probes that are due. So only
-the pairs that have a master are probed, and only at the addresses that this master names.
+There is no timer: each lease request of a master starts the probes that are due. So only pairs that
+have a master are probed, and only at the addresses that the master names. T13 is a rule of
+docs/internals/failover-rules.md.
 """
 
 from dataclasses import dataclass
@@ -16,7 +17,7 @@ from broker_trio.runtime.seams import Clock, Network
 from broker_trio.wire.bodies.pair import ProbeRequest
 
 ROUTINE_S: Final = 10.0
-PROBES_MAX: Final = 512  # at the same time; a further one begins at a later request
+PROBES_MAX: Final = 512  # Concurrent probes. Any more wait for a later lease request.
 OVERLOADED: Final = "the master is slow to accept its connections"
 
 
@@ -65,7 +66,7 @@ class ReplicaProbes:
                 self._nursery = None
 
     def asked(self, name: str, store_id: str, request: ProbeRequest) -> ProbeReport:
-        """Note the lease request of the master in force, and return what the probes have found."""
+        """Start the probes that are due at a master's lease request; return the results so far."""
         now = self._clock.monotonic()
         pair = self._pairs[name] = self._build_pair(name, store_id, request)
         if request.is_backlogged:
@@ -78,7 +79,7 @@ class ReplicaProbes:
         return report
 
     def _build_pair(self, name: str, store_id: str, request: ProbeRequest) -> ProbedPair:
-        """What is known of an address outlasts a change of master."""
+        """Build a pair's entry. An address keeps its probe results when the master changes."""
         before = self._pairs.get(name)
         known = {} if before is None else {port.probe.address: port for port in before.ports}
         master, slave = (

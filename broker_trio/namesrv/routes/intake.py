@@ -3,6 +3,8 @@
     body ──▶ some topics at a time ──▶ checked and hashed QueueData
                                             └──▶ RouteTable.take: all topics in one task step
 
+A *slice* is the work between two `yield`s, at which other tasks may run.
+
 A broker with 10,000 topics sends 2 MB. Reading and checking them takes 50 ms; between the slices
 clients get their routes. Putting them into the table takes about 5 ms. Topics that the table has
 already are not checked and hashed again, and only one slice of topic configurations is in memory.
@@ -30,10 +32,13 @@ class Prepared(NamedTuple):
     queues: Mapping[str, QueueData]  # by topic
     news: Mapping[str, QueueData]  # those of `queues` that the table did not have
     hashes: Mapping[str, int]  # of `news`
-    seen: int  # the table's last change of the broker's topics when the check began
+    seen: int  # `TopicTable.moved` of this broker when the check began.
 
     def news_to(self, table: TopicTable) -> Mapping[str, QueueData]:
-        """The topics that the table may lack: all, if it changed the broker's topics meanwhile."""
+        """Return the topics that may be new to the table, or have changed.
+
+        That is all of them if the broker's entries in the table have changed since the check began.
+        """
         if table.moved(self.new.broker_name) != self.seen:
             return self.queues
         return self.news

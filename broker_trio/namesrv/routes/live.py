@@ -17,7 +17,7 @@ from typing import Final, final
 from broker_trio.model.topic import DataVersion
 
 HEARTBEAT_TIMEOUT_S_MAX: Final = 3_600.0
-"""The longest silence that a broker may ask for; longer ones would hide a dead broker for good."""
+"""The longest heartbeat timeout that a broker may request, so that a dead one is dropped."""
 
 LiveKey = tuple[str, str]  # cluster, broker address
 
@@ -35,8 +35,8 @@ class LiveBroker:
     session_id: int
     timeout_s: float
     last_update: float
-    store_id: str = ""  # of a replica of a pair
-    floating_addr: str = ""  # of its pair, while its host has that address
+    store_id: str = ""  # Set only for a replica of a pair.
+    floating_addr: str = ""  # The pair's floating address, while this broker's host holds it.
 
     @property
     def key(self) -> LiveKey:
@@ -52,7 +52,8 @@ class LiveBrokers:
     """The live brokers. A cluster and address have one entry, an entry has one session."""
 
     def __init__(self) -> None:
-        self.revision = 0  # grows when a floating address comes or goes: routes show nothing else
+        # Counts changes of floating addresses, the only data here that routes show.
+        self.revision = 0
         self._brokers: dict[LiveKey, LiveBroker] = {}
         self._by_session: dict[int, dict[LiveKey, None]] = {}
 
@@ -66,7 +67,7 @@ class LiveBrokers:
         return self._brokers.get((cluster, broker_addr))
 
     def put(self, live: LiveBroker) -> None:
-        """Store a registration; from now on the end of its session ends the entry."""
+        """Store a registration. From now on, the entry belongs to the session in `live`."""
         before = self._remove(live.key)
         if live.floating_addr != (before.floating_addr if before else ""):
             self.revision += 1
@@ -82,9 +83,10 @@ class LiveBrokers:
         return live is not None
 
     def advance(self, session_id: int, timestamp: int, counter: int) -> None:
-        """Note the version up to which the broker of this session has sent its topics singly.
+        """Update a broker's DataVersion after it has registered a single topic.
 
-        Its next registration would otherwise count as a change, and end a drain that began since.
+        Otherwise its next full registration would count as a change. That would restore the write
+        permission of a broker that an operator has drained in the meantime.
         """
         for live in self.of_session(session_id):
             live.data_version = DataVersion(live.data_version.state_version, timestamp, counter)

@@ -53,21 +53,21 @@ class Registration(msgspec.Struct, frozen=True, kw_only=True):
     session_id: int
     ha_server_addr: str = ""
     heartbeat_timeout_ms: int | None = None  # None or not above 0: the table's default
-    enable_acting_master: bool | None = None  # None: an old broker, which never acts
+    enable_acting_master: bool | None = None  # None: a broker too old to be an acting master.
     zone_name: str | None = None
     data_version: DataVersion = DataVersion()
     topics: Mapping[str, TopicConfig] = {}
     mappings: Mapping[str, MappingInfo] = {}  # static topics only
     delete_missing_topics: bool = False
-    store_id: str = ""  # of a replica of a pair
-    floating_addr: str = ""  # of its pair, while its host has that address
+    store_id: str = ""  # Set only for a replica of a pair.
+    floating_addr: str = ""  # The pair's floating address, while this broker's host holds it.
 
 
 Result = Literal["new", "refresh", "unchanged", "rejected"]
 
 
 class Registered(msgspec.Struct, frozen=True):
-    """The result of a registration; for a slave with its master's addresses.
+    """The result of a registration. A slave also gets its master's addresses.
 
     `rejected`: it was ignored, because another broker has its id and a higher state version, or
     because this broker has registered over a newer connection.
@@ -115,7 +115,7 @@ def check_shape(new: Registration) -> None:
 
 
 def check_queues(topic: str, queue: QueueData) -> None:
-    """Check a topic's numbers: clients allocate by them. Raises `Refused`."""
+    """Check a topic's name and numbers, since clients allocate by queue count. Raises `Refused`."""
     _check_name("topic", topic)
     for what, value, most in (
         ("readQueueNums", queue.read_queue_nums, QUEUE_NUMS_MAX),

@@ -105,7 +105,7 @@ class BrokerRequests:
     def register(
         self, request: Request, header: headers.RegisterBrokerRequestHeader
     ) -> Response | Later:
-        """REGISTER_BROKER. The response is 1 with a reason if refused, an empty 0 if ignored."""
+        """REGISTER_BROKER. A refusal has code 1 and a reason; an ignored one has code 0."""
         long = len(request.command.body) > LONG_BYTES
         return self._turns.take(request, self._register_in_slices(request, header), long=long)
 
@@ -189,7 +189,7 @@ class BrokerRequests:
     def unregister(
         self, request: Request, header: headers.UnRegisterBrokerRequestHeader
     ) -> Response | Later:
-        """UNREGISTER_BROKER: always 0, after the broker is gone."""
+        """UNREGISTER_BROKER: remove the broker. Also succeeds for one that is not registered."""
 
         def leave() -> Response:
             name = header.broker_name
@@ -205,7 +205,10 @@ class BrokerRequests:
         return self._turns.take(request, in_one(leave), long=False)
 
     def _require_other_clusters(self, request: Request, broker_name: str, claimed: str) -> None:
-        """The gate has judged the cluster in the header, but the name may belong to another."""
+        """Require the right to update every other cluster that has this broker name.
+
+        Access control has checked only `claimed`, the cluster in the request's header.
+        """
         for cluster in self._table.clusters_of(broker_name):
             if cluster != claimed:
                 request.require(on_cluster(UPDATE, cluster))
@@ -229,7 +232,7 @@ class BrokerRequests:
     def heartbeat(
         self, _request: Request, header: headers.BrokerHeartbeatRequestHeader
     ) -> Response:
-        """BROKER_HEARTBEAT: always 0, also for a broker that is not registered."""
+        """BROKER_HEARTBEAT: keep the broker live. Also succeeds if it is not registered."""
         self._table.live.refresh(header.cluster_name, header.broker_addr, self._clock.monotonic())
         return Response()
 
@@ -313,7 +316,8 @@ class RouteRequests:
             header.topic,
             order_topic_conf=order,
             acting_master=hot.support_acting_master,
-            # Our client finds a new master at once. A moving address would only cut its sends.
+            # Our client finds a new master at once, so it gets the real address by default. A
+            # floating address would only interrupt its sends when it moves.
             floating=not is_our_client(command.language) or bool(header.pair_addresses),
             serialize=command.serialize,
             is_standard_json=bodies.wants_standard_json(

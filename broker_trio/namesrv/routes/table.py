@@ -17,9 +17,9 @@ The table does no I/O, and callers pass the time. Between two calls (`check_inva
 RocketMQ 5.3 breaks the last rule: a broker that comes back under another name or cluster leaves its
 old name's address behind for ever. Here the old address goes.
 
-A registration with the DataVersion of the one before (all three members equal) does not change the
-topics that are known. So a write permission that an operator wiped stays away until the broker's
-version changes, and a broker that changes a topic but not its version changes nothing here.
+A registration with an unchanged DataVersion only adds missing topics, and leaves known ones as they
+are. For example, a write permission that an operator has wiped stays off until the broker's version
+changes.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -51,7 +51,7 @@ class RouteTable:
         self.topics = TopicTable()
         self.live = LiveBrokers()
         self.wiped: set[str] = set()  # broker names whose write permission an operator took away
-        self._write_taken: dict[str, set[str]] = {}  # by broker name, the topics that lost it
+        self._write_taken: dict[str, set[str]] = {}  # By broker name: the topics made read-only.
         self._config = config
         self._address_count = 0
         self._brokers_hash = 0
@@ -90,9 +90,10 @@ class RouteTable:
         6. Store the broker as live.
         7. Answer a slave with its master's addresses.
 
-        Before these (not in RocketMQ), ignore it if the broker has since registered over a newer
-        connection. A nameserver that was stalled reads the attempts that a broker gave up in any
-        order, and the end of such a connection would drop the broker until it registers again.
+        Before these steps (not in RocketMQ), ignore the registration if the broker has since
+        registered over a newer connection. For example, a nameserver stalls, and the broker times
+        out, reconnects and registers again. The nameserver may then read the old attempt last. If
+        it accepted that one, the close of the old connection would drop a live broker.
         """
         new = prepared.new
         before = self.live.get(new.cluster, new.broker_addr)
@@ -150,7 +151,7 @@ class RouteTable:
             check_count(f"clusters with {new.broker_name}", "CLUSTERS_MAX", count, most)
 
     def _check_room(self, entries: int, topics: int) -> None:
-        """Raise `Refused` unless the table has room for this many more entries and new topics."""
+        """Raise `Refused` unless the table has room for `entries` and `topics` more."""
         count = self.topics.entry_count + entries
         most = self._config.entries_max
         check_count("queue entries", "routes.entries_max", count, most)
@@ -177,7 +178,7 @@ class RouteTable:
                 self.unregister(broker_name, live.broker_addr)
 
     def _step_aside(self, new: Registration, addresses: dict[int, str]) -> None:
-        """Keep steps 1 and 2 of a refused or ignored registration, but not the broker as live."""
+        """Apply steps 1 and 2 of `take` for a failed registration, and drop its live entry."""
         self._drop_live(new.broker_name, new.broker_addr)
         if new.broker_name in self.brokers:
             self._set_broker(new, addresses)
@@ -313,7 +314,8 @@ class RouteTable:
     def has_left(self, session_id: int, broker_name: str, broker_addr: str | None = None) -> bool:
         """Return whether a broker has moved from this connection to a newer one.
 
-        Without an address, the question is about whichever replica of the name used it.
+        Without `broker_addr`, return True if no replica of the name uses this connection and at
+        least one uses a newer one.
         """
         data = self.brokers.get(broker_name)
         if data is None:
@@ -449,12 +451,15 @@ class RouteTable:
 
 
 def no_master(_broker_name: str) -> str | None:
-    """The master of a broker name without a record: none, so that any master may register."""
+    """The default of `RouteTable.master_of`: without epoch records, any master may register."""
     return None
 
 
 def speaks_for_topics(new: Registration, addresses: Mapping[int, str]) -> bool:
-    """Whether this broker's topics count: those of the master, or of the smallest acting slave."""
+    """Whether to store this broker's topics: it is the master, or the lowest id without one.
+
+    A slave that is too old to send `enable_acting_master` never qualifies.
+    """
     if new.broker_id == MASTER_ID:
         return True
     return new.enable_acting_master is not None and new.broker_id == min(addresses)

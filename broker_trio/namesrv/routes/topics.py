@@ -112,7 +112,7 @@ class TopicTable:
         return None if queues is None else queues.get(topic)
 
     def moved(self, broker_name: str) -> int:
-        """The number of the last change to this broker's topics; 0 if it has none."""
+        """The sequence number of the last change to a broker's topics; 0 if it has no topics."""
         return self._moved.get(broker_name, 0)
 
     def missing(self, broker_name: str, topics: Mapping[str, object]) -> tuple[int, int]:
@@ -129,7 +129,7 @@ class TopicTable:
     def put_all(
         self, broker_name: str, queues: Mapping[str, QueueData], hashes: Mapping[str, int]
     ) -> None:
-        """Set the queues that one broker has of these topics; `hashes`: those known already."""
+        """Set one broker's queues of these topics. `hashes` has any precomputed `queue_hash`."""
         mine = self._queues.get(broker_name, {})
         changed = queues
         if mine:

@@ -22,7 +22,7 @@ class _Turn(NamedTuple):
 
 @final
 class Turns:
-    """The last unfinished turn of each connection."""
+    """Runs the changes of each connection in order. A *turn* is one request's change."""
 
     def __init__(self) -> None:
         self._last: dict[int, _Turn] = {}
@@ -37,7 +37,8 @@ class Turns:
 
         async def later() -> Response:
             try:
-                if before is not None and not before.request.answered:  # or it was never begun
+                # An earlier request that got its response without being started never sets `over`.
+                if before is not None and not before.request.answered:
                     await before.over.wait()
                 return await in_slices(work)
             finally:

@@ -13,7 +13,7 @@ from broker_trio.model.route import MASTER_ID, BrokerData, QueueData, TopicRoute
 from broker_trio.namesrv.routes.table import RouteTable
 
 UNIT: Final = 1  # topicSysFlag: the topic belongs to a unit of a deployment in several sites
-UNIT_SUB: Final = 2  # topicSysFlag: its subscribers do
+UNIT_SUB: Final = 2  # topicSysFlag: the topic's subscribers belong to such a unit
 
 
 def pick_route(
