@@ -1,4 +1,4 @@
-"""Uses a real directory as the disk of an embedded server, which can be killed or find it full.
+"""Gives an embedded server a real directory as its disk, with simulated kills and a full disk.
 
     disk = DirectoryDisk(str(tmp_path))       a Disk over RealDisk
     disk.full = True                       nothing more can be allocated; reads go on
@@ -199,7 +199,10 @@ class DirectoryDisk:
         await self._require_alive().sync_directory(directory)
 
     def usage(self) -> Usage:
-        """Half full, however full the developer's own disk is: a broker refuses sends at 90 %."""
+        """Report the disk as half full, or as full during that fault, whatever its real usage.
+
+        Otherwise a developer's nearly full disk would make the broker refuse sends.
+        """
         total = self._require_alive().usage().total
         return Usage(total, 0 if self.full else total // 2)
 

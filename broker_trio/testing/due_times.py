@@ -17,7 +17,7 @@ CHECK_S: Final = 0.002
 
 
 async def find_due_times(parts: BrokerParts, now_ms: int) -> list[int]:
-    """Wall times in milliseconds, among which is that of the broker's next message."""
+    """Return due times in ms since 1970. The earliest is that of the next waiting message."""
     found = await _find_due_times_of_levels(parts)
     if parts.timers.tracker.pending.messages:
         found.append((_find_next_timer_second(parts) + 1) * 1_000)
@@ -29,7 +29,7 @@ async def find_due_times(parts: BrokerParts, now_ms: int) -> list[int]:
 async def deliver_due(parts: BrokerParts, now_ms: int, jumped_ms: int) -> None:
     """Return when consumers can get all that is due, or when the broker cannot store it."""
     table = parts.pop.state.table
-    for queue, lease in _find_pop_retries(parts):  # leases do not go by the wall clock
+    for queue, lease in _find_pop_retries(parts):  # Leases ignore the wall clock, so move them.
         due_ms = lease.due_ms - jumped_ms
         table.put(queue, lease._replace(due_ms=due_ms if due_ms > table.now_ms() else READY))
     await parts.timers.next_round()
@@ -51,7 +51,10 @@ def _find_next_timer_second(parts: BrokerParts) -> int:
 
 
 async def _find_due_times_of_levels(parts: BrokerParts) -> list[int]:
-    """That of the first message of each level. Its unit has it in place of a tag's code."""
+    """Return when the first waiting message of each delay level is due.
+
+    The consume queues of delay levels store that time in the field `tags_code`.
+    """
     found = []
     for level, offset, end in parts.schedule.progress():
         queue = parts.store.queues.get(SCHEDULE_TOPIC, level - 1)

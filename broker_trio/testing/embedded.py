@@ -140,7 +140,8 @@ class LoopbackMachines:
 
     async def close(self) -> None:
         """Kill all servers and free their ports."""
-        for server in reversed(self._servers.values()):  # brokers first: they miss no nameserver
+        # Nameservers last, so that nobody misses them.
+        for server in reversed(self._servers.values()):
             await server.kill()
             server.network.close()
 

@@ -48,7 +48,7 @@ class LoopbackStream(trio.abc.HalfCloseableStream):
             raise Dead
 
     async def _wait_for_network(self) -> None:
-        """Wait until the host is not cut off, and as long as it is slow."""
+        """Sleep for the host's `slow_s`, then wait until the host is not cut off."""
         self._check()
         if self._host.slow_s:
             await trio.sleep(self._host.slow_s)

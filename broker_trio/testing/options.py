@@ -57,7 +57,7 @@ def read_cluster_secret(_path: str) -> bytes:
 
 
 def ignore(_name: str, _app: App) -> None:
-    """The `Serving` callback of machines before the cluster sets its own."""
+    """Do nothing. This is the `Serving` callback until `started` sets the real one."""
 
 
 class NotRunning(BrokerTrioError, RuntimeError):
@@ -124,7 +124,7 @@ class Options:
         return AuthSection(mode=mode, inner_file="inner")
 
     def with_secret(self, options: OptionNames) -> OptionNames:
-        """A client's options, with the secret of their `user` unless they name one."""
+        """Add the secret of the account `user` to a client's options, unless they have one."""
         if options.keys() & {"secret", "secret_file"} or not options.get("user"):
             return options
         secrets = {account.name: account.secret for account in self.first_accounts}

@@ -1,4 +1,4 @@
-"""`RocketMQ`, a running cluster in a test: its addresses, its messages, and faults to put in.
+"""`RocketMQ`, a running cluster in a test: its addresses, its messages, and faults to inject.
 
     async with rocketmq.connect() as mq: …       the Python client
     rocketmq.url, .nameserver, .address          for any other client
@@ -112,11 +112,11 @@ class RocketMQ:
         return f"rocketmq://{','.join(self.nameservers)}"
 
     def connect(self, **options: Unpack[OptionNames]) -> Client:
-        """A client of this cluster: `async with rocketmq.connect() as mq`. Any number of them.
+        """Return a new client of this cluster: `async with rocketmq.connect() as mq`.
 
-        Other processes connect to an embedded cluster by `url`. A simulated cluster has
-        its own network and time, which only clients made here are on. `user` may name one of the
-        cluster's `accounts` without its secret.
+        Other processes can reach an embedded cluster at `url`. A simulated cluster has its own
+        network and clock, so only clients from this method can reach it. If `user` is one of the
+        cluster's `accounts`, the secret may be left out.
         """
         every: OptionNames = self.machines.client_options()
         every.update(self.options.with_secret(options))
@@ -127,8 +127,9 @@ class RocketMQ:
     def messages(self, topic: str, *, broker: str | None = None) -> list[Received]:
         """All messages of a topic that consumers can see, in the order in which they were stored.
 
-        The messages of one broker follow those of the other; `broker` picks one. Delayed messages
-        appear when they are due. Raises `NotRunning` where a broker is down.
+        With several brokers, the list has all messages of `broker-a`, then those of `broker-b`, and
+        so on; `broker` selects one. Delayed messages appear when they are due. Raises `NotRunning`
+        if a broker is down.
         """
         names = self.options.broker_names if broker is None else [self._broker(broker)]
         return [
@@ -140,8 +141,8 @@ class RocketMQ:
     def dead_letters(self, group: str) -> list[Received]:
         """The group's dead letters: messages that its consumers rejected or gave up.
 
-        It warns until a consumer or an administrator has created the group, since a misspelt name
-        has no dead letters either.
+        Warns if the group does not exist yet, because a test with a misspelt name would otherwise
+        pass with an empty list.
         """
         letters = self.messages(dlq_topic(group))
         brokers = self.options.broker_names
@@ -268,8 +269,8 @@ class RocketMQ:
     async def kill_broker(self, broker: str | None = None, *, power: bool = False) -> None:
         """Kill the broker as `kill -9` does.
 
-        With `power=True` its machine loses power, and the disk what was not flushed; that needs a
-        store in memory.
+        With `power=True` its machine loses power, so data that was not flushed may be lost. That
+        needs a store in memory.
         """
         await self.machines.kill(self._broker(broker), power=power)
 

@@ -49,7 +49,7 @@ UNHURRIED: Final = {
     "queue_flush_interval_ms": 10_000,
     "checkpoint_interval_ms": 10_000,
 }
-"""Longer than by default: an idle broker's flushes are most of the work of a virtual hour."""
+"""Longer intervals than the defaults, since idle flushes are most of a virtual hour's work."""
 TEST: Final = "test"
 """Name of the machine that the test itself runs on."""
 WRONG_CLOCK: Final = (
@@ -235,7 +235,7 @@ class SimulatedMachines:
 
 
 def _lag_of(app: App) -> LoopLag:
-    """The task that measures timer delays: in virtual time there are none, so it runs seldom."""
+    """Return the server's monitor of event loop lag, which finds no lag in virtual time."""
     if not isinstance(app, BrokerApp):
         return app.lag
     assert app.parts is not None

@@ -1,7 +1,10 @@
 """Consumes messages: subscriptions as members of a consumer group, and the pull API.
 
-A `Subscription` joins its group, shares the topics' queues with the other members (`Assignment`)
-and reads its own through queues/, or shares single messages through pop/, also those of lite
-topics (lite/). `Puller` leaves queues and offsets to the program. Both send their requests through
-`GroupCalls`.
+A `Subscription` joins its group, divides the topics' queues with the other members (`Assignment`)
+and pulls its own share through queues/. In mode "pop" it leases single messages through pop/
+instead, including those of lite topics (lite/). `Puller` leaves queues and offsets to the
+application. `GroupCalls` sends the requests that both need.
+
+A *member* is one client in a consumer group. A message is *handed out* when the application gets
+it, and *settled* when the application has acknowledged, retried or rejected it.
 """

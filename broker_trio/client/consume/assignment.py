@@ -27,7 +27,11 @@ MISSING_S: Final = 1.0  # between two requests for a topic that does not exist y
 
 
 class OwnQueues(NamedTuple):
-    """This member's queues by topic. `complete`: every topic is in it; the others keep theirs."""
+    """This member's queues by topic.
+
+    `complete` is False if a topic's queues could not be determined. Such a topic is missing from
+    `by_topic`, and the member keeps the queues that it has.
+    """
 
     by_topic: dict[str, list[MessageQueue]]
     complete: bool
@@ -41,16 +45,17 @@ class Assignment:
         self._member = member
         self._handover = handover
         self._first: dict[str, frozenset[MessageQueue]] = {}
-        self._missing: dict[str, bool] = {}  # whether the nameservers called it unknown
+        # Topics without a route. The value is True if the lookup failed with `NoRoute`.
+        self._missing: dict[str, bool] = {}
         self._silent = False  # whether no nameserver answered the last request
-        self._disagreement: str | None = None  # as a broker reported it during this poll
+        self._disagreement: str | None = None  # How the members' subscriptions differ, if they do.
 
     def is_late(self, queue: MessageQueue) -> bool:
         """Whether the queue was missing when the member joined: new, or on a lost broker."""
         return queue not in self._first.get(queue.topic, frozenset())
 
     async def poll(self) -> OwnQueues:
-        """Ask for all topics. A failure is no exception: it makes the result incomplete."""
+        """Find this member's queues in all topics. A failure makes the result incomplete."""
         by_topic: dict[str, list[MessageQueue]] = {}
         complete = True
         self._disagreement = None
@@ -105,7 +110,7 @@ class Assignment:
         self._missing[topic] = isinstance(error, NoRoute)
 
     async def _members(self, route: TopicRouteData) -> list[str] | None:
-        """The first broker's list that contains this member."""
+        """Fetch the group's members from the first broker that lists this client, if any does."""
         member = self._member
         for data in sorted(route.broker_datas, key=lambda data: data.broker_name):
             address = readable_address(data)
@@ -118,5 +123,5 @@ class Assignment:
             if member.session.client_id in members:
                 self._disagreement = self._disagreement or disagreement
                 return members
-        member.session.heartbeat.wake()  # no broker lists this client: they were restarted
+        member.session.heartbeat.wake()  # No broker lists us, as after a restart: register again.
         return None

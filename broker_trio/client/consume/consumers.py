@@ -132,7 +132,7 @@ def _refuse_unknown_group(group: str) -> Command:
 
 
 def _guard_handler(response: Respond) -> Respond:
-    """Refuses malformed requests, so that none ends the connection or the client."""
+    """Wrap a handler so that a malformed request gets an error response instead of raising."""
 
     def hook(address: str, command: Command) -> Command | None:
         try:

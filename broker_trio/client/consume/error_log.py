@@ -106,7 +106,11 @@ class ConsumerLog:
             )  # fmt: skip
 
     def _take_due_note(self, kind: object, now: float) -> str | None:
-        """None if it was written within the last minute; else a note on the repetitions since."""
+        """Limit each kind of message to one log line a minute.
+
+        Returns None if this one is to be suppressed. Otherwise returns a suffix for the line, which
+        says how many were suppressed, and is empty if none were.
+        """
         written, count = self._kinds.get(kind, (float("-inf"), 0))
         if now - written < AGAIN_S:
             self._kinds[kind] = (written, count + 1)

@@ -4,7 +4,7 @@ from broker_trio.client.errors import ClientError, InvalidArgument
 
 
 class GroupTaken(InvalidArgument):
-    """This client is a member of the group already, and can be only one."""
+    """This client is already a member of the group, and cannot join it twice."""
 
     def __init__(self, group: str) -> None:
         super().__init__(

@@ -74,8 +74,9 @@ class Pulled(NamedTuple):
 class GroupPosition(NamedTuple):
     """Where a group stands in a queue. A group that is new to the topic has neither offset.
 
-    `latest_start`: without a commit, the first message since the group started in the topic.
-    `pulled`: the messages below it were delivered to a member before.
+    Without a committed offset, `latest_start` is the first message stored since the group started
+    in the topic: beginning any later would skip messages. Messages below the offset `pulled` have
+    been delivered to a member before.
     """
 
     committed: int | None = None
@@ -120,7 +121,7 @@ class GroupCalls:
         return (await self._query(address, queue, find_start=None)).committed
 
     async def position(self, address: str, queue: MessageQueue) -> GroupPosition:
-        """The group's committed offset in this queue, or else how late it may begin there."""
+        """Fetch the group's committed offset, or without one the latest offset to start at."""
         return await self._query(address, queue, find_start=True)
 
     async def _query(

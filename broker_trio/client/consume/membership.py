@@ -29,7 +29,7 @@ BACKOFF_MAX_S: Final = 3.0
 
 @final
 class Backoff:
-    """Doubling pauses between attempts, with a random quarter, so that clients spread out."""
+    """Exponential backoff between attempts, with ±12.5 % of jitter so that clients spread out."""
 
     def __init__(self, session: ClientSession, most_s: float = BACKOFF_MAX_S) -> None:
         self._entropy = session.entropy
@@ -71,7 +71,7 @@ class Membership:
         self.session.events.emit(event)
 
     def note_read_error(self, topic: str, error: Exception) -> None:
-        """Keep a refusal that no retry ends, such as that of a plain consumer in a lite group."""
+        """Remember a permanent refusal, such as that of a plain consumer in a lite group."""
         if not isinstance(error, BrokerRefused):
             return
         is_missing = error.code == ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST
@@ -103,7 +103,7 @@ class Membership:
     # ---- addresses
 
     async def address(self, queue: MessageQueue) -> str:
-        """The address of the queue's master; without one a slave's, which accepts offsets as well.
+        """The address of the queue's master or, without one, of a slave, which accepts offsets.
 
         Raises `NoRoute` or `Unreachable`.
         """
@@ -114,7 +114,7 @@ class Membership:
     async def read_address(
         self, queue: MessageQueue, broker_id: int = MASTER_ID, failures: int = 0
     ) -> str:
-        """The address to pull from: the suggested replica's, after each failure the next one's."""
+        """Choose the replica to pull from: `broker_id` first, then the next after each failure."""
         data = self.session.routes.brokers.get(queue.broker_name)
         if data is None or not data.broker_addrs:
             return await self.session.broker_address(queue.broker_name, read=True)

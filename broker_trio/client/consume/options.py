@@ -79,7 +79,7 @@ SYNONYMS: Final = {
     "retry_backoff": "retry_delay",
     "max_retries": "retries_max",
 }
-"""Names from other clients, with ours."""
+"""Option names of other clients, mapped to ours for the hint "did you mean"."""
 
 
 def check_names(named: Mapping[str, object]) -> None:
@@ -93,7 +93,7 @@ def check_names(named: Mapping[str, object]) -> None:
 
 
 def read_lite_topics(given: str | Iterable[str]) -> tuple[str, ...]:
-    """The names without repetitions. Raises `InvalidArgument`."""
+    """Validate names of lite topics and remove duplicates. Raises `InvalidArgument`."""
     names = tuple(dict.fromkeys(texts_of("lite_topics", given)))
     for name in names:
         read_lite_topic(name)
@@ -101,7 +101,7 @@ def read_lite_topics(given: str | Iterable[str]) -> tuple[str, ...]:
 
 
 def read_added_lite_topics(given: str | Iterable[str]) -> tuple[str, ...]:
-    """The same for names to subscribe to, of which no broker accepts more than a limit."""
+    """Like `read_lite_topics`, but also refuse more names than one member may subscribe to."""
     names = dict.fromkeys(texts_of("lite_topics", given))
     if len(names) > LITE_SET_NAMES_MAX:
         raise InvalidArgument(
@@ -188,9 +188,9 @@ class ConsumerOptions:
     """With mode "pop": how long a broker keeps a message from other members. The client renews the
     lease while a handler runs, so this is how long the messages of a crashed member wait."""
     lite_topics: tuple[str, ...] | None = None
-    """Only of `subscribe_lite`: the lite topics that the member subscribes to when it joins."""
+    """The lite topics to subscribe to when joining. Only `subscribe_lite` has this option."""
     expects_wildcard: bool = False
-    """Only of a `lite_handler` without lite topics: hints advise a wildcard group."""
+    """Set for a `lite_handler` that names no lite topics, so that hints advise a wildcard group."""
 
     def __post_init__(self) -> None:
         check_fields(self)

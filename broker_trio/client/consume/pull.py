@@ -2,8 +2,8 @@
 
     queues(topic) ──▶ begin_offset ──▶ pull ──▶ the program handles the messages ──▶ commit ──▶ …
 
-A puller is no member of its group: two pullers of one group both read everything. `subscribe`
-shares queues, repeats failed messages and keeps their order.
+A puller does not join its group, so two pullers of one group both read everything. Use `subscribe`
+to share queues, retry failed messages or consume in order.
 """
 
 from collections.abc import Awaitable, Callable
@@ -179,8 +179,10 @@ class Puller:
         *args: P.args,
         **options: P.kwargs,
     ) -> T:
-        """Ask the queue's broker. After a failure the topic's route is refreshed, since the master
-        may have changed. That happens to kept routes only, so the topic's is fetched first.
+        """Send a request to the queue's broker.
+
+        A failure refreshes the cached routes, since the master may have changed. The topic's route
+        is fetched first, so that it is among them.
         """
         check_queue(queue)
         try:

@@ -21,7 +21,7 @@ Strategy = Callable[[str, Sequence[MessageQueue], Sequence[str]], list[MessageQu
 
 
 def average(me: str, queues: Sequence[MessageQueue], members: Sequence[str]) -> list[MessageQueue]:
-    """Neighbouring queues go to one member. The first members get one more of a remainder."""
+    """Give each member a range of adjacent queues. Five queues for three members: 2, 2 and 1."""
     index = members.index(me)
     size, more = divmod(len(queues), len(members))
     begin = index * size + min(index, more)

@@ -19,7 +19,7 @@ class SqlFilter:
     expression: str
 
     def only(self, messages: list[MessageExt]) -> list[MessageExt]:
-        """All of them, because a broker's selection by SQL92 is exact."""
+        """Return all messages: the broker's SQL92 filtering is exact, so none needs removing."""
         return messages
 
     def subscription(self, topic: str, version: int) -> SubscriptionData:
@@ -30,8 +30,8 @@ class SqlFilter:
 def sql(expression: str) -> SqlFilter:
     """A filter by properties: `mq.subscribe(…, filter=sql("price > 10 AND region = 'eu'"))`.
 
-    Raises `InvalidArgument` with the position of a mistake, also of a part that brokers would
-    ignore.
+    Raises `InvalidArgument` for a syntax error, with its position, and for an expression whose end
+    the brokers would silently ignore.
     """
     expression = read_text("expression", expression)
     try:

@@ -178,8 +178,10 @@ class Subscription:
         self._member.changed()
 
     async def start(self) -> Self:
-        """Join the group without `async with`; raises what entering raises. Any task may `close`
-        it, which waits up to `drain_s` for every message that is handed out and not yet settled.
+        """Join the group without `async with`. Raises the same errors as entering does.
+
+        Any task may call `close` later, which waits up to `drain_s` for the messages that are
+        handed out and not yet settled.
         """
         context = BackgroundContext(self)
         await context.enter()
@@ -337,7 +339,7 @@ class Subscription:
             self._warn_of_missing_starts()
 
     def _warn_of_missing_starts(self) -> None:
-        """Programs rely on joining while a broker is down, so this is no error."""
+        """Warn of queues without a starting offset. Joining must work while a broker is down."""
         brokers = {queue.broker_name for queue in self.queues if queue not in self._offsets.known}
         if brokers:
             self._member.log.advise(
@@ -347,13 +349,19 @@ class Subscription:
             )
 
     async def _register_after(self, accepted: anyio.Event) -> None:
-        """A heartbeat would create a missing lite group as a plain one, so it comes later."""
+        """Start the group's heartbeats once a broker has accepted the lite subscription.
+
+        An earlier heartbeat would create a missing lite group as a plain group.
+        """
         await accepted.wait()
         if not self._stopped:
             self._session.heartbeat.add_consumer(self._describe_registration())
 
     def _check_admitted(self, failures: list[ClientError]) -> None:
-        """Raise the refusal of a heartbeat, unless it names another subscription of this client."""
+        """Raise a heartbeat's access error if it concerns this subscription or the sign-in.
+
+        One heartbeat covers all subscriptions of the client.
+        """
         for error in failures:
             is_named = is_denied(error, group=self.group, topics=self.options.filters)
             if is_named or isinstance(error, NotSignedIn):
@@ -471,7 +479,7 @@ class Subscription:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> bool | None:
-        """The body's own exception leaves the block as it is; a cancellation reaches its scope."""
+        """Leave the group. An exception of the body is not wrapped in an exception group."""
         is_cancellation = error is not None and not isinstance(error, OWN)
         swallowed: bool | None = False
         try:
@@ -530,8 +538,9 @@ class Subscription:
                 self._context.release()
 
     async def _unregister(self) -> None:
-        """Commit before unlocking: a queue's next member begins at the committed offset."""
-        if self._lite_topics is not None:  # first, or a waiting pop would get what is given back
+        """Commit, then unlock and unregister, so that the next member starts at our offset."""
+        # Unsubscribe first. Otherwise our own long poll would get the messages that we give back.
+        if self._lite_topics is not None:
             await self._lite_topics.leave()
         if self._leases is not None:
             await self._leases.give_back()

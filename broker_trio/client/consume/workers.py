@@ -27,7 +27,7 @@ from broker_trio.client.consume.queues.delivered import Delivered
 MessageHandler = Callable[[Delivered], object]
 
 STUCK_MAX: Final = 128
-REPORT_S: Final = 1.0  # at that limit for so long: cancelled handlers have had time to end
+REPORT_S: Final = 1.0  # The wait before warning of that limit, so cancelled handlers can end.
 
 
 @dataclass(slots=True)
@@ -132,7 +132,10 @@ class HandlerWorkers:
             raise TypeError("the handler is a generator function, so its body has not run")
 
     def _give_up(self, worker: _Worker) -> None:
-        """A thread cannot be cancelled: its worker waits for it, so that it stays counted."""
+        """Count an overdue worker as stuck, so that it is replaced, and cancel its handler.
+
+        A thread cannot be cancelled. Its worker keeps waiting for it, and so stays counted.
+        """
         worker.overdue = True
         self._active -= 1
         self._stuck += 1
@@ -146,7 +149,10 @@ class HandlerWorkers:
 
 
 def seems_async(handler: Callable[..., object]) -> bool:
-    """Whether to begin on the event loop. A lambda may need it to make its awaitable."""
+    """Guess whether a handler is async, and so must be called on the event loop.
+
+    A lambda counts as async, because it may return an awaitable.
+    """
     while isinstance(handler, partial):
         handler = handler.func
     candidates = (handler, inspect.unwrap(handler), type(handler).__call__)

@@ -3,8 +3,8 @@
     chat-17   m4  │ m5  m6       m4 is the *head*: a handler has it, or may take it
     chat-18   m0  │              m5 and m6 are its *followers*
 
-A broker gives nothing more of a lite topic until all of these are settled, so only the order within
-one pop is left to the client.
+A broker delivers no more of a lite topic until its head and followers are settled. So the client
+only has to keep the order among the messages of one pop.
 """
 
 from collections import deque

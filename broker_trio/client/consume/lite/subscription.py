@@ -31,13 +31,16 @@ from broker_trio.wire.lite.bodies import (
 from broker_trio.wire.lite.headers import GetLiteGroupInfoRequestHeader
 
 LiteStart = Literal["first", "last"] | int | datetime
-"""Where the group goes on in a lite topic: at its first message, behind its last one, at an offset,
-or at a time (with a time zone). A negative number goes back by so many messages."""
+"""Where the group continues in a lite topic.
+
+That is its first message, the end, an offset, or a time (with a time zone). A negative number
+rewinds from the group's offset: -10 repeats the last ten messages that the group has consumed.
+"""
 
 
 @final
 class LiteSubscription(Subscription):
-    """A member of a group that is bound to a parent topic, made by `mq.subscribe_lite`.
+    """A consumer of the lite topics of one parent topic, made by `mq.subscribe_lite`.
 
         async with mq.subscribe_lite("chats", group="bots") as chats:
             await chats.add("chat-17")
@@ -56,12 +59,12 @@ class LiteSubscription(Subscription):
 
     @property
     def lite_topics(self) -> frozenset[str]:
-        """Those that this member subscribes to. It is empty in a wildcard group."""
+        """The lite topics that this member subscribes to; empty in a wildcard group."""
         return frozenset(self._subscribed.names)
 
     @property
     def has_joined(self) -> bool:
-        """Whether a broker has accepted this member, for which parent and group must exist."""
+        """Whether a broker has accepted this member. The parent topic and group must exist."""
         return self._subscribed.accepted.is_set()
 
     async def add(
@@ -73,10 +76,11 @@ class LiteSubscription(Subscription):
     ) -> None:
         """Subscribe to one or more lite topics, which need not exist yet.
 
-        Without `start` the group goes on at its offset, or begins at the first message. `start`
-        moves that offset for the whole group: to "first", "last", an offset, a time, or with a
-        negative number back by so many messages. In an exclusive group the earlier subscriber
-        loses the lite topic. `timeout_s` is by default the option `send_timeout_s`.
+        Without `start`, the group continues at its offset, or begins at the first message. `start`
+        moves that offset for the whole group: to "first", "last", an offset or a time. A negative
+        number rewinds it, so -10 repeats the last ten consumed messages. In an exclusive group, the
+        previous subscriber loses the lite topic. `timeout_s` defaults to the option
+        `send_timeout_s`.
 
         Raises `InvalidArgument`, `BrokerRefused` in a wildcard group and at a quota, and as `send`
         does if the cluster does not respond.
@@ -100,8 +104,9 @@ class LiteSubscription(Subscription):
     async def caught_up(self) -> None:
         """Wait until the group has settled all messages of this member's lite topics.
 
-        In a wildcard group these are all of the parent's. For tests and batch jobs. Raises a
-        `ClientError` if the cluster cannot be asked, `ClientClosed` if the subscription ends.
+        For tests and batch jobs. In a wildcard group, it waits for all lite topics of the parent.
+        Raises a `ClientError` if the cluster cannot be asked, `ClientClosed` if the subscription
+        ends.
         """
         aiter(self)
         subscribed = self._subscribed

@@ -1,10 +1,11 @@
-"""Keeps the set of lite topics of one member, and the same set at every master of the parent.
+"""Keeps the set of lite topics that a member subscribes to in sync with the brokers.
 
-A master has the set only in memory. When it has lost the set, by a restart or a failover, it
-refuses the next pop, and the poller sends the whole set again.
+Each master of the parent topic holds the set, but only in memory. After a restart or a failover the
+master refuses the next pop, and the poller sends the whole set again.
 
-A change must reach the *home* of its lite topic: the broker to which producers send it. Other
-brokers have at most older messages of it, so one of them that is down gets the whole set later.
+Adding or removing a lite topic must succeed at its *home*: the broker to which producers send its
+messages. Other brokers can only have older messages of that lite topic. So a change does not fail
+if one of them is down; that broker gets the whole set later.
 """
 
 from collections import defaultdict
@@ -49,14 +50,14 @@ class SubscribedLiteTopics:
         self._on_removed = on_removed
         self.parent = member.options.topics[0]
         self.names = set(member.options.lite_topics or ())
-        self.has_subscribed = bool(self.names)  # ever, which a wildcard group does not allow
+        self.has_subscribed = bool(self.names)  # Never true in a wildcard group.
         self._first_names = frozenset(self.names)
         self._joined_ms = member.session.wall_ms()
-        self._claimed_at: set[str] = set()  # the brokers that have had the first names
+        self._claimed_at: set[str] = set()  # Brokers that have accepted the initial set.
         self._synced: set[str] = set()  # the brokers that have the set, as far as we know
         self.accepted = anyio.Event()  # set once a broker has had the set
         self._adding: list[Collection[str]] = []
-        self._locks = defaultdict[str, anyio.Lock](anyio.Lock)  # one request at a time for each
+        self._locks = defaultdict[str, anyio.Lock](anyio.Lock)  # One request at a time per broker.
         self._queues = LiteQueues()
 
     def wants(self, lite_topic: str) -> bool:
@@ -81,7 +82,8 @@ class SubscribedLiteTopics:
             if first_names and broker_name not in self._claimed_at:
                 # Only a partial change takes a lite topic from its exclusive subscriber.
                 changes.insert(0, self._describe(PARTIAL_ADD, first_names, self._joined_ms))
-            self._synced.add(broker_name)  # first, because a change may outdate it meanwhile
+            # Before sending, so that a concurrent `note_outdated` is not overwritten.
+            self._synced.add(broker_name)
             try:
                 await self._send(broker_name, changes)
             except BaseException:
@@ -91,7 +93,7 @@ class SubscribedLiteTopics:
             self.accepted.set()
 
     async def join(self) -> None:
-        """Send the first set. Raises a refusal that would be repeated; pollers retry the rest."""
+        """Send the initial set. Raises permanent errors; the pollers retry temporary ones."""
         route = self._session.routes.known(self.parent)
         for broker_name in _list_brokers(route) if route else ():
             try:
@@ -125,23 +127,29 @@ class SubscribedLiteTopics:
             self._adding.remove(names)
 
     async def remove(self, names: Sequence[str], timeout_s: float) -> None:
-        """Handlers get no more of them at once. Raises `ClientError` if a home was not told."""
+        """Unsubscribe from these lite topics.
+
+        Handlers stop getting their messages at once. Raises `ClientError` if a home has not
+        confirmed the change.
+        """
         subscribed = [name for name in names if name in self.names]
         for name in subscribed:
             self._drop(name)
         await self._change(PARTIAL_REMOVE, subscribed, None, timeout_s)
 
     def note_lost(self, lite_topic: str, address: str) -> None:
-        """The master at this address has given the lite topic to another member.
+        """Handle a master's notice that another member has taken an exclusive lite topic.
 
-        Only its home decides. Two members that change it at once must not both give it up.
+        Only a notice from the lite topic's home counts. If two members subscribe at the same time,
+        two brokers may choose different winners, and both members would give it up.
         """
         route = self._session.routes.known(self.parent)
         if route is None:
             return
         home = self._find_home(route, lite_topic)
         if self._is_adding(lite_topic):
-            # The notice may be older than the change, or newer. The whole set brings it again.
+            # We cannot tell whether the notice is older than our `add`. Send the whole set again:
+            # if we have really lost the lite topic, the broker repeats the notice.
             self.note_outdated(home)
             return
         if lite_topic not in self.names:
@@ -181,7 +189,7 @@ class SubscribedLiteTopics:
     async def _change_at_next_home(
         self, action: str, names: list[str], start: OffsetOption | None, version: int
     ) -> list[str]:
-        """Change those that have the same home as the first, and return the others."""
+        """Change the lite topics that share the home of `names[0]`; return the remaining names."""
         route = await self._session.routes.get(self.parent)
         homes = {name: self._find_home(route, name) for name in names}
         home = homes[names[0]]
@@ -218,7 +226,7 @@ class SubscribedLiteTopics:
                 self.note_outdated(broker_name)
 
     def _find_home(self, route: TopicRouteData, lite_topic: str) -> str:
-        """A parent that accepts no messages now has its first broker as every home."""
+        """Return a lite topic's home, or the first broker if the parent has no writable queue."""
         queue = self._queues.choose(self.parent, route, lite_topic, anyio.current_time())
         return min(_list_brokers(route), default="") if queue is None else queue.broker_name
 
@@ -247,7 +255,7 @@ class SubscribedLiteTopics:
         address = await self._session.broker_address(broker_name)
 
         def encode(serialize: Serialize) -> bytes:
-            if serialize is not Serialize.CBOR:  # it would misread our acks
+            if serialize is not Serialize.CBOR:  # Apache's broker would misread our acks.
                 raise ClientError(f"{address} {NOT_OUR_BROKER}")
             return encode_body(LiteSubscriptionChanges(changes), serialize)
 

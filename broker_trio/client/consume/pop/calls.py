@@ -46,7 +46,7 @@ class PopResult(NamedTuple):
 
 
 class AckGroup(NamedTuple):
-    """Messages whose handles differ only in the offset share an entry of a batch ack."""
+    """The key of one entry of a batch ack: messages whose handles differ only in the offset."""
 
     topic: str
     lite_topic: str | None
@@ -76,8 +76,8 @@ class PopCalls:
             max_msg_nums=count,
             invisible_time=int(options.lease_s * 1_000),
             poll_time=int(wait_s * 1_000),
-            born_time=0,  # the broker's own clock, which may differ from ours
-            init_mode=FROM_FIRST,  # only a queue that is newer than the poller has no offset
+            born_time=0,  # The broker then uses its own clock, which may differ from ours.
+            init_mode=FROM_FIRST,  # For a queue added after the poller has committed its starts.
             exp_type=wanted.kind,
             exp=wanted.expression,
             max_attempts=self._attempts_max,
@@ -96,10 +96,11 @@ class PopCalls:
         return PopResult(leases, has_more=found.rest_num > 0)
 
     async def pop_lite(self, topic: str, broker_name: str, count: int, wait_s: float) -> PopResult:
-        """The same for the member's lite topics.
+        """Like `pop`, but from the member's lite topics.
 
-        A broker that does not know them refuses with SUBSCRIPTION_NOT_EXIST. After a lost response
-        the same attempt id gets the same messages, or their lite topics would wait for the leases.
+        A broker that does not know the member's set refuses with SUBSCRIPTION_NOT_EXIST. If a
+        response is lost, the next pop reuses the attempt id and gets the same messages. Otherwise
+        their lite topics would be blocked until the leases expire.
         """
         if broker_name not in self._attempt_ids:
             self._attempt_ids[broker_name] = self._member.session.entropy.randbytes(12).hex()
@@ -159,7 +160,7 @@ class PopCalls:
     async def ack(self, address: str, leases: Sequence[HeldLease]) -> None:
         """Acknowledge messages of one broker.
 
-        What it refuses is gone, so the response is ignored.
+        The results for single messages are ignored: a lease whose ack is refused no longer exists.
         """
         offsets: dict[AckGroup, list[int]] = {}
         for lease in leases:

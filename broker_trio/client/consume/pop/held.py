@@ -1,10 +1,12 @@
 """Holds the leases of one member, renews them, and knows how many more messages it wants.
 
-A member pops only for tasks that wait for a message, because a message that waits here is kept from
-idle members. Pops that wait at several brokers can still bring too many; those are given back.
+A member pops only as many messages as its tasks are waiting for, because a message buffered here is
+hidden from idle members. Long polls at several brokers can still bring too many, and the surplus is
+given back.
 
-A message of a lite topic is offered to handlers only after the one before it was acknowledged, or
-is a dead letter. If that one comes again, those behind it are given back, and come again after it.
+The messages of a lite topic reach handlers in order. Say a pop brings m4, m5 and m6. Then m5 is
+offered only once m4 is acknowledged or a dead letter. If m4 is to be retried, m5 and m6 are given
+back, and the broker delivers them again after m4.
 """
 
 from collections import deque
@@ -21,7 +23,7 @@ from broker_trio.client.consume.queues.inbox import Taken
 from broker_trio.runtime.root_task import is_failure
 
 POLL_S: Final = 1.0
-SURPLUS_S: Final = 0.2  # a message that no task has wanted for so long is given back
+SURPLUS_S: Final = 0.2  # How long a surplus message is kept, at least, before it is given back.
 
 
 @final
@@ -37,24 +39,27 @@ class HeldLeases:
         self._sequences = LiteSequences()
         self._size = 0  # the bytes of all held messages
         self._wanted = 0  # the messages that tasks wait for
-        self._reserved = 0  # those of them that running pops will bring
+        self._reserved = 0  # The part of `_wanted` that pops in progress have asked for.
         self._demand = anyio.Event()
         self.is_closed = False
 
     def __len__(self) -> int:
-        """The requests to wait for before leaving."""
+        """Count pending lease updates and reserved messages. Leaving waits until this is 0."""
         return len(self._updates) + self._reserved
 
     # ---- demand
 
     def want(self, count: int) -> None:
-        """A task begins to wait for so many messages; with a negative count, it stops."""
+        """Record that a task waits for `count` messages. A negative count ends the wait."""
         self._wanted += count
         if count > 0:
             self._wake_pollers()
 
     def reserve(self, count: int) -> None:
-        """A pop that will not wait asks for so many messages; with a negative count, it ended."""
+        """Reserve `count` wanted messages for one pop, so that other pollers do not fetch them.
+
+        A negative count releases the reservation.
+        """
         self._reserved += count
         if count < 0:
             self._wake_pollers()
@@ -90,7 +95,11 @@ class HeldLeases:
         return len(self._leases) >= limits.messages or self._size >= limits.size
 
     def add(self, lease: HeldLease, *, matches: bool) -> None:
-        """Hold a popped message. It does not match if Apache's broker mistook its tag's hash."""
+        """Hold a popped message for a handler.
+
+        Apache's broker filters by the hash of a tag, so it can deliver a message with another tag.
+        Then `matches` is False, and the message is acknowledged without being handled.
+        """
         self._leases[lease] = None
         self._size += lease.held.message.size
         if not matches:
@@ -136,19 +145,19 @@ class HeldLeases:
         lease = taken.source
         assert isinstance(lease, HeldLease)
         if lease.action is not LeaseAction.RENEW:
-            return  # it was given back at the end
+            return  # `give_back` has already ended the lease.
         if self.is_closed or lease.dropped:
             self._end(lease, LeaseAction.GIVE_BACK)
         else:
             self._waiting.appendleft(lease)
 
     def wake_at(self) -> None:
-        """No message waits for a time here."""
+        """Return None: unlike `Inbox`, this class has no paused queue to wake up for."""
 
     # ---- outcomes
 
     def settle(self, lease: HeldLease, outcome: Outcome) -> None:
-        """Pass a handler's outcome on, unless the message was given back at the end."""
+        """Queue the request for a handler's outcome, unless `give_back` has ended the lease."""
         if lease.action is not LeaseAction.RENEW:
             return
         lease.delay_s = outcome.delay_s
@@ -162,9 +171,10 @@ class HeldLeases:
         elif outcome.error is None or is_failure(outcome.error):
             self._fail(lease)
         elif isinstance(outcome.error, SystemExit) and outcome.error.code:
-            self._fail(lease)  # given back uncounted, it would stop every process that gets it
+            # Count the attempt. Otherwise the message would stop every process that gets it.
+            self._fail(lease)
         else:
-            lease.is_interrupted = True  # it has failed only if the subscription outlives this
+            lease.is_interrupted = True  # `keep` fails it later, unless the subscription closes.
 
     def _fail(self, lease: HeldLease) -> None:
         knows_limit = lease.is_apache or self._options.retries_max is not None
@@ -172,7 +182,7 @@ class HeldLeases:
         self._end(lease, LeaseAction.DEAD_LETTER if is_spent else LeaseAction.RETRY)
 
     def _end(self, lease: HeldLease, action: LeaseAction) -> None:
-        """Have the broker told. The lease is held until it knows."""
+        """Queue the request that ends a lease. The lease stays held until that request is over."""
         lease.action = action
         lease.is_interrupted = False
         if action is LeaseAction.GIVE_BACK:
@@ -202,7 +212,7 @@ class HeldLeases:
 
     def _give_back_followers(self, lite_topic: str) -> None:
         for follower in self._sequences.remove_followers(lite_topic):
-            if follower.action is LeaseAction.RENEW:  # else it was given back at the end
+            if follower.action is LeaseAction.RENEW:  # Otherwise `give_back` has ended it.
                 self._end(follower, LeaseAction.GIVE_BACK)
 
     def _forget(self, lease: HeldLease) -> None:
@@ -211,7 +221,8 @@ class HeldLeases:
         self._size -= lease.held.message.size
         if was_full:
             self._wake_pollers()
-        if lease.action is LeaseAction.DEAD_LETTER:  # only now, so that dead letters keep the order
+        # Continue only after the request, so that dead letters are stored in order.
+        if lease.action is LeaseAction.DEAD_LETTER:
             self._continue_sequence(lease)
 
     # ---- time and leaving

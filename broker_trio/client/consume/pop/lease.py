@@ -1,4 +1,4 @@
-"""A popped message, and what its broker has to be told about it."""
+"""Describes the lease of a popped message, and the next request to send for it."""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -8,7 +8,7 @@ from broker_trio.client.consume.queues.process_queue import HeldMessage
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.pop.handles import PopHandle
 
-INVISIBLE_MAX_S: Final = 86_400.0  # brokers cut longer times
+INVISIBLE_MAX_S: Final = 86_400.0  # Brokers shorten longer leases to this.
 
 
 class LeaseAction(Enum):

@@ -3,8 +3,9 @@
     commit where a new group begins ─▶ wait for an idle task ─▶ pop ─┐
                                                  ▲───────────────────┘
 
-While a broker has a backlog, its pops do not wait, and reserve the idle tasks that they pop for.
-A pop that waits reserves none, or an empty topic would keep them from all others.
+While a broker has a backlog, its pops return at once. Such a pop reserves the idle tasks that it
+fetches for, so that other pollers do not fetch for them too. A long poll reserves none, because an
+empty topic would then starve all other topics.
 """
 
 from collections.abc import Sequence
@@ -35,7 +36,7 @@ SET_IS_GONE: Final = (
 
 @final
 class Pollers:
-    """The pollers of one member. Each is named by a queue with the id -1: all of one broker."""
+    """The pollers of one member, each keyed by topic, broker and the queue id `ANY_QUEUE`."""
 
     def __init__(
         self,
@@ -130,7 +131,8 @@ class Pollers:
             leases.reserve(-reserved)
         wanted = options.filters.get(source.topic, EVERYTHING)
         for lease in popped.leases:
-            # Our broker compares the tags itself. It repeats what an earlier filter has accepted.
+            # Do not filter again behind our broker. It compares the tags exactly, and a redelivery
+            # that matched the group's previous filter must still be handled.
             matches = not lease.is_apache or bool(wanted.only([lease.held.message]))
             leases.add(lease, matches=matches)
         if popped.leases:

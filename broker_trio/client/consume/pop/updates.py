@@ -1,4 +1,4 @@
-"""Tells brokers what became of leases, and repeats it through a failover.
+"""Sends acks, renewals and other lease updates to brokers, and retries them through a failover.
 
 Each broker has at most one task, which sends in rounds: all acks in one request, the other actions
 side by side. So a silent broker delays no other, and a lease has one request at a time, which
@@ -20,7 +20,8 @@ from broker_trio.model.codes import ResponseCode
 
 ROUND_MAX: Final = 256
 PAUSE_MAX_S: Final = 1.0
-GIVE_UP_S: Final = 60.0  # after a lease has expired; until then a late ack may still spare a repeat
+# How long after a lease's expiry its update is retried. A late ack may still prevent a redelivery.
+GIVE_UP_S: Final = 60.0
 
 
 @final
@@ -37,7 +38,7 @@ class LeaseUpdates:
         return sum(map(len, self._due.values()))
 
     def put(self, lease: HeldLease) -> None:
-        """Send the action that the lease has when its turn comes."""
+        """Queue a request for the lease. `lease.action` is read when the request is sent."""
         session = self._member.session
         broker_name = lease.queue.broker_name
         if broker_name not in self._due and not session.is_closed:
@@ -95,7 +96,7 @@ class LeaseUpdates:
             self._member.changed()
 
     async def _send_action(self, action: LeaseAction, leases: Sequence[HeldLease]) -> None:
-        """Only acks come several at a time."""
+        """Send the request for `action`. Only an ack can have more than one lease."""
         if action is LeaseAction.FORGET:
             return
         first = leases[0]

@@ -29,7 +29,7 @@ from broker_trio.wire.headers.client import (
 )
 
 REPORT_S: Final = 2.0  # how long a handler waits for the broker's response
-SILENT_S: Final = 10.0  # how long a broker that gave none gets no further report
+SILENT_S: Final = 10.0  # After a failed report, how long that broker gets no reports of starts.
 NO_HISTORY: Final = ReportHandlingResponseHeader()
 CAUSE: Final = "the process died while it handled only this message"
 
@@ -60,16 +60,17 @@ class CrashGuard:
         self._source = source
         self._may_hand_out = may_hand_out
         self._discard = discard
-        self._started: dict[int, Taken] = {}  # by the id of `held`, until it ends
-        self._alone: Taken | None = None  # the last one for which it closed the gate
+        self._started: dict[int, Taken] = {}  # Messages whose start was reported, by `id(held)`.
+        self._alone: Taken | None = None  # The last suspect for which this guard closed the gate.
         self.waiting = 0  # messages in `admit`, which count against `concurrency`
         self._ending = 0  # reports of ends that are under way
         self._silent_until: dict[str, float] = {}  # by broker
 
     async def admit(self, batch: list[Taken]) -> list[Taken]:
-        """The messages that must be handed out now, without another `await`; maybe none.
+        """Return the messages of `batch` that may go to handlers now, which may be none.
 
-        The others go back to their source, also after a cancellation, or are discarded.
+        The caller must hand them out before its next `await`. The others are discarded or go back
+        to their source, even if this call is cancelled.
         """
         admitted: list[Taken] = []
         count = len(batch)
@@ -88,7 +89,7 @@ class CrashGuard:
         return admitted
 
     async def _choose(self, batch: list[Taken]) -> list[Taken]:
-        """The first messages of the batch. One that is discarded is removed from it."""
+        """Choose the leading messages that may run. Removes a discarded message from `batch`."""
         chosen: list[Taken] = []
         for taken in batch:
             history = await self._report_start(taken) if taken.held.is_repeat else NO_HISTORY
@@ -97,7 +98,8 @@ class CrashGuard:
                 continue
             if chosen:
                 break  # the suspect begins the next batch
-            # Crashes are attempts only of the message at fault. With pop the broker counts them.
+            # A crash counts as an attempt only if the message ran alone. In mode pop, the broker
+            # does that counting.
             if history.crashed_alone and isinstance(taken.source, ProcessQueue):
                 taken.held.failed = max(taken.held.failed, history.crashes)
             if (outcome := self._judge(taken, history)) is not None:
@@ -111,7 +113,7 @@ class CrashGuard:
         return chosen if all(map(self._may_hand_out, chosen)) else []
 
     def _judge(self, taken: Taken, history: ReportHandlingResponseHeader) -> Outcome | None:
-        """The outcome of a suspect that must not run again."""
+        """Return the outcome for a suspect that must not run again, or None if it may run."""
         if history.is_dead_letter:
             return Outcome(Verdict.ACKNOWLEDGED)
         options = self._member.options
@@ -119,7 +121,7 @@ class CrashGuard:
         attempts = message.reconsume_times + taken.held.failed
         is_spent = options.spent(attempts)
         if options.retries_max is None:
-            # An ordered message may fail without end, but it may not kill its process without end.
+            # By default an ordered message is retried for ever, but its crashes are limited.
             counted = history.crashes if options.ordered else attempts
             is_spent = counted > history.retries_max
         if not (history.crashed_alone and is_spent):
@@ -149,7 +151,7 @@ class CrashGuard:
     # ---- ends
 
     def end(self, held: HeldMessage, error: BaseException | None = None) -> None:
-        """No handler has the message any more. `sys.exit` in a handler counts as a crash."""
+        """Report that a repeat's handler has ended. After `sys.exit`, it counts as a crash."""
         taken = self._started.pop(id(held), None)
         session = self._member.session
         if taken is None:
@@ -161,7 +163,7 @@ class CrashGuard:
         session.start_soon(self._report_end, taken)
 
     async def end_all(self) -> None:
-        """Before leaving: a handler that outlasts its subscription is no crash."""
+        """Report all ends before leaving, so that handlers still running count as no crash."""
         for taken in list(self._started.values()):
             self.end(taken.held)
         while self._ending:
@@ -171,7 +173,7 @@ class CrashGuard:
         self._gate.release(self._alone)
 
     async def _report_end(self, taken: Taken) -> None:
-        """The gate opens only afterwards, or the next crash would count against this message."""
+        """Report an end, then open the gate, so that no later crash is blamed on this message."""
         try:
             await self._report(taken, has_ended=True)
         finally:

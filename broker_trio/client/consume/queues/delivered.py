@@ -71,10 +71,10 @@ class HandledInBlock(Protocol[Result]):
     __slots__ = ()
 
     def enter(self) -> None:
-        """Begin to handle it. Raises `MessageSettled` the second time."""
+        """Mark the start of handling. Raises `MessageSettled` if called twice."""
 
     def leave(self, error: BaseException | None) -> Result:
-        """End to handle it, with the handler's exception; the result is for `settle`."""
+        """Mark the end of handling, with any exception. Pass the result to `settle`."""
 
     def settle(self, outcome: Result) -> bool:
         """Apply the outcome, on the event loop; returns whether to drop the exception."""
@@ -103,9 +103,9 @@ Span = Callable[["Delivered"], AbstractContextManager[None]]
 class Delivered(Received, HandledInBlock[Outcome]):
     """A message for a handler. Settle it once: by `async with`, or by `ack`, `retry` or `reject`.
 
-    Inside of the block these three take effect when it ends, with or without an exception. Without
-    a block they take effect at once, and belong on the event loop. Afterwards they raise
-    `MessageSettled`. The fields can be read at any time.
+    Inside the block, these three methods take effect when the block ends, with or without an
+    exception. Without a block they take effect at once, and must be called on the event loop. Once
+    the message is settled they raise `MessageSettled`. The fields can be read at any time.
     """
 
     __slots__ = (
@@ -121,7 +121,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
         span: Span | None = None,
         thread: int | None = None,
     ) -> None:
-        """`thread`: the event loop's, the only one that may call `settle`."""
+        """`thread` is the id of the event loop's thread, the only one that may call `settle`."""
         super().__init__(held.message, source.queue.broker_name, failed=held.failed)
         self.source = source
         self.held = held
@@ -134,7 +134,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
         self._left = False
         self.chosen: Outcome | None = None
         self.extension_s: float | None = None
-        self.schedule: RetrySchedule | None = None  # of its handler, instead of the subscription's
+        self.schedule: RetrySchedule | None = None  # Overrides the subscription's `retry_delay`.
 
     @property
     def revoked(self) -> bool:
@@ -144,7 +144,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
     # ---- verdicts
 
     def ack(self) -> None:
-        """Acknowledge it: the next commit may pass it."""
+        """Acknowledge the message, so that the group's committed offset can move past it."""
         if not self._entered and not self._is_on_loop():
             raise ClientError(
                 "ack() without a block belongs on the event loop: from a thread use "
@@ -153,15 +153,14 @@ class Delivered(Received, HandledInBlock[Outcome]):
         self._choose(PLAIN_ACK)
 
     def reject(self, cause: str = "") -> None:
-        """Make it a dead letter, which keeps at most 200 characters of `cause`."""
+        """Make the message a dead letter, which keeps at most 200 characters of `cause`."""
         cause = read_text("cause", cause)
         self._choose(Outcome(Verdict.REJECTED, cause=cause))
 
     def retry(self, delay: Delay | None = None, cause: str = "") -> None:
-        """Have it redelivered.
+        """Have the message redelivered after `delay`, from 0 to a day.
 
-        `delay` is from 0 to a day; None means by the option `retry_delay`, or else longer with each
-        attempt. Raises `UnsupportedDelay`.
+        Without `delay`, the option `retry_delay` decides. Raises `UnsupportedDelay`.
         """
         cause = read_text("cause", cause)
         outcome = Outcome(Verdict.RETRY, cause=cause)
@@ -181,7 +180,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
         self._choose(Outcome(Verdict.RETRY, is_suspension=True).delayed(retry_seconds(delay)))
 
     def extend(self, seconds: float) -> None:
-        """Let its handler run for at least so many more seconds, beyond `handle_timeout_s`.
+        """Give the handler at least `seconds` more from now, even beyond `handle_timeout_s`.
 
         For mode "pop" and lite topics. Any thread may call it, any number of times; it does not
         wait.

@@ -1,4 +1,4 @@
-"""Lets one message be the only one in the handlers of a client, across all its subscriptions."""
+"""Lets `CrashGuard` run one message alone, by pausing all subscriptions of a client."""
 
 from collections.abc import Sized
 from typing import final

@@ -3,10 +3,10 @@
     former member   stop handing out ─▶ wait for handlers ─▶ commit ─▶ unlock
     next member     ask for the lock … ask again ──────────────────────▶ granted ─▶ read the offset
 
-These are the brokers' queue locks, but unlike an ordered consumer a member never depends on them.
-It goes on without a lock after an error, when it is the only member, or when the former member has
-had its time. Our brokers end the locks of a member that has vanished, so a crash stalls no queue.
-At Apache's and those before 0.9.0, the members that saw it vanish release them.
+A handover uses the brokers' queue locks, but unlike an ordered consumer it does not depend on them.
+A member continues without the lock after an error, when it is the only member, or after a timeout.
+Our brokers release the locks of a member that has vanished, so a crash stalls no queue. Apache's
+brokers and ours before 0.9.0 do not, so the remaining members release those locks.
 """
 
 from collections.abc import Iterable
@@ -36,7 +36,10 @@ class QueueHandover:
         self._vanished: dict[str, set[MessageQueue]] = {}  # by client id: what it may have locked
 
     async def take(self, queue: MessageQueue) -> None:
-        """Wait until the queue's former member has committed, or has had the time for it."""
+        """Wait for the queue's lock, which its former member releases after committing.
+
+        Gives up after `drain_s`, `leave_timeout_s` and `MARGIN_S` together.
+        """
         member = self._member
         backoff = Backoff(self._member.session, ASK_AGAIN_MAX_S)
         limit_s = member.options.drain_s + member.session.options.leave_timeout_s + MARGIN_S
@@ -65,7 +68,7 @@ class QueueHandover:
         self._members[topic] = frozenset(members)
 
     async def release_vanished(self) -> None:
-        """Unlock in the name of members that are gone. A broker ignores it for others' locks."""
+        """Release the locks of vanished members. Brokers keep locks that another member holds."""
         member = self._member
         vanished = self._vanished
         self._vanished = {}

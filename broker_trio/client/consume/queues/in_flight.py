@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from broker_trio.wire.records.traces import TraceStep
 
 POLL_S: Final = 1.0
-YIELD_EVERY: Final = 16  # messages that are handed out at once before other tasks get a turn
+YIELD_EVERY: Final = 16  # Every 16th call of `next` lets other tasks run.
 UNENTERED_S: Final = 30.0
 CANCELLED_MAX: Final = 64  # cancellations that wait to be logged
 STILL_RUNS: Final = (
@@ -125,11 +125,11 @@ class InFlightMessages:
         raise StopAsyncIteration
 
     async def next_batch(self, size: int, wait_s: float) -> list[Delivered]:
-        """From one to `size` messages: those that arrive within `wait_s` after the first one.
+        """Return 1 to `size` messages: those that arrive within `wait_s` after the first one.
 
-        It does not wait longer than for `size` messages, nor when a queue is full, because no more
-        would come before these are settled. A batch has no tracing span, because each message may
-        belong to another trace. Raises `StopAsyncIteration` once closed.
+        Returns early once there are `size` messages, or when the prefetch limit stops further ones
+        from arriving. A batch has no tracing span, because each message may belong to another
+        trace. Raises `StopAsyncIteration` once closed.
         """
         await anyio.lowlevel.checkpoint()
         member = self._member
@@ -165,7 +165,7 @@ class InFlightMessages:
             self._leases.want(-count)
 
     async def _take_batch(self, size: int) -> list[Delivered]:
-        """Take those that are there. A cancelled task has taken none."""
+        """Hand out up to `size` messages that are already fetched. Cancellation loses none."""
         if self.paused or self._closed:
             return []
         batch: list[Taken] = []
@@ -180,7 +180,7 @@ class InFlightMessages:
         return found
 
     def _may_hand_out(self, taken: Taken) -> bool:
-        """Whether all is still as when the message was taken."""
+        """Whether a taken message is still ours, and the subscription is open and not paused."""
         source = taken.source
         if source.dropped or (isinstance(source, ProcessQueue) and source.sealed):
             return False
@@ -293,7 +293,7 @@ class InFlightMessages:
             self._member.changed()
 
     def _has_used_up_retries(self, message: Delivered, outcome: Outcome) -> bool:
-        """Without `retries_max` only the broker knows the limit."""
+        """Whether this was the last attempt. Without `retries_max`, only the broker knows."""
         options = self._member.options
         if options.retries_max is None or options.broadcast or message.revoked:
             return False
@@ -341,7 +341,7 @@ class InFlightMessages:
             self._returns.put(Return(source, held, level, outcome.cause, outcome.delay_s))
 
     def _resolve_sent_back(self, source: ProcessQueue, offset: int) -> None:
-        """A broker has stored the failed message."""
+        """Resolve a failed message, now that a broker has stored it."""
         source.resolve(offset)
         self._wake_after_change(source)
         self._member.changed()
@@ -377,7 +377,8 @@ class InFlightMessages:
     def _give_up_overdue(self, now: float) -> None:
         limit_s = self._member.options.handle_timeout_s
         for message in self._handed_out.values():
-            if message.extension_s is not None:  # applied here, since a thread has no clock of ours
+            # Applied here, because `extend` may run in a thread, without the event loop's clock.
+            if message.extension_s is not None:
                 seconds = message.extension_s
                 message.extension_s = None
                 message.held.since = max(message.held.since, now + seconds - limit_s)
@@ -411,14 +412,14 @@ class InFlightMessages:
         self._gate.notify()
 
     async def report_ends(self) -> None:
-        """Tell the brokers that the handlers which still run are no crash."""
+        """Report running handlers as ended, so that the brokers do not count them as crashes."""
         await self._guard.end_all()
 
     def join_gate(self) -> None:
         self._gate.watch(self._handed_out)
 
     def leave_gate(self) -> None:
-        """The client's other subscriptions no longer wait for this one's handlers."""
+        """Stop the client's other subscriptions from waiting for this one's handlers."""
         self._gate.forget(self._handed_out)
         self._guard.open_gate()
 

@@ -39,7 +39,7 @@ class Inbox:
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
-        self.parts = 0  # queues of this member, with those that have no offset yet
+        self.parts = 0  # The member's queues, including those that have no offset yet.
         self._queues: dict[MessageQueue, ProcessQueue] = {}
         self._line: deque[ProcessQueue] = deque()
         self._in_line: set[int] = set()

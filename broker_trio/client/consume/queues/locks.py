@@ -4,9 +4,9 @@
                      │  renewed every 20 s                         and forget it when they restart
                      └─ not granted any more, or no response for 30 s ──▶ lost
 
-The time counts from the *request*, so that two members never consider one lock their own. A queue
-whose lock is lost is given up with its fetched messages: its next member begins at the committed
-offset.
+The 30 s count from the *request*, not the response, so the lock expires here before it does at the
+broker. A queue whose lock is lost is given up with its fetched messages, and its next member begins
+at the committed offset.
 """
 
 from collections.abc import Iterable
@@ -26,20 +26,20 @@ class LockTable:
         self._asked: dict[MessageQueue, float] = {}
 
     def granted(self, queues: Iterable[MessageQueue], asked: float) -> None:
-        """The broker granted the locks; `asked` is when the request was sent."""
+        """Record locks that the broker has granted. `asked` is when the request was sent."""
         for queue in queues:
             self._asked[queue] = max(asked, self._asked.get(queue, asked))
 
     def renewed(self, queues: Iterable[MessageQueue], asked: float) -> None:
-        """The same, without locks that were released meanwhile."""
+        """Like `granted`, but ignore locks that were released while the request was in flight."""
         self.granted([queue for queue in queues if queue in self._asked], asked)
 
     def denied(self, queues: Iterable[MessageQueue]) -> list[MessageQueue]:
-        """Another member has these locks; returns those that this one held until now."""
+        """Forget locks that another member holds; return those that we held until now."""
         return [queue for queue in queues if self._asked.pop(queue, None) is not None]
 
     def forget(self, queue: MessageQueue) -> None:
-        """The lock was released."""
+        """Forget a lock that is being released."""
         self._asked.pop(queue, None)
 
     def holds(self, queue: MessageQueue, now: float) -> bool:

@@ -26,7 +26,7 @@ from broker_trio.client.errors import ClientError
 from broker_trio.model.names import is_retry
 from broker_trio.model.route import MessageQueue
 
-CLOCKS_DIFFER_MS: Final = 10_000  # to read a message twice is better than to miss one
+CLOCKS_DIFFER_MS: Final = 10_000  # Allowance for clock skew: better an extra message than a gap.
 
 
 @final
@@ -36,9 +36,10 @@ class MemberOffsets:
     def __init__(self, member: Membership) -> None:
         self._member = member
         self.known: dict[MessageQueue, int] = {}
-        self.pulled_before: dict[MessageQueue, int] = {}  # by the group, when this member began
-        self._failed: set[MessageQueue] = set()  # whose failure was reported
-        self._starting: set[MessageQueue] = set()  # whose first commit has not succeeded yet
+        # How far the group had pulled each queue when this member took it over.
+        self.pulled_before: dict[MessageQueue, int] = {}
+        self._failed: set[MessageQueue] = set()  # Queues whose failed commit was reported.
+        self._starting: set[MessageQueue] = set()  # Queues whose first commit is still due.
         self._joined_ms = member.session.wall_ms()
 
     # ---- beginning
@@ -58,10 +59,12 @@ class MemberOffsets:
         offset = position.committed
         if offset is None or offset < 0:
             offset = await self._start(queue, late=late)
-            if not isinstance(member.options.start, Mapping):  # it names the offsets on purpose
+            if not isinstance(member.options.start, Mapping):  # Explicit offsets may skip messages.
                 offset = position.limit(offset)
             self._starting.add(queue)
-        if queue in self._starting:  # The broker also reports a start that it could not confirm.
+        # Repeat a failed first commit even if the broker now reports that offset: the broker also
+        # reports an offset that it could not confirm.
+        if queue in self._starting:
             await member.calls.commit(address, queue, offset)
             self._starting.discard(queue)
         self.known[queue] = offset
@@ -102,7 +105,7 @@ class MemberOffsets:
     # ---- committing
 
     def noted(self, queue: MessageQueue, offset: int) -> None:
-        """A pull has committed this offset."""
+        """Record an offset that was committed as part of a pull."""
         self.known[queue] = offset
 
     def doubt(self, queue: MessageQueue) -> None:
@@ -111,7 +114,7 @@ class MemberOffsets:
             self.known.pop(queue, None)
 
     async def commit(self, held: ProcessQueue) -> bool:
-        """Commit the queue's offset unless the broker has it; returns whether it has it now."""
+        """Commit the queue's offset if it has changed. Returns False if the commit fails."""
         member = self._member
         queue = held.queue
         offset = held.commit_offset
@@ -132,7 +135,7 @@ class MemberOffsets:
     async def commit_all(self) -> None:
         """Commit the offsets of all queues.
 
-        A broker that does not respond gets a single request.
+        After one commit fails, the other queues of that broker are skipped.
         """
         brokers: dict[str, list[ProcessQueue]] = {}
         for held in self._member.inbox:

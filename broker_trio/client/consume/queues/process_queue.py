@@ -9,8 +9,9 @@ or stored by the broker for a retry. A failed message is *returning* until the b
 resolved messages are removed; `commit_offset` is that of the first one left, or `next_offset`.
 
 There is no I/O and no clock: `now` is an argument, in seconds. `Limits` bounds the messages, their
-bytes, and the span between the oldest unresolved message and the next pull. Without the last one, a
-handler that hangs would let the messages behind it, which a crash repeats, grow for ever.
+bytes, and the span between the oldest unresolved message and the next pull. The span matters when a
+handler hangs: the committed offset then stands still, and a crash would redeliver everything
+handled since.
 """
 
 from collections import deque
@@ -37,7 +38,7 @@ class Limits(NamedTuple):
     span: int = 2_000
 
     def shared(self, queues: int) -> "Limits":
-        """An equal part for each of so many queues, but at least one message."""
+        """Divide the limits equally among `queues` queues, with at least one message for each."""
         parts = max(queues, 1)
         return Limits(max(self.messages // parts, 1), max(self.size // parts, 1), self.span)
 
@@ -168,7 +169,7 @@ class ProcessQueue:
         return held
 
     def put_back(self, offset: int, resume: float) -> bool:
-        """Let a failed message wait again, before all others, but not before `resume`."""
+        """Put a failed message back at the front. An ordered queue pauses until `resume`."""
         held = self._held.get(offset)
         if held is None or held.stage is not Stage.HANDED:
             return False

@@ -26,8 +26,8 @@ from broker_trio.client.consumer_events import OffsetMoved, PullFailed, PullReco
 from broker_trio.client.errors import ClientError
 from broker_trio.model.route import MASTER_ID, MessageQueue
 
-QUICK_S: Final = 0.05  # an empty response that came sooner: the broker did not wait for a message
-IDLE_S: Final = 0.5  # the pause after it
+QUICK_S: Final = 0.05  # A faster empty response means that the broker did not long-poll.
+IDLE_S: Final = 0.5  # The pause after such a response, to avoid a busy loop.
 DENIED_S: Final = 1.0  # between two attempts to lock a queue that another member has
 FULL_S: Final = 3.0  # between two checks for a reset, while a queue has no room
 
@@ -74,7 +74,11 @@ class QueuePuller:
     # ---- before the first pull
 
     async def _lock(self) -> None:
-        """Wait for the lock. A dead member's lasts a minute, and a new group starts meanwhile."""
+        """Wait for the queue's lock.
+
+        A dead member's lock can last a minute. A new group commits its starting offset during that
+        wait, so that it skips no message sent in the meantime.
+        """
         member = self._member
         has_offset = False
         while True:
@@ -143,7 +147,10 @@ class QueuePuller:
             await self._accept_messages(held, pulled, asked)
 
     async def _follow_reset(self, held: ProcessQueue) -> None:
-        """Pull once if the broker has an offset that this member did not commit."""
+        """Detect an offset reset while the queue is full.
+
+        If the broker has an offset that this member did not commit, pull once to get the reset.
+        """
         member = self._member
         try:
             address = await member.address(self.queue)
@@ -161,7 +168,7 @@ class QueuePuller:
             await self._move_to_offset(held, pulled.next_offset)
 
     def poke(self, held: ProcessQueue) -> None:
-        """A message of the queue was settled: there may be room again."""
+        """Wake the puller if settling a message has made room for another pull."""
         if self._room is not None and self._member.inbox.has_room(held):
             self._room.set()
             self._room = None
@@ -196,18 +203,20 @@ class QueuePuller:
             await anyio.sleep(IDLE_S)
 
     async def _move_to_offset(self, held: ProcessQueue, offset: int) -> None:
-        """Go on at an offset that the queue has, without the messages that no handler has yet."""
+        """Continue at the offset that the broker named, and drop the prefetched messages."""
         member = self._member
         if member.options.broadcast and offset < held.next_offset:
             offset = min(offset, held.commit_offset)  # No broker knows what is still unhandled.
-        # A reset to the next offset to pull still passes the messages that no handler has yet.
+        # Even a reset to `next_offset` is a move, because it skips the prefetched messages.
         before = held.commit_offset if offset == held.next_offset else held.next_offset
         if offset != before:
             member.emit(OffsetMoved(member.group, self.queue, before, offset))
         held.drop()
         self._offsets.doubt(self.queue)
         member.changed()
-        if held.ordered:  # It stays in the inbox meanwhile, so that a diagnosis finds its holder.
+        # The queue stays in the inbox while its handler finishes, so that a diagnosis can see which
+        # member holds it.
+        if held.ordered:
             await member.settled(held, member.options.handle_timeout_s)
         if member.inbox.get(self.queue) is held:
             member.inbox.remove(self.queue)
@@ -228,6 +237,6 @@ class QueuePuller:
         self._backoff.reset()
         if self._failing:
             self._failing = False
-            self._offsets.doubt(self.queue)  # a broker that was killed may have lost the newest
+            self._offsets.doubt(self.queue)  # A killed broker may have lost the last commit.
             self._member.refusals.pop(self.queue.topic, None)
             self._member.emit(PullRecovered(self._member.group, self.queue))

@@ -27,7 +27,7 @@ def retry_seconds(delay: Delay) -> float:
 
 
 def level_covering(seconds: float) -> int:
-    """The first delay level that is at least so long, or the last one."""
+    """Return the first delay level that waits at least `seconds`, or else the highest level."""
     return min(bisect_left(DELAY_LEVELS_S, seconds) + 1, len(DELAY_LEVELS_S))
 
 
@@ -41,7 +41,7 @@ class ExponentialBackoff:
     maximum: Delay = 600.0
     """The longest delay, at most a day."""
     factor: float = 2.0
-    """Each delay is so many times the one before it."""
+    """The ratio of each delay to the previous one: 2 doubles the delay with each attempt."""
     jitter: float = 0.5
     """Up to this part of each delay is taken off at random, so that messages which failed together
     do not come back together. From 0, for none, to 1."""

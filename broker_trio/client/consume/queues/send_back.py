@@ -102,7 +102,10 @@ class Returns:
                 self._resolved(one.source, one.held.message.queue_offset)
 
     async def _retry_send_back(self, one: Return, backoff: Backoff) -> bool:
-        """Returns False if the queue went to another member, which gets the message as well."""
+        """Retry until a broker has stored the message, and return True.
+
+        Returns False if the queue is given up first. Its next member then gets the message.
+        """
         while not one.source.dropped:
             if await self._give(one):
                 return True
@@ -114,11 +117,12 @@ class Returns:
         member = self._member
         message = one.held.message
         broker = one.source.queue.broker_name
-        # A plain send cannot ask for a dead letter. Apache's and older brokers always make one of
-        # it while the group holds locks, even those of a handover.
+        # The fallback, a plain send to the retry topic, cannot request a dead letter. It is also
+        # unsafe with `handover`: while a group holds queue locks, Apache's brokers and our older
+        # ones turn every such send into a dead letter.
         may_send = one.level != REJECT and not member.options.hands_over
         if may_send and anyio.current_time() < self._silent.get(broker, 0.0):
-            return await self._send_instead(one)  # one timeout is enough for all messages
+            return await self._send_instead(one)  # Do not wait for another timeout.
         try:
             address = await member.session.broker_address(broker)
             await member.calls.send_back(
