@@ -1,4 +1,4 @@
-"""Replaces the loops over the messages of a read by compiled ones, where those were built.
+"""Replaces hot Python loops with their C versions, if the optional C module is built.
 
 A function marked `@compiled()` is the reference, and runs wherever the C module is missing. The C
 function of the same name gives the same result. It decides nothing: rights, limits and roles are
@@ -16,7 +16,7 @@ from zlib import crc32
 
 MODULE: Final = "_broker_trio_native"
 SWITCH: Final = "BROKER_TRIO_NATIVE"
-CROSS: Final = "BROKER_TRIO_NATIVE_CPU"  # one of CPUS: Zig compiles the module for Linux on it
+CROSS: Final = "BROKER_TRIO_NATIVE_CPU"  # Set it to one of CPUS to cross-compile with Zig.
 CPUS: Final = ("x86_64", "aarch64")
 
 F = TypeVar("F", bound=Callable[..., Any])

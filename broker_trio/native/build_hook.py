@@ -48,7 +48,7 @@ def baseline_flags() -> list[str]:
 
 
 def build(name: str, digest: int, directory: str) -> Path:
-    """Compile for Python's stable ABI. Equal sources give equal bytes, wherever they lie."""
+    """Compile for Python's stable ABI. The output does not depend on the sources' directory."""
     sources = sorted(path.name for path in HERE.glob("*.c"))
     flags = [*FLAGS, f"-DSOURCES={digest}", *baseline_flags()]
     extension = Extension(name, sources, extra_compile_args=flags, py_limited_api=True)
@@ -63,7 +63,10 @@ def build(name: str, digest: int, directory: str) -> Path:
 
 
 def cross_build(name: str, digest: int, directory: str, cpu: str) -> Path:
-    """Compile for Linux on a CPU, on any system. Only pyconfig.h describes this machine."""
+    """Cross-compile with Zig for Linux on `cpu`.
+
+    The local Python's headers are used, except pyconfig.h, which describes the build machine.
+    """
     headers = Path(directory, "include")
     file = Path(directory, f"{name}.abi3.so")
     shutil.copytree(sysconfig.get_path("include"), headers)

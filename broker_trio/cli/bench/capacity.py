@@ -139,7 +139,8 @@ def capacity(
         confirmation.print_result(report.plan_tree(plan), None, report.describe_plan(plan))
         return
     results = measure(plan, rate, plot_path, confirmation)
-    # A cluster has proxies by default, so they fail the command only for those who ask about them.
+    # A proxy that could not be measured fails the command only with --proxy or --rate, because
+    # clusters have proxies by default, even where nobody uses them.
     failed = [one.name for one in results if one.sizing is None or one.measurement.problem]
     if failed and (proxies or rate):
         raise Failure(f"the measurement has failed for proxy {', '.join(failed)}")
@@ -148,7 +149,7 @@ def capacity(
 def measure(
     plan: CapacityPlan, rate: int | None, plot_path: Path | None, confirmation: Confirmation
 ) -> list[ProxyCapacity]:
-    """Print what was measured, also if the run fails or is interrupted. Return the proxies."""
+    """Run the plan, print the results even if it fails, and return the proxies' results."""
     p99_ms_max = plan.options.p99_ms_max
 
     def show_step(pair: str, step: LoadStep) -> None:
@@ -191,7 +192,7 @@ def measure(
 
 
 async def run_until_signal(running: CapacityRun, cluster: Cluster) -> None:
-    """Further signals are ignored, so that none can interrupt the clean-up."""
+    """Run until done or signalled. Later signals are ignored, so that the clean-up finishes."""
     was_interrupted = False
     with signals_heeded() as signals:
         async with trio.open_nursery() as nursery:

@@ -4,8 +4,9 @@
     consume   subscribe from the first message on ─▶ meter, until it has caught up
     e2e       produce, and subscribe in the same process: from due to delivered, on one clock
 
-A pace catches up after a stall: messages that were due keep their turns, so that their latencies
-include the wait. Loads get their functions for sending as arguments, so that tests pass their own.
+With a rate, the *pace* gives each message a time at which it is *due*. After a stall, late messages
+keep their due times, so that their latencies include the wait. A load takes its send function as an
+argument, so that tests can pass their own.
 """
 
 from collections.abc import Awaitable, Callable
@@ -20,10 +21,10 @@ from broker_trio.client.errors import ClientError, InvalidArgument
 from broker_trio.ops.causes import cause_of
 from broker_trio.ops.pace import Pace
 
-FAILED_PAUSE_S: Final = 0.05  # without a pace: a task whose send failed waits a little
-IDLE_S: Final = 2.0  # a consumer that got nothing for so long is caught up
+FAILED_PAUSE_S: Final = 0.05  # The pause after a failed send, if the rate is unlimited.
+IDLE_S: Final = 2.0  # A consumer counts as caught up after this time without a message.
 SETTLE_S: Final = 5.0  # how long deliveries are waited for after the last send
-STAMP_BYTES: Final = 64  # what an e2e body needs
+STAMP_BYTES: Final = 64  # The smallest e2e body, which has room for a `Stamp`.
 FOREVER_S: Final = 365 * 86_400.0
 
 Send = Callable[[bytes], Awaitable[None]]
@@ -53,9 +54,9 @@ class Stamp(NamedTuple):
 
 
 def stamped(stamp: Stamp, size: int) -> bytes:
-    """A body with a stamp, `size` bytes or as many as that takes.
+    """Build a body that begins with the stamp, padded to `size` bytes.
 
-    The times are exact: rounded down, the first message would be due before the measurement.
+    The times are not rounded, or the first message could seem due before the measurement began.
     """
     return f"{stamp.run} {stamp.sent!r} {stamp.due!r} ".encode().ljust(size, b".")
 
@@ -73,7 +74,7 @@ def stamp_of(body: bytes, run: str) -> Stamp | None:
 
 @final
 class Producing:
-    """A load of sends. `body` makes each one: it gets when it is sent and when it was due."""
+    """Sends messages according to a plan. `body(sent, due)` builds each message's body."""
 
     def __init__(
         self, send: Send, plan: LoadPlan, meter: Meter, body: Callable[[float, float], bytes]
@@ -176,14 +177,14 @@ class Delivering:
     """Counts the arrivals of an e2e load, by the stamps in its messages."""
 
     def __init__(self, run: str, meter: Meter) -> None:
-        self.delivered = 0  # with those of the warm-up
+        self.delivered = 0  # Includes the warm-up.
         self._run = run
         self._meter = meter
         self._expected: int | None = None
         self._settled = trio.Event()
 
     def arrived(self, body: bytes) -> None:
-        """Count a message at the time it was due: slow ones of the last second are included."""
+        """Count a delivery under its due time, so that one arriving after the end still counts."""
         stamp = stamp_of(body, self._run)
         if stamp is None:
             return
@@ -194,7 +195,7 @@ class Delivering:
             self._settled.set()
 
     async def settle(self, expected: int) -> None:
-        """Wait until so many have arrived, at most SETTLE_S."""
+        """Wait until `expected` messages have arrived, for at most `SETTLE_S`."""
         self._expected = expected
         if self.delivered < expected:
             with trio.move_on_after(SETTLE_S):

@@ -3,8 +3,9 @@
         begin      warm-up ends                                 end
           │  not counted │ slot │ slot │ slot │ …  each 0.25 s   │
 
-A message counts if it ends after the warm-up and before the end. The number of slots is bounded:
-when there are too many, two become one and stand for twice the time.
+A message counts if it completes after the warm-up and before the end. A *slot* counts the messages
+of one interval, for the chart of rates. At `SLOTS_MAX` slots, neighbours are merged and the
+interval doubles.
 """
 
 from collections import Counter
@@ -78,7 +79,7 @@ class Meter:
         return max(min(now, self.ended or now) - self.measured_from, 0.0)
 
     def rate(self, now: float) -> float:
-        """Messages a second over all of it."""
+        """The average rate of the measurement so far, in messages a second."""
         seconds = self.seconds(now)
         return self.messages / seconds if seconds else 0.0
 
@@ -90,7 +91,7 @@ class Meter:
 
 
 def halved(slots: list[int]) -> list[int]:
-    """Add each two neighbours."""
+    """Merge neighbouring slots: [1, 2, 3, 4] becomes [3, 7]."""
     return [sum(slots[at : at + 2]) for at in range(0, len(slots), 2)]
 
 

@@ -33,7 +33,9 @@ SENDS_PREPARED: Final = 64  # Each producer cycles through these, which have dif
 PULLED_MAX: Final = 32
 HOLD_MS: Final = 15_000
 TICK_S: Final = 0.005
-BACKLOG_S: Final = 1.0  # A step is cut short when the waiting sends exceed this time's worth.
+# A step is cut short if its backlog exceeds this many seconds of sends, or twice the latency limit
+# if that is longer.
+BACKLOG_S: Final = 1.0
 BACKLOG_BYTES_MAX: Final = 64 << 20
 CONNECT_S: Final = 10.0
 DRAIN_S: Final = 10.0
@@ -76,7 +78,10 @@ class StepMeter:
         self.was_cut_short |= in_flight > self._backlog_max or late_s > self._backlog_s
 
     async def measure_own_lag(self) -> None:
-        """A timer shows this process's own delays, whereas a write may also wait for the server."""
+        """Measure the lag of the load generator's own event loop, until cancelled.
+
+        This uses a timer, because a late write may have waited for the server instead.
+        """
         while True:
             due = trio.current_time() + TICK_S
             await trio.sleep_until(due)

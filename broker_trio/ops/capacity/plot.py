@@ -108,7 +108,7 @@ class CapacityPanel:
             yield draw_text(x, TOP - 6, f"plan with {planned:,}", "middle", "plan")
 
     def _draw_steps(self) -> Iterator[str]:
-        """The lines go through the last step of each rate. Every step has a dot."""
+        """Draw a dot for every step, and lines through the last step of each rate."""
         last = {step.load.rate: step.load for step in self._steps}
         loads = [(self._compute_x(rate), last[rate]) for rate in sorted(last)]
         yield draw_line("p50", *((x, self._compute_y(load.p50_ms)) for x, load in loads))

@@ -75,7 +75,11 @@ class LoadClient:
         self._account = account
 
     def build_metadata(self) -> dict[str, str]:
-        """Clients give each call an id, whose decoding costs the proxy more than a known header."""
+        """Build a call's headers.
+
+        Each call gets a new id, as with real clients, because a new header costs the proxy more to
+        decode than a repeated one.
+        """
         call_id = {"x-mq-request-id": f"{next(self._call_ids):036x}"}
         return build_metadata(self._name, self._account, CALL_S) | call_id
 

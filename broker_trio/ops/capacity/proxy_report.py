@@ -18,7 +18,7 @@ from broker_trio.ops.capacity.verdict import Bottleneck
 class WorkerSizing:
     """What one step says about a proxy's workers. The names are keys of the JSON report."""
 
-    workers: int  # Those that it has now.
+    workers: int  # The proxy's current workers.
     cpu_us_per_message: int
     plan_with_per_worker: int
     is_extrapolated: bool

@@ -120,7 +120,7 @@ def has_hit_quota(before: MetricsReading, after: MetricsReading, name: str) -> b
 
 
 def list_buckets(cumulative: dict[str, float]) -> list[WeightedBucket]:
-    """Return each bucket with its own count. The endless one ends where it begins."""
+    """Convert cumulative buckets to separate counts. The +Inf bucket gets a width of 0."""
     buckets = []
     low = below = 0.0
     for high, count in sorted((float(bound), count) for bound, count in cumulative.items()):
@@ -131,7 +131,10 @@ def list_buckets(cumulative: dict[str, float]) -> list[WeightedBucket]:
 
 
 def find_tail_ms(buckets: Sequence[WeightedBucket], tail_weight: float) -> float:
-    """Return the duration above which so much weight lies, or 0 if all have less."""
+    """Estimate the duration above which `tail_weight` lies; 0 if the total weight is less.
+
+    For example, with 1 % of the total weight this is the p99.
+    """
     for low, high, weight in reversed(buckets):
         if weight > 0 and weight >= tail_weight:
             return round(1_000 * (high - (high - low) * tail_weight / weight), 1)

@@ -1,7 +1,7 @@
-"""Measures each pair and then each proxy, on a topic that exists only meanwhile.
+"""Measures each pair and then each proxy, on a temporary topic.
 
-One process could not saturate several pairs at once. A step begins only if it fits into the time
-and the bytes that are left, and the disks are watched while it runs.
+Pairs are measured one at a time, because one process could not saturate several. A step begins only
+if it fits into the remaining time and bytes, and the disks are watched while it runs.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -55,7 +55,7 @@ class StepLoad(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CapacityOptions:
-    """What is asked for. The time counts for each pair and proxy, and the bytes for each pair."""
+    """The user's options. `seconds_max` is per pair and per proxy, `bytes_max` per pair."""
 
     p99_ms_max: float
     size: int
@@ -163,7 +163,7 @@ class CapacityRun:
             measurement.ended_by = await self._search(pair.name, measurement, load, take_step)
 
     async def _measure_proxy(self, cluster: Cluster, proxy: LoadedProxy) -> None:
-        """Send through it to the fastest pair, which is the least likely to limit the rate."""
+        """Measure a proxy with the fastest pair, which is the least likely to limit the rate."""
         options = self._plan.options
         rates = {
             one.pair: find_bounds(one.steps, options.p99_ms_max)[0] for one in self.measurements
@@ -175,7 +175,7 @@ class CapacityRun:
         self.proxy_measurements.append(measurement)
         if problem:
             return
-        # It needs the packages of the extra proxy, without which pairs can still be measured.
+        # Imported here, so that pairs can be measured without the extra `proxy`.
         from broker_trio.ops.capacity.proxy_load import ProxyLoad  # noqa: PLC0415
 
         async with self._prepare(cluster, pair), open_account(cluster) as account:
@@ -190,7 +190,7 @@ class CapacityRun:
 
     @asynccontextmanager
     async def _prepare(self, cluster: Cluster, pair: LoadedPair) -> AsyncIterator[None]:
-        """Keep the topic and its group on the pair, and watch its disks meanwhile."""
+        """Create the topic and group, watch the pair's disks during the block, then clean up."""
         try:
             with trio.CancelScope(shield=True):  # The deletion must not overtake the creation.
                 await set_up(cluster, pair)
@@ -274,7 +274,10 @@ class CapacityRun:
         ]
 
     async def _watch_disks(self, cluster: Cluster, pair: LoadedPair) -> None:
-        """The load takes at most half of the room, so it stops here only if others write too."""
+        """Raise `Failure` if a replica's disk has lost more than half of its room.
+
+        The load itself takes at most half, so this happens only if others write too.
+        """
         while True:
             for replica in pair.replicas:
                 facts = await safety.fetch_facts(cluster, replica.name, replica.address)
@@ -289,7 +292,7 @@ class CapacityRun:
 
 
 async def check_roles(cluster: Cluster, pair: LoadedPair) -> None:
-    """Raise `Failure` if the last step has not measured the pair that was planned."""
+    """Raise `Failure` if the pair's epoch has changed since the plan, as after a failover."""
     if len(pair.replicas) == 1:
         return
     view = await cluster.admin.pairs.look(pair.name, within_s=cluster.calls.timeout_s)

@@ -45,19 +45,20 @@ class LoadedPair:
     name: str
     replicas: tuple[LoadedReplica, ...]
     waits_for_flush: bool
-    epoch: int  # It is 0 for a single broker.
+    epoch: int  # 0 for a single broker.
 
 
 def compute_room(facts: HostFacts) -> int:
-    """Return the bytes that a disk may take and still be clear of any deletion for space."""
+    """Return a disk's *room*: the bytes left until `DISK_MARGIN_RATIO` below its limit."""
     allowed = int(facts.disk_total * (facts.disk_limit_ratio - DISK_MARGIN_RATIO))
     return max(allowed - (facts.disk_total - facts.disk_free), 0)
 
 
 def choose_bytes_per_pair(rooms: Mapping[str, int], bytes_max: int) -> int:
-    """Share out half of the smallest room. Raises `SafetyRefusal` if that is too little.
+    """Return how many bytes each pair may write. Raises `SafetyRefusal` if disks are too full.
 
-    `rooms` has the smaller room of each pair. Any two pairs may have a disk in common.
+    `rooms` has the room of each pair's fuller replica. Pairs may share a disk, so all of them
+    together get at most half of the smallest room.
     """
     pair = min(rooms, key=rooms.__getitem__)
     shares = 2 * len(rooms)
@@ -96,7 +97,7 @@ async def read_metrics(name: str, http_address: str, identity: CommandIdentity) 
 
 
 async def find_replicas(cluster: Cluster, view: PairView) -> dict[str, str]:
-    """Return their own addresses by name, the master's first. Raises `SafetyRefusal`."""
+    """Return each replica's address by name, the master's first. Raises `SafetyRefusal`."""
     pair = view.broker_name
     if not view.records:  # Only a single broker has no epoch record.
         return await cluster.admin.brokers.masters(broker=pair)

@@ -1,8 +1,8 @@
 """Holds what a step of the load has shown, and chooses the next rate. Does no I/O.
 
-The rate doubles until a step fails, and then the gap between the highest rate that passed and the
-lowest that failed is halved a few times. A narrow failure is tried again, because one hiccup of a
-host must not decide the result.
+The rate doubles until a step fails. Then the search bisects between the highest rate that passed
+and the lowest that failed. A failed rate gets a second try unless its sends piled up, because one
+hiccup of a host must not decide the result.
 """
 
 import math
@@ -13,8 +13,8 @@ from typing import Final
 FIRST_RATE: Final = 250
 RATE_MIN: Final = 30
 P99_MS_MAX: Final = 2_000  # The highest latency limit that may be asked for.
-RESOLUTION: Final = 1.12  # The search ends when the two rates are no further apart.
-BEHIND_S_MAX: Final = 1.0  # A slave or a consumer may lack the messages of so long a time.
+RESOLUTION: Final = 1.12  # The search ends once the failed rate is within 12 % of the passed.
+BEHIND_S_MAX: Final = 1.0  # A slave or consumer may lag by this many seconds of messages.
 PLANNED_SHARE: Final = 0.7  # The rest is left for peaks and for consumers that catch up.
 
 
@@ -22,12 +22,12 @@ PLANNED_SHARE: Final = 0.7  # The rest is left for peaks and for consumers that 
 class ReplicaFigures:
     """What a replica reported of one step. Times are p99s, estimated from its histograms."""
 
-    cpu_ratio: float = 0.0  # It is 1 for a whole core.
+    cpu_ratio: float = 0.0  # 1.0 is a whole core.
     loop_lag_ms: float = 0.0
     flush_ms: float = 0.0
-    replication_wait_ms: float = 0.0  # It includes the master's own flush.
+    replication_wait_ms: float = 0.0  # Includes the master's own flush.
     refused_for_disk: int = 0
-    slave_behind: int = 0  # The slave lacked so many messages at the end.
+    slave_behind: int = 0  # Messages that the slave lacked at the end.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,7 +48,7 @@ class LoadFigures:
     elapsed_s: float = 0.0
     acknowledged: int = 0
     failed: int = 0
-    unread: int = 0  # The consumer lacked so many acknowledged messages at the end.
+    unread: int = 0  # Acknowledged messages that the consumer had not read at the end.
     was_cut_short: bool = False  # Too many sends were waiting for their responses.
     p50_ms: float = 0.0
     p99_ms: float = 0.0

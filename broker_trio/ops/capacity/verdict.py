@@ -25,11 +25,12 @@ from broker_trio.ops.capacity.steps import LoadStep
 BUSY_CPU_RATIO: Final = 0.85  # A process that uses less spends time waiting.
 SATURATION_MIN: Final = 0.8
 SPARE_RATIO: Final = 0.5  # A saturation or CPU usage below this contradicts a limit by the CPU.
-HELD_BACK_MS: Final = 25.0  # A master holds sends back only once they wait so long to be confirmed.
+# Only a wait of at least this for confirmations makes a master hold sends back.
+HELD_BACK_MS: Final = 25.0
 
 
 class Bottleneck(StrEnum):
-    """The values are those of the JSON report."""
+    """What limited a step. The values appear in the JSON report."""
 
     CPU = "cpu"
     STALLS = "master_stalls"
@@ -49,7 +50,7 @@ class CapacityVerdict:
 
 
 def is_out_of_cpu(step: LoadStep) -> bool:
-    """Return whether saturation or CPU usage shows a full core, and the other does not deny it."""
+    """Whether the master's core was full: by saturation or CPU usage, with neither being low."""
     cpu_ratio = step.master.cpu_ratio
     is_full = step.saturation >= SATURATION_MIN or cpu_ratio >= BUSY_CPU_RATIO
     return is_full and min(step.saturation, cpu_ratio) >= SPARE_RATIO
