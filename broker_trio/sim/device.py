@@ -259,12 +259,12 @@ class SimDevice:
 
     @property
     def used_bytes(self) -> int:
-        """The allocated bytes; with a capacity of as much the disk is full."""
+        """The allocated bytes. Set `capacity_bytes` to this value to make the disk full."""
         return self._used_bytes
 
     @property
     def used_inodes(self) -> int:
-        """The number of files and directories; with `inodes_max` of as many none can be created."""
+        """The number of files and directories. Set `inodes_max` to it to allow no new file."""
         return len(self._names.now) + len(self._directories)
 
     def _count_used(self) -> None:

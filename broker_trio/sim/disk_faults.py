@@ -1,8 +1,8 @@
 """Plans the faults of a simulated disk: errors, and a power loss or kill at the k-th operation.
 
-Every operation that changes the disk counts one, and the power can go at each. The operation has
-then reached the page cache (a flush has written nothing yet), but does not return. Operations that
-wait have two such points: in the middle, and at the end, when all is durable.
+Operations that change the disk are numbered, and the power can fail at any of them. That operation
+has then reached the page cache (a flush has written nothing yet), but does not return. An operation
+that waits counts twice: once in the middle, and once at the end, when its data is durable.
 
     write, reserve, truncate, create, rename, unlink      1 each
     flush, sync (of a directory)                          2 each: inside, and at the end

@@ -18,7 +18,8 @@ from broker_trio.sim.time import Lot
 class Link:
     """The way from one host to another. `delay_s`: bounds of the travel time of each piece.
 
-    A link within an `outer` one carries a part of its traffic, and can be cut by itself.
+    A link with an `outer` link carries part of that link's traffic and can be cut separately. That
+    is how a firewall blocks only the connections that one side opens.
     """
 
     def __init__(

@@ -140,7 +140,7 @@ class Inode:
         )
 
     def read_device(self, position: int, size: int) -> bytes:
-        """Read the platter with the dirty operations, which a power loss may still take."""
+        """Read past the page cache: the platter's bytes, with all dirty operations applied."""
         size = max(0, min(size, self.cache.size - position))
         found = Content(self.durable.read(position, size), size)
         for operation in self.dirty:

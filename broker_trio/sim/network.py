@@ -232,7 +232,7 @@ class SimNetwork:
     # ---- hosts
 
     def host(self, name: str) -> SimHost:
-        """The process on a host; a host that is named first is made, and its process started."""
+        """Return the network of a host's current process. The first use of a name boots it."""
         ip = self._ips.get(name)
         return self._hosts[ip] if ip is not None else self.boot(name)
 
@@ -313,7 +313,7 @@ class SimNetwork:
         return mine, theirs
 
     def forgotten(self, ip: str, stream: SimStream) -> None:
-        """Note an end whose other machine lost power, and will respond with a reset afterwards."""
+        """Remember a stream whose peer at `ip` has lost power, to reset it after the reboot."""
         self._forgotten.setdefault(ip, []).append(stream)
 
     # ---- faults; hosts by name or address

@@ -4,10 +4,11 @@
                                                                 slave loss, clock step
     poll   ─▶ the master's cut links, and since when         ─▶ the three cuts
 
-The row is the mode in which the master acknowledges when the fault strikes: the letter of the mode,
-`degraded` if a pair for two copies counts one, or the flush mode of a broker without a pair. A cut
-reaches its cell once it has lasted as long as the promise says: until a silent slave does not count
-any more, or a lease has run out. Nothing here changes a run.
+A *cell* is one durability mode (the *row*) under one kind of fault, such as mode D under a power
+loss. The row is the master's mode when the fault strikes: a letter of cluster/pair.py, `degraded`
+for a synchronous pair that acknowledges with one copy, or the flush mode of a single broker. A
+pair's cut counts only once it has outlasted the slave's timeout or the lease. This module only
+observes; it never changes a run.
 """
 
 from typing import Final, NamedTuple, Protocol, final
@@ -133,7 +134,7 @@ class Cells:
                 self._note(cut.row, fault)
 
     def _cut_of(self, name: str) -> str:
-        """The fault that the cut links of a broker are; "" if none is cut."""
+        """Classify a broker's cut links as `BETWEEN`, `NAMESERVERS` or `BOTH`; otherwise ""."""
         cluster = self._cluster
         lost = sum(self._network.is_cut(name, other) for other in cluster.nameserver_names)
         from_them = 2 * lost > len(cluster.nameserver_names)

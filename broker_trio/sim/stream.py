@@ -8,7 +8,7 @@
 back over the link of the other direction. If only that link is cut, data flows until the window is
 full, as TCP does without acknowledgements.
 
-An end notices the end of the other after the travel time, and only over an open link:
+How one end learns that its peer is gone, after the travel time and only over an open link:
 
     the other closed         reads end after the data; sends break
     the other was killed     reset: both break

@@ -21,7 +21,7 @@ import trio
 import trio._core._run as scheduler  # private: see above
 from trio.testing import MockClock
 
-IO_EVERY: Final = 500  # rounds of the scheduler; Ctrl-C is the only event that comes by a socket
+IO_EVERY: Final = 500  # Poll I/O once in this many scheduler rounds; only Ctrl-C needs it.
 
 
 @final

@@ -107,7 +107,7 @@ class World:
             self.strike(LOGGED_BY_TRACE[what], f"{one} {arrow} {other}{lasts}")
 
     def of_disk(self, what: str, *where: object) -> None:
-        """What a disk tells of itself."""
+        """Log an event of a disk, and list it among the faults if it is an error."""
         self.log(what, *where)
         if what == "disk.error":
             name, kind, path, number = map(str, where)
@@ -115,7 +115,7 @@ class World:
             self._strike_again(what, f"{name}{path.partition('/')[0]}")
 
     def _strike_again(self, what: str, where: str) -> None:
-        """As `strike`; a disk that is full says so to each of a thousand writes: one line."""
+        """Like `strike`, but count repeats in one entry: a full disk fails every write."""
         last = self.struck[-1] if self.struck else None
         if last is None or (last.what, last.where) != (what, where):
             self.strike(what, where)

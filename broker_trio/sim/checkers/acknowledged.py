@@ -26,7 +26,10 @@ def final_by_body(history: History) -> dict[bytes, list[FinalMessage]]:
 
 @final
 class AcknowledgedIsReadable:
-    """I1. A delayed message must be in its own topic, once or more, at any offset."""
+    """I1: an acknowledged message is stored at the offset that its receipt names.
+
+    A delayed message may be at any offset, and more than once.
+    """
 
     def __init__(self, *, flush_s: float = ASYNC_FLUSH_S, expires: bool = False) -> None:
         """`expires`: the oldest messages of a queue may have been deleted for space."""

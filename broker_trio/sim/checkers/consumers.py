@@ -8,13 +8,13 @@ from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.cluster.history import AttemptOutcome, History, SimDelivery
 
 HELD_S: Final = 0.1
-"""I14: the time until a waiting consumer has a new message."""
+"""I14: the longest time until a long-polling consumer gets a new message."""
 LIVE_S: Final = 30.0
-"""I19: the time from the last fault until everything works."""
+"""I19: the longest time from the last fault until everything works again."""
 LATE_S: Final = 1.0
 """I12: how late a delayed message may be."""
 CLOCK_S: Final = 0.002
-"""Wall clocks count whole milliseconds, which makes an error of two between two of them."""
+"""The tolerance for comparing two wall clocks, each of which counts whole milliseconds."""
 
 
 def first_reads(history: History) -> dict[tuple[str, bytes], SimDelivery]:
@@ -106,7 +106,7 @@ class HeldPullsAnswered:
     """I14: a consumer that waits has each acknowledged message within 100 ms."""
 
     def __init__(self, *, since: float = 0.0) -> None:
-        """`since`: the virtual time from which on all consumers wait."""
+        """`since` is the virtual time by which all consumers are long-polling."""
         self._since = since
 
     def check(self, history: History) -> None:

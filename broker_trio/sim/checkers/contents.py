@@ -67,8 +67,8 @@ class StoredOnce:
 class OneOffsetOneMessage:
     """I5: queues have no holes, and an offset has the same message for every reader, for ever.
 
-    As the promises say, only a power loss under ASYNC_FLUSH may take a message that was read, whose
-    offset may then be another message's.
+    The one exception is a power loss under ASYNC_FLUSH. It may lose a message that was already
+    read, and a later message may then get the same offset.
     """
 
     def __init__(self, *, flush_s: float = ASYNC_FLUSH_S, sync: bool = False) -> None:
@@ -126,7 +126,7 @@ class InProducersOrder:
 
 @final
 class BatchesAreWhole:
-    """I3: a batch is stored as a whole, one message behind the other in one queue, or not at all.
+    """I3: a batch is stored at consecutive offsets of one queue, or not at all.
 
     After a crash soon after the send only its first messages may be left.
     """

@@ -6,8 +6,8 @@
                         starts at or before its log offset, and is not that of a switchover
     A                   the same; or if the power was lost before the flush
 
-An epoch record excuses only messages that were sent before it came into force. So an old master
-that runs degraded is found by the messages that it acknowledged after that (I9).
+An epoch record excuses only the loss of messages sent before it came into force. So if a replaced
+master keeps acknowledging sends, the loss of those messages is a violation.
 """
 
 from typing import final
@@ -117,7 +117,7 @@ class PairOneOffsetOneMessage:
 
 @final
 class CopiesAreOne:
-    """I8: both commit logs have the same bytes. The end of the run compares them."""
+    """I8: both commit logs have the same bytes. sim/cluster/pair_closing.py fills in the result."""
 
     def __init__(self) -> None:
         self.compared = 0

@@ -41,14 +41,14 @@ class PopBook:
     def __init__(self, *, is_ordered: bool) -> None:
         self.is_ordered = is_ordered
         self.fates: dict[tuple[int, int], PopFate] = {}
-        self.faults = (inf, inf)  # when they began and ended
+        self.faults = (inf, inf)  # When the run's faults began and ended.
         self.redeliveries = 0
 
     def _is_calm(self, since_s: float, until_s: float) -> bool:
         return until_s < self.faults[0] or since_s > self.faults[1]
 
     def _is_kept(self, at_s: float) -> bool:
-        """Whether no fault can have lost a change of this time."""
+        """Whether a change made at `at_s` became durable while no fault was active."""
         return self._is_calm(at_s, at_s + DURABLE_S)
 
     def fate(self, one: PoppedMessage) -> PopFate:
@@ -77,7 +77,7 @@ class PopBook:
             fate.delivered_s = now
 
     def _follows_repeat(self, one: PoppedMessage) -> bool:
-        """An ordered message comes again after the one before it, even if it was acknowledged."""
+        """Whether an ordered message's predecessor was delivered again, which repeats it too."""
         before = self.fates.get((one.handle.queue_id, one.handle.offset - 1))
         if not self.is_ordered or before is None:
             return False
@@ -97,7 +97,7 @@ class PopBook:
                 raise Violation("I41", text)
 
     def _check_punctual(self, asked_s: float, now: float) -> None:
-        """No lease can have ended long ago while this pop was waiting."""
+        """Check that no lease expired during this pop without a prompt redelivery."""
         for fate in self.fates.values():
             due_s = max(fate.until_s, asked_s)
             is_late = due_s + LATE_S + TRAVEL_S < now and not fate.is_ack_sent
@@ -105,7 +105,10 @@ class PopBook:
                 raise Violation("I40", f"{fate.body!r} is {now - due_s:.2f} s late")
 
     def check_committed(self, queue_id: int, offset: int) -> None:
-        """A pull consumer or an older release would begin at this offset."""
+        """Check that every message below a committed offset has had an ack sent.
+
+        A pull consumer or an older release would begin at that offset, and skip the others.
+        """
         for before in range(offset):
             fate = self.fates.get((queue_id, before))
             if fate is None or not fate.is_ack_sent:

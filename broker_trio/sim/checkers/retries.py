@@ -43,12 +43,12 @@ class RetriesComeBack:
         self._check_dead(history)
 
     def _check_early(self, first: SimSendBack, came: list[float]) -> None:
-        """No copy comes before the delay of the first send-back."""
+        """Check that no retry arrives before the delay of the first send-back has passed."""
         if came and came[0] < first.began + _delay(first) - CLOCK_S:
             raise Violation("I12", f"{_describe_send_back(first)} came early, at {came[0]:.4f} s")
 
     def _check_came(self, back: SimSendBack, came: list[float]) -> None:
-        """The copy of an accepted send-back comes after its delay."""
+        """Check that an accepted send-back is redelivered on time."""
         due = back.began + _delay(back) - CLOCK_S
         after = [at for at in came if at >= due]
         if not after:

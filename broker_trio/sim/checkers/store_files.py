@@ -54,7 +54,10 @@ async def check_store_files(
 
 
 def check_no_false_findings(world: World) -> None:
-    """Without damage nothing is repaired: that would hide a bug, such as a missing fsync."""
+    """Check that no store reports a repair or a loss, unless the run has damaged a disk.
+
+    A needless repair would hide a bug, such as a missing fsync.
+    """
     if any(fault.what == "damage" or fault.what.startswith("EIO") for fault in world.struck):
         return
     for node in world.nodes.values():

@@ -76,7 +76,7 @@ async def records_of(store: Store) -> list[Entry]:
 
 
 def check_log_unrepaired(store: Store) -> None:
-    """A repair would hide a bug that damages the log, such as a missing fsync."""
+    """Check that the commit log needed no repair, which could hide a missing fsync."""
     findings = store.integrity.report().findings
     in_log = [finding for finding in findings if finding.path.startswith(COMMIT_LOG_DIRECTORY)]
     assert not in_log, f"bytes that were on disk needed a repair: {in_log}"

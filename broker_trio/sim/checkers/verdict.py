@@ -2,8 +2,8 @@
 
     for checker in checkers: checker.check(history)    raises Violation for the first broken rule
 
-A checker reads nothing but a `History`, so that unit tests can give it one made by hand. The rules
-I1 to I20 are in docs/internals/promises-proved.md.
+A checker reads nothing but a `History`, so that unit tests can give it one made by hand. The
+numbered invariants are in docs/internals/promises-proved.md.
 """
 
 from collections.abc import Sequence

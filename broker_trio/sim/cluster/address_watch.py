@@ -21,7 +21,7 @@ SLACK_S: Final = 0.5
 
 @final
 class AddressWatch:
-    """Stands for the process that holds the address on one host."""
+    """Simulates the process that holds the floating address on one host."""
 
     def __init__(self, pair: Pair, name: str) -> None:
         self._pair = pair

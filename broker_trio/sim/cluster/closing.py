@@ -36,9 +36,9 @@ async def conclude(
     topics: tuple[str, ...],
     wait_s: float = 0.0,
 ) -> PassedRun:
-    """End a run as the drawing says. `topics`: all topics of the clients. Raises `Violation`.
+    """End a run as the module describes. `topics` are all clients' topics. Raises `Violation`.
 
-    `wait_s`: time for messages that come later by themselves, as delayed ones do.
+    `wait_s` is extra time for delayed messages to come due.
     """
     rng = cluster.world.rng("closing")
     cluster.healed()

@@ -8,8 +8,8 @@ The servers run with all their tasks; only disk, network, clock and random gener
 HTTP is off, because its server needs real sockets. Files are small, so that a hundred messages fill
 several segments, consume queues and index files.
 
-`plant` is called with each broker as soon as it serves. With it tests put a bug into a broker, to
-see that a checker finds it.
+`plant` is called with each broker as soon as it serves. Tests use it to plant a bug, and then
+expect a checker to find that bug.
 """
 
 from collections import defaultdict
@@ -92,7 +92,7 @@ class SimCluster:
         self._plant = plant
         self.dial: Callable[[SimHost], Connect] = through  # how simulated clients connect
         self.overrides: dict[str, dict[str, Any]] = defaultdict(dict)
-        """Settings by host, and `arguments` of its server; both apply from its next start."""
+        """Settings to override, by host. Like `arguments`, they apply from the next start."""
         self.arguments: dict[str, dict[str, Any]] = defaultdict(dict)
         self._ready: dict[str, trio.Event] = {}
         for name in self.nameserver_names:
@@ -191,17 +191,17 @@ class SimCluster:
         return parts
 
     def row(self, name: str) -> str:
-        """The row of the promises in which this broker acknowledges now; "" if it is down."""
+        """Return the broker's row of the table in sim/promises.py: its flush mode, "" if down."""
         flush = self.store.flush_disk_type.removesuffix("_FLUSH")
         return flush if self.node(name).alive else ""
 
     def partner(self, name: str) -> str:
-        """The other broker of its pair: none here."""
+        """Return "", since these brokers have no second replica. `Pair` overrides this."""
         del name
         return ""
 
     def follows(self, name: str) -> bool:
-        """Whether it is a slave: never here."""
+        """Return False, since none of these brokers is a slave. `Pair` overrides this."""
         del name
         return False
 
@@ -269,7 +269,7 @@ class SimCluster:
         await self.node(name).stop()
 
     def healed(self) -> None:
-        """End all faults: from now on everything must work again within its time."""
+        """End all faults, and record the time from which recovery is measured."""
         self.world.network.heal_all()
         for node in self.world.nodes.values():
             node.disk.faults.clear()

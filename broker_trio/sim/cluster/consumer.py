@@ -1,8 +1,8 @@
 """Simulates a consumer, which pulls every queue, notes the messages and commits its offsets.
 
-It starts at the offset of its group and goes back there after every error, so that it reads
-uncommitted messages again. Messages that it cannot handle it sends back for a retry. It goes on
-whatever happens to the cluster, and can be killed like any node.
+The consumer starts at its group's offset and returns there after every error, so it rereads
+uncommitted messages. A message whose handler fails is sent back for a retry. The consumer keeps
+running whatever happens to the cluster, and can be killed like any node.
 """
 
 from collections.abc import Callable
@@ -34,7 +34,7 @@ Handle = Callable[[SimDelivery], int | None]
 
 
 def handled(_: SimDelivery) -> int | None:
-    """Handle every message."""
+    """The default handler, which succeeds for every message."""
     return None
 
 
@@ -65,7 +65,7 @@ class SimConsumer:
     ) -> None:
         """`topics` may include its retry topic, `retry_topic(group)`.
 
-        `retries_max`: a message that is sent back after so many retries becomes a dead letter.
+        A message that is sent back after `retries_max` retries becomes a dead letter.
         """
         self.name = name
         self.group = group_of(name)

@@ -1,4 +1,4 @@
-"""Draws damage to a file of a store, and applies it from outside the broker.
+"""Chooses random damage to a file of a store, and applies it from outside the broker.
 
 Files are chosen by listing the disk, so a new kind of file is damaged without being named here.
 """
@@ -54,7 +54,7 @@ class FileDamage(NamedTuple):
         return self.path.startswith(LOG_FILES)
 
     def find_range(self, file_size: int) -> range:
-        """Return the positions of the bytes that it takes."""
+        """Return the positions of the bytes that this damage destroys."""
         if self.kind is DamageKind.BIT:
             return range(self.position, self.position + 1)
         if self.kind is DamageKind.TRUNCATE:

@@ -1,7 +1,7 @@
 """Simulates a producer that knows one replica's address and never asks for a route.
 
-With one at each replica, a run shows when the pair itself acknowledges, whatever clients make of
-routes. A replica that is not the master gets sends all the time, too.
+With one such sender per replica, a run measures when the pair acknowledges sends, independently of
+how fast clients update their routes. It also tests sends to a replica that is not the master.
 """
 
 from typing import Final, final

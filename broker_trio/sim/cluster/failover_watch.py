@@ -3,9 +3,10 @@
     I21   sends are acknowledged within 10 s of the last fault or repair, if a member may lead
     I22   no replica takes over from a healthy master, or degrades unheard
 
-It judges by the true state of links, disks and processes, which no replica knows. Only for pauses
-(T9) and the bar after a failover (T7) does it believe the replicas; courses check their lengths.
-While a firewall stands, the play itself says whether and when sends must succeed.
+"Unheard" means without reaching a majority of the nameservers. The watch judges by the true state
+of links, disks and processes, which no replica knows. It trusts the replicas only about pauses (T9)
+and the cool-down after a failover (T7), whose lengths sim/scenarios/failover/courses.py checks.
+While a firewall is in place, the scenario decides whether and when sends must succeed.
 """
 
 from typing import Final, final
@@ -22,7 +23,8 @@ from broker_trio.sim.cluster.pair import NAME, Pair
 AVAILABLE_S: Final = 10.0
 KNOWN_S: Final = 2.5  # a request may hang for a second, and its response counts for another
 RENEWED_S: Final = 1.0
-LATE_S: Final = 0.5  # what a cut link or a hung disk held back takes effect so soon after a repair
+# Work that a cut link or hung disk delayed may finish up to this time after the repair.
+LATE_S: Final = 0.5
 
 
 @final
@@ -33,7 +35,7 @@ class FailoverWatch:
         self._pair = pair
         self._needed = majority(len(pair.nameserver_names))
         self.expects_acks = False
-        self.has_operator = False  # a person's actions need no reason
+        self.has_operator = False  # If True, proposals are not checked: an operator may make them.
         self._waits_since = self._disturbed_at = trio.current_time()
         self._healthy_since: dict[tuple[str, str], float] = {}  # by host and source of the lease
         self._heard_at = dict.fromkeys(pair.broker_names, NEVER)

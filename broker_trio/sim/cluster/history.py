@@ -136,10 +136,10 @@ class BrokerLife:
         self.events.append(BrokerTurn(what, at))
 
     def _safe_since(self, at: float, flush_s: float) -> float:
-        """The time from which bytes in the page cache at `at` were on disk, unless power was lost.
+        """Return when bytes written at the time `at` were sure to be on disk.
 
-        The flusher takes `flush_s` at most. If the process dies before, the next one writes the
-        tail again and flushes it before it is ready.
+        That is `flush_s` later. If the process died before then, it is when the next process became
+        ready, because recovery rewrites and flushes the log's tail.
         """
         deadline = at + flush_s
         for event in self.events:

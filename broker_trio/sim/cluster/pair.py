@@ -51,7 +51,7 @@ WORDS: Final = {
 
 
 class Mode(NamedTuple):
-    """Names a row of the promises: whether SEND_OK waits for disks, and for how many copies."""
+    """A pair's durability: whether SEND_OK waits for the flush, and for how many copies."""
 
     letter: str
     flushes: bool
@@ -104,7 +104,7 @@ class Pair(SimCluster):
         store: StoreConfig | None = None,
         cold: float = 0.0,
     ) -> None:
-        """`store` replaces the mode's and must flush alike. A failed store stops its process."""
+        """`store` replaces the mode's store settings, and must have the same flush mode."""
         self.mode = mode
         self.settings: dict[str, dict[str, object]] = {name: {} for name in BROKERS}
         """Further keys of `[replication]` by host, which apply from its next start."""
@@ -199,7 +199,7 @@ class Pair(SimCluster):
         return self.other(name)
 
     def row(self, name: str) -> str:
-        """Return the row of the promises by which this replica acknowledges now, or ""."""
+        """Return this replica's row in sim/promises.py, or "" unless it is master with a lease."""
         replica = self.replica(name)
         if replica is None or not self.node(name).alive:
             return ""

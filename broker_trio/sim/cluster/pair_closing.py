@@ -27,7 +27,7 @@ from broker_trio.sim.time import until
 from broker_trio.store.store import Store
 
 HEALTHY_S: Final = 150.0
-"""The slave must be in sync so long after the last fault, with an operator who polls every 3 s."""
+"""The time allowed from the last fault until the slave is in sync, with an operator's help."""
 OPERATOR_S: Final = 3.0
 
 
@@ -40,7 +40,7 @@ async def conclude_pair(
     topics: tuple[str, ...],
     wait_s: float = 0.0,
 ) -> PassedRun:
-    """End a run as the drawing says and judge it. Raises `Violation`."""
+    """End a run by the steps in the module's docstring, and judge it. Raises `Violation`."""
     rng = pair.world.rng("closing")
     pair.healed()
     await pair.start()
@@ -72,9 +72,9 @@ async def conclude_pair(
 
 
 async def until_healthy(pair: Pair, operator: Operator) -> None:
-    """An operator polls the pair and does what the verdict says, until the pair is healthy.
+    """Have the operator follow the advice of `pair status` until the pair is healthy.
 
-    Then the verdict must say so, too, and it must not have said so before. Raises `Violation`.
+    Also checks that the verdict says "healthy" then, and not before. Raises `Violation`.
     """
     deadline = trio.current_time() + HEALTHY_S
     if pair.is_automatic:

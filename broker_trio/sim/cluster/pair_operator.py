@@ -42,7 +42,7 @@ RISK: Final = Risk("simulated", "nobody else is left", 1)
 
 @final
 class Operator:
-    """Sends actions to a pair. `told` lists the instructions it followed."""
+    """Sends actions to a pair. `instructions` lists what `pair status` has advised so far."""
 
     def __init__(self, pair: Pair, *, may_force: bool = False) -> None:
         self.pair = pair

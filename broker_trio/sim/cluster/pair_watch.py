@@ -83,7 +83,9 @@ class PairWatch:
             assert app.parts is not None
             assert app.parts.pairing is not None
             seen.append(_Seen(name, app.parts, app.parts.pairing.replica))
-            if app._listeners_closed.is_set():  # its store dispatches all, for no reader is left
+            # A stopping broker has no readers left, so its store dispatches even unconfirmed
+            # messages.
+            if app._listeners_closed.is_set():
                 closed.add(name)
         now = trio.current_time()
         for one in seen:

@@ -56,9 +56,9 @@ class SimProducer:
     ) -> None:
         """`pause_s`: the average pause between two attempts.
 
-        Each attempt takes one of `delays`, the delay levels of single messages, and one of
-        `batches`, numbers of messages. With `burst` it sends so many single messages at a time
-        instead.
+        Each attempt picks a random batch size from `batches` and, for a single message, a delay
+        level from `delays`. If `burst` is above 0, each attempt instead sends `burst` single
+        messages concurrently.
         """
         self.name = name
         self.topic = topic

@@ -31,7 +31,7 @@ POLL_S: Final = 0.25
 
 @asynccontextmanager
 async def _asking(cluster: SimCluster) -> AsyncIterator[tuple[Calls, Nameservers]]:
-    """A client on its own machine."""
+    """Open a client on the machine "reader"."""
     network = cluster.world.network.boot("reader")
     async with RemotingClient(cluster.dial(network)) as client:
         calls = Calls(client, timeout_s=CALL_S)

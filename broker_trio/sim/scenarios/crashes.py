@@ -30,10 +30,10 @@ from broker_trio.sim.world import World
 
 BROKER: Final = "b0"
 ENDLESS: Final = 1_000_000  # attempts: more than a run can make
-OPERATIONS_MAX: Final = 80  # so many happen within a second or two of traffic
+OPERATIONS_MAX: Final = 80  # The disk operations of a second or two of traffic.
 RECOVERY_OPERATIONS_MAX: Final = 30  # of a start
 ROUNDS: Final = 4
-DELAY_S: Final = 2.0  # of level 1, and a second
+DELAY_S: Final = 2.0  # The delay of level 1, plus a second.
 
 
 class _Traffic:

@@ -4,7 +4,7 @@
                        broker's wall clock steps
     nameserver_loss    nameservers die or are cut off from brokers; brokers stop, die or fall silent
 
-For so long a nameserver may keep a broker in its routes:
+How long a nameserver may keep a lost broker in its routes:
 
     clean stop          until the broker has stopped, because it unregisters
     process killed      a second: its connection is reset

@@ -63,9 +63,9 @@ class _WholeLogHold:
 
 
 def never_deleting(plant: Plant) -> Plant:
-    """Adds a hold on the whole log, because a disk without a free byte is above every ratio.
+    """Wrap `plant` so that the broker never deletes a segment.
 
-    The broker would be right to delete its oldest segment then, but the checkers want all messages.
+    On a full disk it would rightly delete the oldest one, but the checkers expect every message.
     """
 
     def held(app: BrokerApp) -> None:
@@ -214,7 +214,7 @@ async def overload(world: World, *, plant: Plant = sound) -> PassedRun:
     for producer in producers:
         await producer.done()
     _check_busy(cluster.history)
-    flushed = slow * ROUND_FSYNCS * max(FLUSH_S)  # a flush that began on the slow disk ends so
+    flushed = slow * ROUND_FSYNCS * max(FLUSH_S)  # The longest that a slow flush may still take.
     return await conclude(
         cluster, consumers, always(consumers, sync=sync), topics=(TOPIC,), wait_s=flushed
     )

@@ -57,7 +57,7 @@ async def _give_accounts(run: AccessRun) -> None:
 
 
 async def _roll(run: AccessRun, auth_mode: str, tls_mode: str) -> None:
-    """Restart each server in the new modes; the roll rests once, with the modes mixed."""
+    """Restart each server in the new modes. Check sends after a random one, and at the end."""
     when = f"on the way to auth {auth_mode} and tls {tls_mode}"
     resting_after = run.shuffled()[0]
     for name in run.shuffled():

@@ -51,7 +51,10 @@ async def access_partition(world: World, *, plant: Plant = sound) -> PassedRun:
 
 
 async def _change(run: AccessRun, exists: dict[str, bool]) -> None:
-    """Names are never used twice, so a deletion that some server has made is final."""
+    """Make a random change of accounts at a random server, and update `exists`.
+
+    Names are never reused, so a deletion at any server is final.
+    """
     rng = run.rng
     new = f"u{len(exists)}"
     server = run.shuffled()[0]
@@ -84,7 +87,7 @@ async def _check_tables(run: AccessRun, exists: dict[str, bool]) -> None:
 
 
 async def _read_by_position(run: AccessRun) -> None:
-    """An account asks for another topic's message, and names a topic of its own in the header."""
+    """Check that naming its own topic does not let an account read another topic's message."""
     master = run.load.master()
     await run.as_root(master, user_command(RequestCode.AUTH_CREATE_USER, "other", password=WORD))
     await run.as_root(master, acl_command("other", PolicyEntry("Topic:own", ("All",))))

@@ -124,5 +124,5 @@ async def _rotate_account(run: AccessRun) -> None:
     if not run.secured.access(run.load.master()).audit.old_secrets[APP.name]:
         raise Violation("I34", "the master counts no use of the old secret")
     run.secured.client_sign = signer_of(Account(APP.name, Secret(new)))
-    await trio.sleep(30)  # pulls that were signed with the old secret are held for so long at most
+    await trio.sleep(30)  # Outlast the long polls that were signed with the old secret.
     await run.must(user_command(update, APP.name, old_password=""))

@@ -1,4 +1,4 @@
-"""Runs a busy pair with accounts, and checks that nobody who belongs is refused (I34)."""
+"""Runs a busy pair with accounts, and checks that no authorised request is refused (I34)."""
 
 from typing import Final, final
 
@@ -38,7 +38,7 @@ class AccessRun:
         return await self.secured.call(name, command, self.secured.root(name))
 
     async def must(self, command: Command) -> None:
-        """Have any one server make a change."""
+        """Send a change as root to a random server. Raises `Violation` if it is refused."""
         response = await self.as_root(self.shuffled()[0], command)
         if response.code != ResponseCode.SUCCESS:
             raise Violation("I34", f"root's request {command.code} is refused: {response.remark}")
@@ -50,7 +50,7 @@ class AccessRun:
         await self.pair.up(name)
 
     async def check_served(self, when: str) -> None:
-        """The pair becomes healthy and acknowledges sends, and no server has refused a request."""
+        """Check that the pair acknowledges sends again, and that no server has denied access."""
         history = self.pair.history
         began = trio.current_time()
         await until(self.pair.is_healthy, SERVED_S)

@@ -59,7 +59,10 @@ def acl_command(name: str, *entries: PolicyEntry) -> Command:
 
 @final
 class SecuredCluster:
-    """Clients sign by `client_sign`, and speak TLS if they have a `client_ca`; both may change."""
+    """Adds accounts and TLS to a cluster.
+
+    Clients sign with `client_sign`, and use TLS if `client_ca` is set. A run may change both.
+    """
 
     def __init__(self, cluster: SimCluster, accounts: tuple[Account, ...] = (ADMIN, APP)) -> None:
         """The nameservers start with the `accounts`, and the brokers get them there."""

@@ -52,7 +52,7 @@ class PairDamageRun:
         self._rig = rig
         self._damages_max = damages_max
         self._rng = rig.cluster.world.rng("damage")
-        self._unrepaired: dict[FileDamage, bytes] = {}  # with what each has left of its file
+        self._unrepaired: dict[FileDamage, bytes] = {}  # The file's bytes after each damage.
 
     async def fill_log(self) -> None:
         self._rig.groups.start(GROUPS[0])
@@ -118,7 +118,10 @@ class PairDamageRun:
         return not one.is_in_log or self._rig.written.share_record(one, other)
 
     def _forget_repaired(self) -> None:
-        """The logs have been compared. Any other file counts as repaired once it has changed."""
+        """Drop repaired damages from `_unrepaired`.
+
+        The caller has checked the logs. Any other file counts as repaired once it has changed.
+        """
         for damage, left in list(self._unrepaired.items()):
             disk = self._rig.cluster.node(damage.host).disk
             if damage.is_in_log or disk.peek_device(damage.path) != left:

@@ -226,7 +226,7 @@ class DamageRig:
         await self.wait_healthy()
 
     async def switch_over(self) -> None:
-        """Change the master at once, whereas a second automatic failover waits for a minute."""
+        """Swap the roles by a switchover, which has no cool-down as automatic failover has."""
         master = self.master
         slave = self.slave
         pairs = self.client.admin.pairs
@@ -300,7 +300,10 @@ class DamageRig:
             yield from files.compare_table(nodes, path, expected)
 
     def _find_retained_offset(self) -> int:
-        """An expired segment needs no repair once either replica has deleted it."""
+        """Return the offset from which logs must be intact.
+
+        An expired segment needs no repair once either replica has deleted it.
+        """
         bases = [
             min(map(parse_base, self.list_files(host)), default=0) for host in self.hosts.names
         ]

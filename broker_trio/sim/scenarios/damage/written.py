@@ -34,7 +34,7 @@ def parse_base(path: str) -> int:
 
 
 def find_offsets(damage: FileDamage) -> range:
-    """Return the offsets of the commit log that a damage to a segment takes."""
+    """Return the offsets of the commit log that a damage to a segment destroys."""
     base = parse_base(damage.path)
     positions = damage.find_range(SEGMENT_BYTES)
     return range(base + positions.start, base + positions.stop)
@@ -111,7 +111,7 @@ class WrittenLog:
         ]
 
     def aim_at_record(self, damage: FileDamage) -> FileDamage:
-        """Move a damage within its record: headers and properties are too small to be hit often."""
+        """Move a damage to a random part of its record, so that small parts are hit as often."""
         records = self.find_overlapping(find_offsets(damage))
         if not records:
             return damage

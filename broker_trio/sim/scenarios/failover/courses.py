@@ -1,7 +1,8 @@
 """Plays sequences of faults at chosen moments, each of which needs one of the failover rules.
 
-Courses in which a replica must be the master after a power loss run with SYNC_FLUSH only: with
-ASYNC_FLUSH it no longer counts as in sync then (failover rule 9).
+Each sequence is called a *course*. Those in which a replica must be the master after a power loss
+run with SYNC_FLUSH only, because with ASYNC_FLUSH that replica no longer counts as in sync
+(failover rule 9).
 """
 
 from typing import Final
@@ -39,7 +40,7 @@ async def back_at_once(run: Unattended) -> None:
 
 
 async def cut_while_nameservers_restart(run: Unattended) -> None:
-    """Nameservers that have just started have heard nobody, which proves nothing."""
+    """Restarted nameservers have not heard the master yet, which must not cause a failover."""
     for name in NAMESERVERS:
         await run.kill(name)
         await trio.sleep(1.0)
@@ -85,7 +86,7 @@ async def missed_by_a_minority(run: Unattended) -> None:
 
 
 async def nameserver_without_opinion(run: Unattended) -> None:
-    """One nameserver never has an opinion, as one of an older release."""
+    """Failover works although one nameserver, like an old release, never reports on the master."""
     epoch_service = run.pair.nameserver_apps[NAMESERVERS[0]].epoch_service
     epoch_service.heard = HeardMasters(trio.current_time() + 3_600)
     await run.kill(MASTER, power=True)
@@ -132,14 +133,14 @@ async def alone_then_dead(run: Unattended) -> None:
 
 
 async def alone_then_back(run: Unattended) -> None:
-    """That master returns, and nothing is lost."""
+    """After `alone_then_dead` the master returns, and nothing is lost."""
     await alone_then_dead(run)
     await run.up(MASTER)
     await run.serves(MASTER)
 
 
 async def alone_then_disk_lost(run: Unattended) -> None:
-    """That master returns without its disk, and only an operator can accept the loss."""
+    """After `alone_then_dead` the master returns with an empty disk, so sends stay refused."""
     await alone_then_dead(run)
     run.empty_disk(MASTER)
     await run.up(MASTER)
@@ -211,12 +212,12 @@ async def late_proposal(run: Unattended) -> None:
 
 
 async def equal_counters(run: Unattended) -> None:
-    """Meanwhile that master has degraded, in an epoch with the proposal's counter."""
+    """Like `late_proposal`, but the master has degraded with the same epoch counter."""
     await _proposal_is_cut_off(run, sends=True)
 
 
 async def withheld_proposal(run: Unattended) -> None:
-    """A slave that holds a proposal back does not take closed connections for its chance."""
+    """A reset of a healthy master's connections must not revive the slave's old proposal."""
     await run.idle()
     run.reject()
     run.hang(MASTER)
@@ -258,7 +259,7 @@ async def second_death_later(run: Unattended) -> None:
 
 
 async def poison(run: Unattended) -> None:
-    """Whoever is the master crashes soon, and the two do not take turns."""
+    """Every master crashes after a second, and the role must not flap between the replicas."""
     await run.idle()
     for _ in range(4):
         run.claim(await until(run.pair.master_name, DECIDED_S), "nobody is the master")

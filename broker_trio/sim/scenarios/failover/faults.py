@@ -86,7 +86,7 @@ async def master_isolated(run: Unattended) -> None:
 
 
 async def master_disk_hangs(run: Unattended) -> None:
-    """The master's process responds all the time."""
+    """The slave takes over from a master whose disk hangs, although its process responds."""
     run.hang(MASTER)
     await replaced(run, SILENT_S + DEAD_S)
     run.check_causes(SLAVE, "master_disk", "slave_gone")
@@ -110,7 +110,7 @@ async def master_stopped(run: Unattended) -> None:
 
 
 async def master_cut_from_nameservers(run: Unattended) -> None:
-    """The slave confirms the lease."""
+    """The master keeps serving without the nameservers, because its slave confirms the lease."""
     run.cut(MASTER, *run.rng.sample(NAMESERVERS, run.rng.choice((2, 3))))
     await goes_on(run)
     run.check_causes(MASTER)
@@ -166,7 +166,7 @@ async def nameserver_lost(run: Unattended) -> None:
 
 
 async def clock_steps(run: Unattended) -> None:
-    """No rule reads the wall clock of a running process."""
+    """A step of any server's wall clock causes no failover and no failed send."""
     run.base.delays = False
     name = run.rng.choice((MASTER, SLAVE, *NAMESERVERS))
     run.fault("step", name)

@@ -1,9 +1,10 @@
-"""Runs a pair that no operator looks after, and gives scenarios their faults and their claims.
+"""Runs a pair without an operator, with methods to inject faults and assert the outcome.
 
     healthy pair ─▶ the script's faults ─▶ all repaired ─▶ healthy by itself ─▶ checkers of pairs
 
-`MASTER` and `SLAVE` name the hosts by their first roles. An operator steps in only at the end, and
-only if no replica may own the pair any more.
+A *play* is one script of faults with its settings, and the seed selects the play. `MASTER` and
+`SLAVE` name the hosts by their initial roles. An operator steps in only at the end, and only if the
+pair cannot recover by itself.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -90,7 +91,7 @@ class Unattended:
         await self.pair.node(name).stopped()
 
     async def stop(self, name: str) -> None:
-        """Stop a process cleanly. Its sender pauses, since a replica stays while it gets sends."""
+        """Stop a process cleanly. Its sender pauses, since sends would delay the shutdown."""
         self.fix_disk(name)
         self.pair.history.faults += 1
         senders = [one for one in self.senders if one.target == name and one.is_on]
@@ -122,7 +123,7 @@ class Unattended:
         self.pair.node(name).disk.slow = factor
 
     def fix_disk(self, name: str) -> None:
-        """Let a disk answer as fast as ever."""
+        """Restore a hung or slow disk to its normal speed."""
         self.watch.disturbed()
         self.pair.node(name).disk.resume()
         self.pair.node(name).disk.slow = 1.0
@@ -201,7 +202,7 @@ class Unattended:
     # ---- claims
 
     def claim(self, holds: object, what: str, invariant: str = "I21") -> None:
-        """Raise `Violation` unless it holds."""
+        """Raise `Violation` with the text `what` unless `holds` is true."""
         if not holds:
             raise Violation(invariant, f"{what}; {self.watch.describe_replicas()}")
 

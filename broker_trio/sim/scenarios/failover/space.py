@@ -79,7 +79,7 @@ def has_whole_log(run: Unattended, name: str) -> bool:
 
 
 async def read_backlog_and_free_disks(run: Unattended) -> None:
-    """Start a new group, to which the run's checkers owe every message. Then make room."""
+    """Start a new group, which must receive every message. Then free the disks."""
     master = run.base.master()
     run.claim(has_whole_log(run, master), f"the master {master} has deleted messages", "I22")
     late = SimConsumer(run.pair, "late", (TOPIC,))
@@ -134,7 +134,7 @@ async def no_inodes(run: Unattended) -> None:
 
 
 async def start_without_inodes(run: Unattended) -> None:
-    """The master of a stopped pair starts on such a disk, and then hands over."""
+    """The master of a stopped pair starts without a free inode, and then switches over."""
     await run.idle()
     async with trio.open_nursery() as nursery:
         for name in BROKERS:
@@ -179,7 +179,7 @@ async def both_nearly_full(run: Unattended) -> None:
 
 
 async def stray_file_comes_and_goes(run: Unattended) -> None:
-    """The role does not return with the room."""
+    """The former master stays the slave when its disk has room again."""
     for _ in range(3):
         fill_disk(run, MASTER, 0.92)
         await run.serves(SLAVE, DECIDED_S)
@@ -213,7 +213,7 @@ async def failback_to_the_full_replica(run: Unattended) -> None:
 
 
 async def full_replica_must_lead(run: Unattended) -> None:
-    """It leads while the other replica is down, and gives the role back, even after a restart."""
+    """A full replica is master while the other is down, then yields, even after a restart."""
     await write_backlog(run)
     fill_disk(run, SLAVE, 0.88)
     await trio.sleep(3.0)

@@ -123,13 +123,16 @@ async def blocked_soon_after_a_failover(run: Unattended) -> None:
 
 
 async def stays_idle(run: Unattended) -> None:
-    """Check a master that cannot save itself by degrading, and then that it serves."""
+    """Check that an idle master is not replaced, and then that it acknowledges a send.
+
+    A busy master would degrade, which would prevent a wrong failover and so hide it.
+    """
     await run.stays(MASTER, WATCHED_S)
     run.check_causes(SLAVE)
 
 
 async def only_the_slave_blocked(run: Unattended) -> None:
-    """The nameservers can connect, so the master degrades as soon as ever."""
+    """The nameservers can still connect, so the master stays and no send fails."""
     await run.idle()
     run.block(MASTER, run.rng.choice(BLOCKINGS), [SLAVE])
     with no_send_fails(run):
@@ -159,7 +162,7 @@ async def only_nameservers_blocked(run: Unattended) -> None:
 
 
 async def nameservers_never_admitted(run: Unattended) -> None:
-    """They restart behind the firewall, and then the link between the replicas is cut too."""
+    """Nameservers that never could connect do not cause a failover when the slave is cut off."""
     run.block(MASTER, "drop", NAMESERVERS)
     for name in NAMESERVERS:
         await run.kill(name)

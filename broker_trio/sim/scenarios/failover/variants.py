@@ -72,7 +72,7 @@ async def async_without_limit(run: Unattended) -> None:
 
 
 async def async_within_limit(run: Unattended) -> None:
-    """It takes over if the lag allows, and writes once the old master's lease has expired."""
+    """An asynchronous slave with little lag takes over, once the old lease has expired."""
     if run.rng.random() < 0.5:
         run.isolate(MASTER)
     else:
@@ -81,7 +81,7 @@ async def async_within_limit(run: Unattended) -> None:
 
 
 async def async_beyond_limit(run: Unattended) -> None:
-    """It does not take over if it lacks more than the limit."""
+    """An asynchronous slave does not take over if it lacks more than `LAG_MAX` messages."""
     run.cut(MASTER, SLAVE)
     since = trio.current_time()
     lags = await until(lambda: len(run.acked(since)) > LAG_MAX, 2 * DECIDED_S)
@@ -120,7 +120,7 @@ async def takeover_on_a_slow_disk(run: Unattended) -> None:
 
 
 async def crawling_disk(run: Unattended) -> None:
-    """Fsyncs of seconds look like a hang now and then, and the two do not take turns."""
+    """Fsyncs that take seconds sometimes look like a hang, but the role must not flap."""
     run.watch.expects_acks = False
     name = run.rng.choice(BROKERS)
     run.slow(name, run.rng.choice((200.0, 600.0)))
@@ -185,7 +185,7 @@ async def fenced_slave(run: Unattended) -> None:
 
 
 async def careless_operator(run: Unattended) -> None:
-    """Blind actions cross those of the replicas, which clean up afterwards."""
+    """An operator's unchecked commands race with automatic failover, and the pair recovers."""
     run.watch.has_operator = True
     run.watch.expects_acks = False
     for _ in range(3):

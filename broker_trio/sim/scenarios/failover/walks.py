@@ -22,7 +22,7 @@ async def pair_auto_walks(world: World, *, plant: Plant = sound) -> PassedRun:
 
 
 async def walk(run: Unattended) -> None:
-    """Leave all claims to the watch, which needs ten seconds to miss an acknowledgement."""
+    """Inject random faults, then send until a send succeeds or `FailoverWatch` must object."""
     rng = run.rng
     struck = list[str]()
     if rng.random() < 0.3:

@@ -59,7 +59,7 @@ async def _filtering(cluster: SimCluster, faults: Faults) -> None:
     got = set[str]()
 
     async def send(step: int, size: int = 4) -> None:
-        """A batch without a receipt may be delivered, and need not be."""
+        """Send a batch of random offers. One that is not acknowledged may or may not arrive."""
         offers = {f"{step}.{n}": (rng.choice(PRICES), rng.choice(REGIONS)) for n in range(size)}
         wanted = {body for body, (p, r) in offers.items() if p in {"3", "40", "500"} and r is EU}
         selected.update(wanted)

@@ -34,7 +34,7 @@ TOPIC = "later"
 DELETED = "deleted"
 FILLING = "filling"
 GROUP = "shop"
-LEVEL = 5  # the same delay
+LEVEL = 5  # The delay level that waits `WAIT_S`.
 WAIT_S = 60
 PROPERTIES: Final = {
     "delay": f"DELAY\x01{LEVEL}\x02",
@@ -85,7 +85,7 @@ async def pair_pending_full(world: World, *, plant: Plant = sound) -> PassedRun:
 
 @final
 class PendingBook:
-    """Sends work to the master, and knows by its body whether it must come."""
+    """Sends delayed messages, timers and transactions, and tracks which of them must arrive."""
 
     def __init__(self, cluster: SimCluster, calls: Calls) -> None:
         self._cluster = cluster
@@ -132,7 +132,7 @@ class PendingBook:
         return True
 
     async def add(self, topic: str, kind: str) -> None:
-        """Send one piece of work. A retry is that of a message which is sent for the purpose."""
+        """Add one pending message. For a retry, send a plain message and then send it back."""
         body = f"{topic} {kind} {self.sent}".encode()
         name = await self._send(FILLING if kind == "retry" else topic, body, kind)
         if kind == "retry":
@@ -169,7 +169,7 @@ class PendingBook:
         return sorted(self.owed.keys() - self.delivered)
 
     async def check_counted(self) -> None:
-        """No replica counts less than is pending."""
+        """Check that no replica reports fewer pending messages than there are."""
         waiting = Counter(self.owed[body] for body in await self.missing())
         for name in self._cluster.broker_names:
             counted = Counter(by_kind(self._cluster.parts(name).pending.counts()))

@@ -1,7 +1,8 @@
-"""Changes the master by plan under clients that behave as Java's do, and checks I38.
+"""Runs switchovers and rolling restarts under clients that behave like Java's (I38).
 
-They keep an old route for seconds, repeat no request, and send commits and unlocks one-way. Two
-members of an orderly group pass one queue to and fro, and a producer keeps transactions open.
+These clients keep a stale route for seconds, retry no request, and send commits and unlocks
+one-way. Two members of an ordered group pass one queue back and forth, and a producer keeps
+transactions open.
 """
 
 from collections import Counter, deque
@@ -169,7 +170,7 @@ class SteadyProducer:
 
 
 async def switchovers(run: Unattended) -> None:
-    """The way back comes before or after the clients have moved."""
+    """Switch over three times, sometimes before the clients have refreshed their routes."""
     for source in (MASTER, SLAVE, MASTER):
         run.fault("switchover", source)
         await run.base.operator.switchover(source)

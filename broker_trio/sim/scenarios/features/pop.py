@@ -217,7 +217,7 @@ def _check_committed(cluster: SimCluster, book: PopBook) -> None:
 
 
 async def _check_complete(cluster: SimCluster, books: dict[str, PopBook], owed: set[bytes]) -> None:
-    """All is consumed, no lease is left, and the slave knows that too."""
+    """Check that every message was consumed, and that no replica has a lease left."""
 
     def tables() -> list[LeaseTable]:
         hosts = [name for name in cluster.broker_names if cluster.node(name).running]

@@ -46,7 +46,10 @@ async def _requesting(cluster: SimCluster, faults: Faults) -> None:
             confirmed_at.setdefault(request.body, trio.current_time())
 
     async def ask_some(step: int, timeout_s: float = TIMEOUT_S, count: int = 2) -> None:
-        """Steps below 1 are taken while nothing is broken."""
+        """Send `count` requests at once.
+
+        With `step` below 1 there is no fault, so none may fail.
+        """
         async with trio.open_nursery() as requests:
             for number in range(count):
                 body = b"%d.%d" % (step, number)

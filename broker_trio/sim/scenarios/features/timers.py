@@ -52,7 +52,7 @@ async def pair_timers(world: World, *, plant: Plant = sound) -> PassedRun:
 
 @final
 class TimerBook:
-    """Knows by its body when each timer is due, and whether it must come or must not."""
+    """Sends and recalls timers, and tracks when each is due and whether it must arrive."""
 
     def __init__(self, cluster: SimCluster, client: Client, recaller: Client) -> None:
         self._recaller = recaller
@@ -115,7 +115,7 @@ class TimerBook:
             raise Violation("I29", f"retention may delete the pending timers {sorted(lost)[:5]}")
 
     async def check_complete(self) -> None:
-        """A fault may repeat one batch, whose messages have the same time of delivery."""
+        """Check that all owed timers arrive, and that each fault repeats at most one batch."""
         deadline = trio.current_time() + LIVE_S
         history = self._cluster.history
         while missing := self.owed.keys() - (found := await self.arrivals()).keys():

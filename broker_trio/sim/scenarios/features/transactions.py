@@ -1,7 +1,7 @@
 """Runs transactions under faults, with a producer that repeats and contradicts itself (I28).
 
-It sends to any replica, so that decisions are forwarded too. It wants a response to each decision,
-which tells the checker what was acknowledged.
+The producer sends to a random replica, so that forwarding is tested too. It waits for the response
+to each commit or rollback, so that the checker knows which were acknowledged.
 """
 
 from dataclasses import dataclass, field
@@ -47,7 +47,7 @@ SETTLED_S: Final = 90.0
 class SimTransaction:
     """What the producer tried for one message, and what was acknowledged."""
 
-    mind: tuple[int, ...]  # each of its decisions is one of these
+    mind: tuple[int, ...]  # The decisions that the producer picks from at random.
     is_mute: bool  # it answers no check while faults last
     is_sending: bool = True
     halves_acked: int = 0
@@ -56,7 +56,7 @@ class SimTransaction:
     acked: set[int] = field(default_factory=set)
 
     def flaw(self, deliveries: int) -> str:
-        """Return what is wrong with so many deliveries once everything is settled, or ""."""
+        """Return the violation if the message was delivered `deliveries` times in all, or ""."""
         if deliveries > self.deliveries_max:
             return "delivered twice"
         if deliveries and COMMIT not in self.tried:

@@ -119,7 +119,7 @@ class MixedChecks:
             await trio.sleep(POLL_S / 2)
 
     async def _check_unwanted(self, group: ModelGroup) -> None:
-        """A message with several copies may come once for each."""
+        """Check that no skipped or settled message was delivered, unless it is stored twice."""
         if not group.unskipped and not group.repeated:
             return
         copies = Counter(copy.name for copy in await self._cluster.read(TOPIC))
@@ -153,7 +153,10 @@ class MixedChecks:
         return group.list_unpaid(dead_letters)
 
     async def _check_consumed(self, group: ModelGroup) -> None:
-        """Messages that the group is not owed may be ahead of the others, so they count too."""
+        """Wait until the group has finished all that it is owed; raise if it stops progressing.
+
+        Any handled message counts as progress, since it may be queued before an owed one.
+        """
         began_s = trio.current_time()
         moved_s = began_s
         finished = None
@@ -168,7 +171,7 @@ class MixedChecks:
             await trio.sleep(POLL_S)
 
     async def _blame(self, group: ModelGroup, unpaid: list[str]) -> Violation:
-        """Messages that do not come are late if the product knows of them, and else lost."""
+        """Return the violation for unfinished messages: a stall if there is lag, else a loss."""
         who = f"{group.name} ({group.kind})"
         try:
             report = await ask_for_report(self._admin, group.name)
@@ -188,7 +191,11 @@ class MixedChecks:
             raise Violation(ACCOUNTED, text)
 
     async def _check_report(self, group: ModelGroup) -> None:
-        """A group may still work on messages that it is not owed, while its lag falls."""
+        """Wait until the product's figures match the model, or else set `wrong_figure`.
+
+        The wait continues while the lag falls: the group may be handling messages that it is not
+        owed.
+        """
         moved_s = trio.current_time()
         lowest_lag = inf
         while True:

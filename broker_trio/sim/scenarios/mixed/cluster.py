@@ -31,7 +31,7 @@ TOPICS: Final = TopicsSection(auto_create_topic_enable=False, lite_expiration_mi
 BETWEEN_ZONES_S: Final = (0.005, 0.006)  # one way
 
 SMALL_CACHES: Final = LiteLimits(names_cached=3, units_cached=4, commit_interval_s=0.5)
-"""In every other seed the few lite topics are read from the index's file, as a million would be."""
+"""Tiny caches for odd seeds, so that a few lite topics are read from disk as a million are."""
 
 
 def _shrink_lite_caches(plant: Plant, app: BrokerApp) -> None:
@@ -45,7 +45,7 @@ def _shrink_lite_caches(plant: Plant, app: BrokerApp) -> None:
 
 @final
 class MixedCluster(SimCluster):
-    """The hosts of broker-a are broker-a0 and, in a pair, broker-a1."""
+    """The servers of a mixed run. The hosts of broker-a are broker-a0 and, in a pair, broker-a1."""
 
     pair_key: ClassVar[bytes] = Pair.pair_key
 
@@ -107,7 +107,7 @@ class MixedCluster(SimCluster):
             await self.ready(host)
 
     async def separate_zones(self, broker: str) -> None:
-        """The round trip then outweighs the fsyncs, so that several chunks are in flight."""
+        """Add latency between the replicas, so that several chunks are in flight at once."""
         hosts = self.hosts_of(broker)
         self.world.network.set_delay(hosts[0], hosts[-1], BETWEEN_ZONES_S)
         await trio.lowlevel.checkpoint()

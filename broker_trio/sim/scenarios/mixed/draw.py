@@ -1,4 +1,8 @@
-"""Draws the features of a seed, and from them its steps."""
+"""Draws a seed's plan: first which features are on, then random steps that use them.
+
+Each kind of step that `draw_plan` inserts afterwards has its own random generator, so adding a kind
+does not change the steps that a seed had before.
+"""
 
 import random
 from collections.abc import Sequence
@@ -90,7 +94,7 @@ CHANCES: Final = {
     "full disks": 0.2,
     "outages": 0.6,
 }
-"""Much goes wrong only while a group is away. The others make a run long."""
+"""Exceptions to `CHANCE`. Stops and outages find many bugs; the others make a run long."""
 MODE_WEIGHTS: Final = {
     BrokerMode.SINGLE: 20,
     BrokerMode.ASYNC_PAIR: 15,
@@ -99,7 +103,7 @@ MODE_WEIGHTS: Final = {
     BrokerMode.PAIR_ASYNC_FLUSH: 7,
     BrokerMode.PAIR: 45,
 }
-"""Production runs pairs. In this order, the few seeds of CI's gate draw every mode."""
+"""How often each mode is drawn. With this order, the few seeds of CI's gate cover all modes."""
 AT_ONCE_CHANCE: Final = 0.25
 LONG_OUTAGE_CHANCE: Final = 0.15
 LONG_OUTAGE_S: Final = 130  # longer than routes, sessions, locks and leases last
@@ -164,7 +168,7 @@ def draw_plan(seed: int) -> MixedPlan:
 
 
 def _insert_flood(plan: MixedPlan, seed: int) -> MixedPlan:
-    """Begin a flood just before a send or a fault. This has its own generator too."""
+    """In some seeds, insert a flood just before a send or a fault."""
     rng = random.Random(f"{seed}/flood")
     steps = list(plan.steps)
     if rng.random() < FLOOD_CHANCE:
@@ -174,7 +178,7 @@ def _insert_flood(plan: MixedPlan, seed: int) -> MixedPlan:
 
 
 def _insert_firewall(plan: MixedPlan, seed: int) -> MixedPlan:
-    """Block the master's ports just before a send. This has its own generator too."""
+    """In some seeds, block the master's ports just before a send."""
     rng = random.Random(f"{seed}/firewall")
     steps = list(plan.steps)
     if rng.random() < FIREWALL_CHANCE:
@@ -183,7 +187,7 @@ def _insert_firewall(plan: MixedPlan, seed: int) -> MixedPlan:
 
 
 def _insert_retention_steps(plan: MixedPlan, seed: int) -> MixedPlan:
-    """Change settings and free space. These have their own generator too."""
+    """In some seeds, insert changes of settings, and a step that frees space."""
     rng = random.Random(f"{seed}/retention")
     steps = list(plan.steps)
     if rng.random() < CHANCE:
@@ -196,13 +200,13 @@ def _insert_retention_steps(plan: MixedPlan, seed: int) -> MixedPlan:
 
 
 def _insert_before_send(steps: list[MixedStep], more: list[MixedStep], rng: random.Random) -> None:
-    """No send is drawn between the steps of an outage, which belong together."""
+    """Insert `more` before a random send. That never splits an outage, which has no sends."""
     at = rng.choice([at for at, step in enumerate(steps) if step.verb is StepVerb.SEND])
     steps[at:at] = more
 
 
 def _insert_damages(plan: MixedPlan, seed: int) -> MixedPlan:
-    """Only a pair can repair damage. Its own generator leaves a seed's other steps as they are."""
+    """In some seeds, insert damage to files, but only for a default pair, which can repair it."""
     rng = random.Random(f"{seed}/damage")
     if plan.mode is not BrokerMode.PAIR or rng.random() >= DAMAGE_CHANCE:
         return plan
@@ -214,7 +218,7 @@ def _insert_damages(plan: MixedPlan, seed: int) -> MixedPlan:
 
 
 def _draw_lite_features(seed: int) -> list[str]:
-    """Lite topics rule out most forms of messages, so they are on together, in some seeds."""
+    """Draw the features of lite topics, for some seeds only: they rule out most message forms."""
     rng = random.Random(f"{seed}/lite")
     if rng.random() >= LITE_CHANCE:
         return []
@@ -284,7 +288,7 @@ class StepDrawer:
         return [step]
 
     def _draw_outage(self, step: MixedStep) -> list[MixedStep]:
-        """One replica misses a change, and returns first.
+        """Draw an outage in which the slave misses a change, and then returns before the master.
 
         An outage is long only while all brokers are down, when it costs little CPU time.
         """
@@ -339,7 +343,11 @@ class StepDrawer:
         return step
 
     def _list_kinds(self, group: str) -> list[ConsumerKind]:
-        """The first group is the lite one. Whatever the second begins with, it stays so."""
+        """List the kinds of consumer that a group may use.
+
+        No group switches between lite and plain. If the seed has lite kinds, the first group uses
+        them.
+        """
         last = self._last_join.get(group)
         if last is not None:
             return [kind for kind in self._kinds if kind.is_lite == last.kind.is_lite]

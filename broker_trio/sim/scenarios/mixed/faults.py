@@ -1,4 +1,4 @@
-"""Strikes the faults of a mixed run. Each is repaired after its time, so that they overlap."""
+"""Injects the faults of a mixed run. Each ends in the background, so that they can overlap."""
 
 import errno
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -123,7 +123,7 @@ class MixedFaults:
             self._safe_until_s = safe_s
 
     def note_loss(self, broker: str) -> None:
-        """An asynchronous broker may have lost what came since the cluster was last calm."""
+        """Tell the model that a broker may have lost its writes since the cluster was last calm."""
         self._advance_safe_time()
         self._model.lose_since(broker, self._safe_until_s)
 

@@ -1,4 +1,4 @@
-"""Keeps what one group is owed, and what disturbances allow the product for each message.
+"""Models one consumer group: the messages that it must get, and the deviations that are allowed.
 
     delivered ──▶ settled      its commit is saved and replicated: no fault may bring it back
         │            ▲
@@ -6,8 +6,10 @@
         ▼                          │
     a disturbance ──▶ exposed ─────┘    it may come again, and may be counted as an estimate
 
-A disturbance is a fault, a member that crashes or takes queues over, or a change of offsets. Each
-allowance is a sentence of docs/operating/promises.md.
+A *debt* is a message that the group must still get. The cluster is *calm* while no fault is active.
+A *disturbance* is a fault, a member that crashes or takes queues over, or a change of offsets. An
+*allowance* is a deviation that docs/operating/promises.md permits after one. For example, a message
+that was handled just before its consumer crashed may be delivered again.
 """
 
 from collections import Counter
@@ -75,20 +77,20 @@ class ModelGroup:
     has_all_offsets: bool = False
     """Whether it has an offset in every queue for certain, so that a clone copies them all."""
     lacks_offsets_until_s: float = 0.0
-    """Its topic was recreated. Only its members know where it is, until they commit again."""
+    """After its topic was recreated: until when only its members may know the group's offsets."""
     successes: int = 0
     delivered: trio.Event = field(default_factory=trio.Event)
     debts: dict[str, ModelMessage] = field(default_factory=dict)
     handled: set[str] = field(default_factory=set)
     handled_before_start: set[str] = field(default_factory=set)
-    """What a member has handled before it has said that it receives."""
+    """Messages that were handled before the member reported that it had joined."""
     tried: set[str] = field(default_factory=set)
     filters_until_s: dict[str, float] = field(default_factory=dict)
     """The earlier filters, each with the time until which a broker may still apply it."""
     knows_new_broker: bool = False
     """Whether it has passed a check with a member since the second broker was added."""
     started_lite_topics: set[str] = field(default_factory=set)
-    """Those in which it has an offset for certain, and so a lag while it has no member."""
+    """Lite topics in which the group surely has an offset, and so a lag even without members."""
     overtaken: dict[str, str] = field(default_factory=dict)
     """The unhandled messages of which a successor in their lite topic was delivered."""
 
@@ -96,13 +98,13 @@ class ModelGroup:
     returned: set[StoredCopy] = field(default_factory=set)
     """The dead letters that were sent back."""
     maybe_returned: int = 0
-    """How many more may have been, by commands that failed."""
+    """How many more dead letters may have been sent back, by commands that failed."""
     cured: set[str] = field(default_factory=set)
     deaths: Counter[str] = field(default_factory=Counter)
     dead_copies: Counter[str] = field(default_factory=Counter)
-    """By message, its dead letters. A producer's repeat is another copy, which kills again."""
+    """The number of dead letters of each message. A send that was retried can leave several."""
     before_deletion: set[str] = field(default_factory=set)
-    """What was sent before its offsets were last deleted. The dead letters outlive that."""
+    """Messages sent before the group's offsets were last deleted. Their dead letters remain."""
     dismissed: set[tuple[str, int]] = field(default_factory=set)  # by broker and offset
     maybe_dismissed: set[tuple[str, int]] = field(default_factory=set)
 
@@ -111,25 +113,25 @@ class ModelGroup:
     before_pause: set[str] | None = None
     """While a confirmed pause lasts, the messages that members may have fetched before."""
     skipped_s: dict[str, float] = field(default_factory=dict)
-    """What a reset has skipped, and when. No member that starts later may get it."""
+    """Messages that a reset has skipped, and when. No member that starts later may get them."""
     is_forgotten: bool = False
     """Whether its offsets were deleted, and nothing has happened since that creates new ones."""
     repeated: set[str] = field(default_factory=set)
-    """What has come again although it was settled."""
+    """Messages that were delivered again although they were settled."""
     unskipped: set[str] = field(default_factory=set)
-    """What has come although a reset had skipped it."""
+    """Messages that were delivered although a reset had skipped them."""
 
     # ---- allowances
     settles_s: dict[str, float] = field(default_factory=dict)
     exposed: set[str] = field(default_factory=set)
     doubtful: set[str] = field(default_factory=set)
-    """All that was ever exposed. A broker that has not seen its fate never learns it."""
+    """Messages that were ever exposed. A broker that missed their outcome never learns it."""
     interrupted: set[str] = field(default_factory=set)
-    """What may have used up attempts without failing."""
+    """Messages that may have used up attempts without a handler failing."""
     maybe_skipped: set[str] = field(default_factory=set)
-    """What a reset or a clone may have passed."""
+    """Messages that a reset or a clone of offsets may have skipped."""
     rewound: set[str] = field(default_factory=set)
-    """What a reset may have brought back."""
+    """Messages that a reset may have brought back."""
     is_under_fault: bool = False
     disturbed_until_s: float = 0.0
     fetches_until_s: float = 0.0
@@ -141,7 +143,7 @@ class ModelGroup:
 
     @property
     def may_fetch(self) -> bool:
-        """Whether a broker may have a request of a member."""
+        """Whether a broker may be holding a pull or pop of this group."""
         return trio.current_time() < self.fetches_until_s
 
     @property
@@ -164,7 +166,7 @@ class ModelGroup:
             self.debts.pop(name, None)
 
     def forget_start(self) -> None:
-        """The group has no offsets any more, and will begin as a new one."""
+        """Record that the group has lost its offsets, and will start as a new group."""
         self.has_started = False
         self.lacks_offsets_until_s = 0.0
         self.has_all_offsets = False
@@ -197,7 +199,7 @@ class ModelGroup:
     # ---- allowances
 
     def allow_pause(self, seconds: float) -> None:
-        """The group's queues may stand still for so long from now."""
+        """Allow the group to make no progress for the next `seconds`."""
         self.may_wait_until_s = max(self.may_wait_until_s, trio.current_time() + seconds)
 
     def note_member(self) -> None:
@@ -213,7 +215,7 @@ class ModelGroup:
         self.fetches_until_s = trio.current_time() + (HELD_S if may_be_held else 0.0)
 
     def note_fetch(self, names: Iterable[str]) -> None:
-        """The messages may be on their way to a member, or its filter may be passing them."""
+        """Record that these messages may be on their way to a member, or being filtered out."""
         commits_s = max(trio.current_time(), self.may_wait_until_s)
         for name in names:
             self.settles_s[name] = max(commits_s, self.messages[name].due_s) + SETTLE_S
@@ -232,7 +234,7 @@ class ModelGroup:
         return [name for name in self.messages if not self.is_settled(name)]
 
     def list_at_risk(self) -> list[str]:
-        """What a disturbance can affect now. Without members, that excludes the backlog."""
+        """List the messages that a disturbance can affect: without members, not the backlog."""
         return [name for name in self.list_unsettled() if self.may_fetch or name in self.settles_s]
 
     def expose(self, names: Iterable[str]) -> None:
@@ -251,7 +253,7 @@ class ModelGroup:
             self.forget_start()
 
     def note_caught_up(self) -> None:
-        """The group has committed everything. In a calm cluster, that ends all exposure."""
+        """Record that the group has committed everything. If undisturbed, that ends exposure."""
         if self.is_disturbed:
             return
         for name in self.list_unsettled():

@@ -113,7 +113,7 @@ class GrpcMember:
         return {(queue.broker.name, queue.id): queue for queue in queues}
 
     async def _receive(self, queue: Proto, scope: trio.CancelScope) -> None:
-        """The first receive does not wait, so that its response tells that the member is in."""
+        """Receive until cancelled. The first call does not long-poll, to confirm the join soon."""
         poll_s = 0.0
         attempt_id = self._make_attempt_id()
         with scope:
@@ -163,7 +163,7 @@ class GrpcMember:
             await self._settle("ChangeInvisibleDuration", request)
 
     async def _consume_in_order(self, messages: list[Proto]) -> None:
-        """An ordered client retries by itself, and asks for the dead letter."""
+        """Handle messages as an ordered client does: retry locally, then request a dead letter."""
         for message in messages:
             handle = message.system_properties.receipt_handle
             for _ in range(RETRIES + 1):

@@ -74,7 +74,7 @@ class MixedMember:
         self.node = cluster.world.node(host, self._main)
 
     def note_joined(self) -> None:
-        """From now on the group is owed its messages, whatever faults there are.
+        """Record that the member has joined: from now on, its group is owed new messages.
 
         A broadcasting member chooses its start in each queue once it reaches that queue's broker.
         """
@@ -129,7 +129,7 @@ class MixedMember:
         return client.subscribe_lite(TOPIC, group=group.name, lite_topics=names, lease_s=LEASE_S)
 
     async def _take_back(self, subscription: LiteSubscription) -> None:
-        """The member that has displaced this one may be gone. If not, the two take turns."""
+        """Keep resubscribing to lost lite topics, since the member that took them may be gone."""
         names = list_lite_topics(self.group.tag)
         while True:
             await trio.sleep(TAKE_BACK_S)
@@ -163,7 +163,10 @@ class MixedMember:
         return Handling.SUCCEEDS
 
     def _die_of(self, name: str) -> None:
-        """Only a message's first few crashes excuse a pause: it must not stop a queue for ever."""
+        """Kill the process, as this message's handler would, and restart it.
+
+        Only a message's first few crashes excuse a pause: it must not block a queue for ever.
+        """
         at_risk = self.group.list_at_risk()
         self.group.expose(at_risk)
         self.group.deaths[name] += 1
@@ -234,7 +237,7 @@ class MixedMembers:
         return member
 
     def restart(self, member: MixedMember) -> None:
-        """A gRPC client then has the id of the dead process, as it has in a container."""
+        """Restart a member on its host. A gRPC client keeps its id, as it does in a container."""
         self.of_group[member.group.name].append(member)
         member.has_joined = False
         member.group.note_member()

@@ -1,4 +1,4 @@
-"""Keeps what each group is owed, from what clients and the operator did and saw.
+"""Tracks which messages each group must still get, from what clients and the operator did.
 
     a send begins                 ─▶ every group that has started and selects it is owed it
     a handler succeeds            ─▶ that debt is paid
@@ -66,13 +66,13 @@ class DeliveryModel:
             group.is_under_fault = is_under_fault
 
     def confirm(self, *, began_s: float, on_loss: Callable[[], None]) -> None:
-        """A change has succeeded. It holds, except in a loss that could take a send of its time."""
+        """Record a successful change. `on_loss` is called if a permitted loss may undo it."""
         if self.last_loss_s >= began_s:
             on_loss()
         self._changes.append((trio.current_time(), on_loss))
 
     def confirm_forgetting(self, group: ModelGroup, *, began_s: float) -> None:
-        """The group's offsets were deleted."""
+        """Record that the group's offsets were deleted."""
         older = list(self.messages)
 
         def doubt() -> None:
@@ -85,7 +85,7 @@ class DeliveryModel:
         self.confirm(began_s=began_s, on_loss=doubt)
 
     def lose_since(self, broker: str, since_s: float) -> None:
-        """A broker may have lost all that it has acknowledged since then."""
+        """Record that a broker may have lost everything that it acknowledged since `since_s`."""
         self.last_loss_s = trio.current_time()
         for message in self.messages.values():
             is_recent = max(message.acknowledged_s, message.due_s) >= since_s
@@ -124,14 +124,14 @@ class DeliveryModel:
         return message
 
     def _is_ahead(self, message: ModelMessage) -> bool:
-        """Whether it cannot be in a queue yet. A clock that steps forward makes delays early."""
+        """Whether a message is surely not due yet. After a clock step, that is never sure."""
         return message.due_s > trio.current_time() and not self.has_clock_stepped
 
     def list_kept(self) -> list[ModelMessage]:
         return [message for message in self.messages.values() if not message.is_deleted]
 
     def start(self, group: ModelGroup) -> None:
-        """A new group begins at the end: it is owed all that reaches a queue from now on.
+        """Start a new group at the end: it is owed every message that reaches a queue from now.
 
         A lite group begins at the first message, unless a reset has moved it before.
         """
@@ -148,21 +148,24 @@ class DeliveryModel:
             self.confirm(began_s=trio.current_time(), on_loss=group.forget_start)
 
     def join_during_fault(self, group: ModelGroup) -> None:
-        """A new broker lets the client choose if none responds that knows the start."""
+        """Forgive the messages that a member may skip at a new broker if it joins in a fault.
+
+        If no broker that knows the group's start responds, the new broker lets the client choose.
+        """
         if group.kind.is_lite:
             return
         if self.before_new_broker is not None and not group.knows_new_broker:
             group.forgive(group.debts.keys() - self.before_new_broker)
 
     def allow_skips(self, group: ModelGroup, *, spared: Collection[str] = ()) -> None:
-        """The group's offsets may have been moved past all that is in the queues."""
+        """Record that the group's offsets may have been moved to the end of its queues."""
         for name, message in self.messages.items():
             if name not in spared and not self._is_ahead(message) and not group.is_settled(name):
                 group.maybe_skipped.add(name)
                 group.forgive([name])
 
     def delete(self, names: Collection[str]) -> None:
-        """The messages were deleted for a documented reason."""
+        """Record that these messages were deleted for a documented reason, so none is owed."""
         for name in names:
             self.messages[name].is_deleted = True
         for group in self.groups.values():
@@ -178,12 +181,12 @@ class DeliveryModel:
         self.forget_lite_offsets()
 
     def forget_lite_offsets(self) -> None:
-        """The lite topics are gone, or their next messages may go to another broker."""
+        """Stop assuming offsets in lite topics, which are gone or may move to another broker."""
         for group in self.groups.values():
             group.started_lite_topics.clear()
 
     def forget_deleted_topics(self) -> None:
-        """Once their segments are gone, a deleted topic's records look like expired ones."""
+        """Count deleted topics' records as deleted for space, now that their segments are gone."""
         self.deleted_for_space += self.deleted_with_topic
         self.deleted_with_topic = 0
 
@@ -224,7 +227,11 @@ class DeliveryModel:
             group.repeated.add(name)
 
     def _note_lite_delivery(self, group: ModelGroup, message: ModelMessage) -> None:
-        """A second broker takes some lite topics over, while the first still has older messages."""
+        """Record which earlier messages of its lite topic this delivery has overtaken.
+
+        Not done once there is a second broker: it takes over some lite topics while the first still
+        has their older messages.
+        """
         if self.before_new_broker is not None or message.name in group.cured:
             return
         if message.lite_topic is not None and not (message.has_expired or message.is_deleted):
@@ -234,7 +241,7 @@ class DeliveryModel:
                 group.overtaken[earlier] = message.name
 
     def _note_order(self, group: ModelGroup, name: str) -> None:
-        """An overtaken message may have become a dead letter, but then it is not handled later."""
+        """Note a violation if a message succeeds after a later one of its lite topic came."""
         later = group.overtaken.pop(name, None)
         message = self.messages[name]
         is_gone = message.is_deleted or message.has_expired

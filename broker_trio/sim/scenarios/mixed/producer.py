@@ -75,7 +75,7 @@ class MixedProducer:
         await until(lambda: not self._running)
 
     async def fill_segments(self, brokers: list[str]) -> None:
-        """Make the queues of the topic old, and let segments end that retention may delete."""
+        """Fill two segments with another topic, so that retention can delete the older ones."""
         for broker in brokers:
             queue = MessageQueue(OTHER_TOPIC, broker, 0)
             with suppress(ClientError):  # a broker under a fault gets less

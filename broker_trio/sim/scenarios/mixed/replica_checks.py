@@ -10,7 +10,7 @@ from broker_trio.sim.scenarios.mixed.cluster import MixedCluster
 async def find_replica_difference(cluster: MixedCluster, broker: str, topics: list[str]) -> str:
     """Return the first difference as a sentence, or else nothing.
 
-    Each replica deletes old segments by itself, so records count from the later of the two begins.
+    Each replica deletes old segments by itself, so only the part that both still have is compared.
     """
     master, slave = map(cluster.parts, cluster.order_hosts(broker))
     begin = max(master.store.log.min_offset, slave.store.log.min_offset)

@@ -143,7 +143,7 @@ class ExpectedReport:
         return FigureBounds(len(unpaid), len(unfinished))
 
     def _bound_open_in_balance(self) -> FigureBounds:
-        """Dead letters that outlive their topic or group may displace open messages in the sum."""
+        """Bound the balance's open messages. Orphaned dead letters may displace some of them."""
         bounds = self._bound_open()
         return FigureBounds(max(bounds.least - self._count_orphans(), 0), bounds.most)
 
@@ -176,7 +176,7 @@ class ExpectedReport:
         return FigureBounds(max(waiting - group.maybe_returned, 0), waiting + again)
 
     def _bound_dead_in_balance(self) -> FigureBounds:
-        """A balance may leave out a message's second letter, and those of deleted messages."""
+        """Bound the balance's dead letters, which may omit duplicates and orphaned ones."""
         bounds = self._bound_dead()
         names = [copy.name for copy in self._dead if copy not in self._group.returned]
         surplus = len(names) - len(set(names)) + self._count_orphans()
@@ -192,7 +192,7 @@ class ExpectedReport:
         )
 
     def _bound_done(self) -> FigureBounds:
-        """A message that counts as done without a handler's success was skipped uncounted."""
+        """Bound the figure `done`. A higher one would hide messages that were skipped."""
         handled = sum(copy.name in self._group.handled for copy in self._stored)
         # The surplus retries and dead letters of a repeated message are taken from this figure.
         surplus = sum(copy.name in self._group.doubtful for copy in self._dead + self._retries)

@@ -84,7 +84,7 @@ async def run_plan(plan: MixedPlan, world: World, *, plant: Plant = sound) -> Pa
 
 @final
 class MixedRun:
-    """Hands each step to the one who takes it."""
+    """Dispatches each step to the producer, the members, the operator or the faults."""
 
     def __init__(
         self,
@@ -230,7 +230,10 @@ class MixedRun:
             await group.delivered.wait()
 
     async def _lose_master(self, broker: str) -> None:
-        """Delays and timers would wait for the next send, so the first check lets them end."""
+        """Kill the master right after a send, and check delivery while it stays down.
+
+        A check comes first to let delays and timers finish, which would else wait for another send.
+        """
         if self._cluster.mode is not BrokerMode.PAIR or broker not in self._cluster.in_service:
             return
         await self._check()
@@ -239,7 +242,7 @@ class MixedRun:
             await self._checks.check_delivery()
 
     async def _join(self, step: MixedStep) -> None:
-        """All members of a group need the same kind and filter, so a change stops the old ones."""
+        """Add a member. If it has another kind or filter, stop the group's old members first."""
         group = self._model.groups.get(step.group)
         if group is not None and group.kind.is_lite != step.kind.is_lite:
             return  # lite and plain consumers have no offsets in common

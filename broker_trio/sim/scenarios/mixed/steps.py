@@ -218,7 +218,7 @@ class MixedPlan(NamedTuple):
 
     @property
     def has_lite_topics(self) -> bool:
-        """Then the topic is a parent, and each message is a plain one in a lite topic."""
+        """Whether a lite group joins. If so, every message is a plain one in a lite topic."""
         return any(step.verb is StepVerb.JOIN and step.kind.is_lite for step in self.steps)
 
     def __str__(self) -> str:

@@ -206,7 +206,7 @@ async def kill(cell: Cell) -> None:
 
 
 async def power(cell: Cell) -> None:
-    """The same after a power loss, maybe of both machines."""
+    """Like `kill`, but by a power loss, sometimes of both machines."""
     both = not cell.degraded and cell.rng.random() < 0.5
     await cell.pair.end(cell.master, power=True)
     if cell.degraded and cell.run.mode.letter == "C":
@@ -258,7 +258,7 @@ async def disk(cell: Cell) -> None:
 
 
 async def slave(cell: Cell) -> None:
-    """With one copy no send is refused; with two, until the slave is back, or `degrade`."""
+    """The slave dies. Only a pair that needs two copies refuses, until a restart or `degrade`."""
     if cell.degraded:
         await cell.learner()
     loses_power = cell.rng.random() < 0.5

@@ -101,7 +101,7 @@ class PairRun:
             await self.pair.up_again(name)
 
     async def on_call(self) -> None:
-        """Be the careful operator, until cancelled."""
+        """Follow the advice of `pair status` every few seconds, until cancelled."""
         while True:
             await trio.sleep(POLL_INTERVAL_S)
             await self.operator.follow()

@@ -1,7 +1,7 @@
 """Runs two proxies on simulated machines, harms them, and connects clients to either.
 
-They stand on the hosts of a workload's clients, so that the faults that hinder those cut, stall
-and reset their connections to the master.
+The proxies run on the hosts `SENDER` and `RECEIVER` of sim/scenarios/features/run.py. So the faults
+that are aimed at a workload's clients cut, stall and reset the proxies' connections to the master.
 """
 
 from collections.abc import Sequence
@@ -46,7 +46,7 @@ class SimProxies:
         await app.run(node.stopping)
 
     def start(self) -> None:
-        """Start those that do not run."""
+        """Start the proxies that are not running."""
         for node in self._nodes:
             if not node.running:
                 node.start()

@@ -39,7 +39,7 @@ def receive(
     queue: Proto = None,
     count: int = 32,
 ) -> Proto:
-    """A push consumer names a `queue` of its assignment; without one it is a simple consumer."""
+    """Build a receive: a push consumer's with a `queue`, otherwise a simple consumer's."""
     return pb.ReceiveMessageRequest(
         group={"name": group},
         message_queue=queue or {"topic": {"name": topic}},

@@ -1,4 +1,4 @@
-"""The two scenarios. They import the workload only when they run, since it needs the extra."""
+"""The scenarios of proxies. The workload is imported late, since it needs the extra `proxy`."""
 
 from broker_trio.broker.config import TransactionsSection
 from broker_trio.sim.checkers.verdict import PassedRun

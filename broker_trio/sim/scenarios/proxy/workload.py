@@ -105,7 +105,7 @@ class GrpcProducer:
             self._tasks.start_soon(self._send_ordered_messages, number)
 
     async def _send(self, topic: str, name: str, **system: object) -> Proto:
-        """The entry, or None without a success."""
+        """Send one message. Return its entry in the response, or None if the send failed."""
         with suppress(CallBroken):
             request = requests.send(topic, name, name.encode(), **system)
             (response,) = await self._caller.responses("SendMessage", request)

@@ -19,7 +19,7 @@ DRAIN_POLL_S: Final = 3.0
 
 @final
 class BrokerOperator:
-    """Does as the playbooks do."""
+    """Adds and removes brokers by the same steps as the playbooks."""
 
     def __init__(self, desk: OperatorDesk, tables: TableOperator) -> None:
         self._desk = desk
@@ -41,7 +41,7 @@ class BrokerOperator:
         await self._tables.apply_all()
 
     async def remove_broker(self, broker: str) -> None:
-        """Do as `decommission.yml` does: whatever `holdings` overlooks is lost."""
+        """Drain and remove a broker as `decommission.yml` does, trusting only `holdings`."""
         cluster = self._cluster
         if len(cluster.in_service) < len(BROKERS):
             return

@@ -23,7 +23,7 @@ INSIST_S: Final = 150.0
 @final
 @dataclass(frozen=True, kw_only=True)
 class OperatorDesk:
-    """All that the operator of one run works with."""
+    """The client and the parts of a run that all of the operator's commands share."""
 
     client: Client
     cluster: MixedCluster
@@ -44,7 +44,8 @@ class OperatorDesk:
     ) -> None:
         """Run a command until it succeeds. After a failure, wait for all repairs.
 
-        `done_if`: the errors by which a repeat shows that a failed attempt has had its effect.
+        A retry that raises an error in `done_if` counts as a success. For example, `NoSuchGroup`
+        shows that the failed attempt did delete the group.
         """
         deadline = None
         while True:
@@ -63,7 +64,7 @@ class OperatorDesk:
             deadline = deadline or trio.current_time() + INSIST_S
 
     async def require_masters(self) -> None:
-        """A command reaches only the brokers that the nameserver lists."""
+        """Raise `ClientError` unless all masters are registered, as a command needs them."""
         self.require_all(await self.admin.brokers.masters())
 
     def require_all(self, brokers: Iterable[str]) -> None:
@@ -72,7 +73,10 @@ class OperatorDesk:
             raise ClientError(f"{sorted(missing)} have not registered")
 
     async def wait_for_broker(self, broker: str) -> None:
-        """The first request on a connection that a power loss has left half open fails."""
+        """Wait for all repairs, and until each replica of the broker responds.
+
+        This also replaces connections that a power loss left half open, whose next request fails.
+        """
 
         async def reach_hosts() -> None:
             for replica in await self.admin.brokers.replicas():

@@ -37,7 +37,7 @@ class DiskBackup(NamedTuple):
 
 @final
 class DiskOperator:
-    """Begins each step in a calm cluster, since it leaves one copy or none."""
+    """Runs the steps on disks. Each waits for a calm cluster, since it may destroy a copy."""
 
     def __init__(self, desk: OperatorDesk, pairs: PairOperator) -> None:
         self._desk = desk
@@ -105,7 +105,7 @@ class DiskOperator:
         await self._delete_at_all_replicas(broker, self._age_segments)
 
     async def keep_slave_away(self, broker: str) -> None:
-        """When the slave returns, the master's log begins behind the end of its own."""
+        """Stop the slave until the master has expired the part of the log that it needs next."""
         cluster = self._cluster
         if not cluster.has_pairs or broker not in cluster.in_service:
             return
@@ -132,7 +132,7 @@ class DiskOperator:
                 await self.delete_segments(host, cause)
 
     async def delete_segments(self, host: str, cause: Callable[[str], Awaitable[None]]) -> None:
-        """The files tell which messages were deleted, unread or not. Each replica decides alone."""
+        """Run `cause`, and tell the model which messages it has deleted from the host's files."""
         before = await self._read_all(host)
         await cause(host)
         deleted = before - await self._read_all(host)
@@ -151,7 +151,10 @@ class DiskOperator:
         await trio.sleep(1.5)
 
     async def _age_segments(self, host: str) -> None:
-        """Old file times stand for three days. What stays is young again, so none goes unseen."""
+        """Make segments expire by backdating their files.
+
+        Those that remain get the current time again, so that none is deleted without the model.
+        """
         node = self._cluster.node(host)
         self._cluster.world.strike("segments expire", host)
         for path in node.disk.list_files(LOG_FILES):

@@ -17,14 +17,14 @@ from broker_trio.sim.scenarios.mixed.steps import EVERY_TAG, GROUPS, TOPIC, Cons
 
 @final
 class OffsetOperator:
-    """Tries each command once."""
+    """Runs the commands on offsets and dead letters, each once and without a retry."""
 
     def __init__(self, desk: OperatorDesk) -> None:
         self._desk = desk
         self._model = desk.model
 
     async def reset_to_first(self, group: ModelGroup) -> None:
-        """Only a reset that reaches every broker makes the messages owed again."""
+        """Reset the group. Its messages are owed again only if that succeeds at every broker."""
         began_s = trio.current_time()
         again = [one for one in self._model.list_kept() if one.name not in group.debts]
         forgive = partial(group.forgive, [message.name for message in again])
@@ -68,7 +68,7 @@ class OffsetOperator:
         return moves
 
     async def clone(self, group: ModelGroup) -> None:
-        """The group is then owed what the other one cannot have passed."""
+        """Copy the other group's offsets. This group is then owed what that one has not passed."""
         source = self._model.groups.get(GROUPS[1] if group.name == GROUPS[0] else GROUPS[0])
         if source is None or source.kind.is_lite or group.kind.is_lite:
             return
@@ -106,7 +106,7 @@ class OffsetOperator:
             self._model.confirm_forgetting(group, began_s=began_s)
 
     async def send_back(self, group: ModelGroup, tag: str) -> None:
-        """The handlers were repaired: they succeed with what is sent back."""
+        """Send back the dead letters with this tag. Their handlers succeed from now on."""
         sending: list[str] = []
 
         def choose(letter: MessageExt) -> bool:

@@ -25,7 +25,7 @@ from broker_trio.sim.scenarios.mixed.operator.desk import OperatorDesk
 from broker_trio.sim.scenarios.mixed.steps import TOPIC
 from broker_trio.sim.time import until
 
-ATTEND_S: Final = 8.0  # a pair whose servers all run has so long to recover by itself
+ATTEND_S: Final = 8.0  # How long a running pair may stay unhealthy before the operator acts.
 
 Planner = Callable[[PairView, MemberStatus], PairPlan]
 ACCEPT_LOSS: Final[Planner] = partial(plan_force, risk=RISK)
@@ -54,7 +54,7 @@ class PairOperator:
             group.interrupt(FAILOVER_S)
 
     async def try_to_switch_over(self, broker: str) -> None:
-        """A fault may make the command fail half-way. The pair must then recover by itself."""
+        """Switch over despite faults. If that fails half-way, the pair must still recover."""
         if not self._cluster.has_pairs or broker not in self._cluster.in_service:
             return
         with self._desk.faults.disturbing(), suppress(ClientError):

@@ -18,7 +18,7 @@ QUOTA_PER_S: Final = 1_000_000  # The sends pass through it, and never reach it.
 
 @final
 class RetentionOperator:
-    """Its changes meet the faults, and its deletions wait for a healthy cluster."""
+    """Changes settings even during faults, and frees space only in a healthy cluster."""
 
     def __init__(self, desk: OperatorDesk, disks: DiskOperator) -> None:
         self._desk = desk
@@ -42,7 +42,7 @@ class RetentionOperator:
         self._model.confirm(began_s=began_s, on_loss=self._confirmed_hours.clear)
 
     def check_settings(self) -> None:
-        """A confirmed change holds at each master, unless a documented loss may have taken it."""
+        """Check that each master has the last confirmed retention, unless a loss was permitted."""
         for broker in self._cluster.in_service:
             master = self._cluster.order_hosts(broker)[0]
             hours = self._cluster.parts(master).store.retention.config.retention_hours
@@ -72,7 +72,7 @@ class RetentionOperator:
             await self._disks.delete_segments(master, free_and_check)
 
     def _check_consumed(self, master: str, deleted: set[tuple[int, int]]) -> None:
-        """No offset stands at a deleted message, unless the group's filter has rejected that."""
+        """Check that no group's next message was deleted, ignoring those that it filters out."""
         offsets = self._cluster.parts(master).offsets
         for group in self._model.groups.values():
             if group.kind is ConsumerKind.BROADCAST or group.kind.is_lite:

@@ -47,7 +47,7 @@ class TableOperator:
             group.before_pause = None
 
     async def repeat_lost_changes(self) -> None:
-        """Do as `site.yml` does, but only after a loss that may have taken a change."""
+        """Reapply topics and groups, as `site.yml` does, if a loss may have undone a change."""
         while self._may_be_undone:
             self._may_be_undone = False
             await self.apply_all()
@@ -90,7 +90,7 @@ class TableOperator:
             await self._publish_topics()
 
     async def recreate_topic(self) -> None:
-        """Groups without a member lose their offsets with the topic, and begin anew."""
+        """Delete and recreate the topic. Groups without a member then start as new ones."""
         model = self._model
         await self._desk.producer.finish()
         deleted = model.list_kept()
@@ -129,7 +129,7 @@ class TableOperator:
         await self._desk.admin.topics.create(TOPIC, {}, attributes=attributes, accept_loss=True)
 
     async def expire_lite_topics(self) -> None:
-        """Let the parent have an expiration for as long as it takes, while nothing is sent."""
+        """Expire all lite topics: set a one-minute expiration, wait without sends, and unset it."""
         if not self._model.has_lite_topics:
             return
         await self._desk.faults.wait_for_repairs()
