@@ -1,8 +1,9 @@
 """Takes the lock of a run on one host, and leaves a process on the controller that keeps it.
 
-Tasks could not do that: after a failure or Ctrl-C none runs to free the lock, and none renews it
-during a long wait. plugin_utils/run_lock.py shows the processes. The keeper also records the
-run's beginning and outcome in the cluster's timeline, so the run neither waits nor fails for that.
+That process, the *keeper*, renews the lock and frees it when the run ends. Tasks could do neither:
+none runs after a failure or Ctrl-C, or during another task's long wait. plugin_utils/run_lock.py
+shows the processes. The keeper also records the run's start and outcome in the cluster's timeline,
+so that the run does not wait for that, or fail because of it.
 """
 
 import os
@@ -79,7 +80,7 @@ class ActionModule(ActionBase):
         return {"changed": False, "is_held": bool(holder)}
 
     def _send(self, action):
-        """Return who else holds the lock, or "". Raises `AnsibleError`."""
+        """Take or free the lock. Return who else holds it, or "". Raises `AnsibleError`."""
         lock = self.lock
         words = [self.options["path"], action, str(self.options["seconds"])]
         words += [lock.token, " ".join(lock.finished_tokens), printable(lock.holder)]
@@ -108,7 +109,10 @@ class ActionModule(ActionBase):
         self._record_run(self.lock.read_outcome())
 
     def _record_run(self, what):
-        """The exit code is ignored: the release may be absent or old, or the cluster down."""
+        """Add an event of this run to the cluster's timeline, if possible.
+
+        The exit code is ignored, because the release may be missing or old, or the cluster down.
+        """
         if not self.options["program"]:
             return
         lock = self.lock

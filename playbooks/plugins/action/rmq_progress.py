@@ -1,7 +1,8 @@
 """Runs a module that may wait for hours, and prints its progress meanwhile.
 
-A module can print nothing before it ends. So one that has progress to show ends early, and is run
-again with the state that it returned (module_utils/rmq_waiting.py). meta/runtime.yml lists them.
+Ansible prints nothing from a module until it exits. So a module with progress to show exits early,
+and this action runs it again with the state that it returned (module_utils/rmq_waiting.py).
+meta/runtime.yml lists the modules that use this action.
 """
 
 from ansible.errors import AnsibleActionFail

@@ -1,7 +1,8 @@
 """Saves CPU time in the worker that Ansible forks for each task and host.
 
-What a worker loads is lost when it exits, so the main process loads it once for all. A garbage
-collector would walk, and so copy, all memory that the two share.
+Whatever a worker loads is lost when it exits, so the main process loads plugins and data before it
+forks. Those objects are then frozen. Otherwise a worker's garbage collector would touch them, which
+makes the kernel copy the shared pages.
 """
 
 import gc
@@ -44,7 +45,7 @@ class CallbackModule(CallbackBase):
 
 
 def load_plugins() -> None:
-    """Each filter or test brings the others of its file."""
+    """Preload plugins. Loading one filter or test also loads the others in its file."""
     for name in FILTERS:
         filter_loader.get(name)
     test_loader.get("defined")

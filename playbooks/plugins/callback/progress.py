@@ -200,7 +200,10 @@ class CallbackModule(Default):
         self._claims_to_show_all = False
 
     def get_option(self, k, hostvars=None):
-        """The default output names a task at its start only if it is to show all results."""
+        """Return an option, but claim to show all results while `_name_task` prints a name.
+
+        Only then does Ansible's default callback print a task's name at its start.
+        """
         if self._claims_to_show_all and k in SHOWING_ALL:
             return True
         return super().get_option(k)
@@ -236,7 +239,10 @@ class CallbackModule(Default):
             super().v2_runner_on_ok(result)
 
     def _needs_full_result(self, result):
-        """An operator's `patch_tasks` run in our play, and may have a `debug` with `var`."""
+        """Whether a result needs Ansible's full output even in a brief play.
+
+        That is a change under --check or --diff, or a `debug` with `var`, as in `patch_tasks`.
+        """
         if result.task.action in SAYING:
             return "var" in result.task.args
         return self._shows_changes and result.result.get("changed")
@@ -287,7 +293,7 @@ class CallbackModule(Default):
             super().v2_runner_on_unreachable(result)
 
     def _show_unreachable_host(self, result):
-        """Name a host that the play goes on without. A delegated task's host is not the one."""
+        """Report an unreachable host once. Skip delegated tasks, which failed on another host."""
         host = result.host.get_name()
         is_known = host in self._unreachable_hosts
         if is_known or result.task.delegate_to or "results" in result.result:

@@ -98,7 +98,7 @@ class CallbackModule(CallbackBase):
         os._exit(code)
 
     def _take_lock(self, path):
-        """Return the token of the run that had it before, or ""."""
+        """Lock the file, or end the run if it is held. Return the previous run's token, or ""."""
         lock = open(path, "a+")
         self.locks.append(lock)
         lock.seek(0)

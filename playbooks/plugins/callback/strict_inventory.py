@@ -62,7 +62,7 @@ def yaml_files_of(source):
 
 
 def syntax_problems(file):
-    """Ansible shows where YAML is wrong, but not a cause that is hard to see, such as a space."""
+    """Yield the cause of a YAML error, such as a stray space. Ansible shows only its position."""
     text = file.read_text("utf-8-sig", errors="replace")
     try:
         yaml.compose(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
@@ -81,7 +81,7 @@ def is_dynamic(file):
 
 
 def problems_of(loader, sources):
-    """Ansible does not tell which files it could parse, so they are parsed once more."""
+    """Yield the inventory's problems. It is parsed again, to learn which files Ansible skipped."""
     for source in sources:
         for file in yaml_files_of(source) if "," not in source else ():
             yield from syntax_problems(file)

@@ -46,7 +46,7 @@ class InventoryModule(Ini):
 
 
 def is_plain_utf_8(data):
-    """UTF-16 without a byte order mark may be valid UTF-8, but has zero bytes."""
+    """Whether the data is UTF-8 without a byte order mark. Zero bytes indicate UTF-16."""
     try:
         text = data.decode()
     except UnicodeDecodeError:

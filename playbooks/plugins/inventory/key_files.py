@@ -1,7 +1,8 @@
 """Passes over certificates, keys and secrets in an inventory directory: they name no hosts.
 
-Ansible reads every file below the directory. Its ignore patterns do not serve for a directory of any
-name, such as that of `tls_ca`: one in which all files are ignored counts as a source that failed.
+Ansible reads every file below the inventory directory. Its ignore patterns do not help with a
+subdirectory such as that of `tls_ca`: a directory whose files are all ignored counts as a source
+that failed. So this plugin accepts those files and reads nothing.
 """
 
 from ansible.plugins.inventory import BaseInventoryPlugin

@@ -13,7 +13,7 @@ from .rmq_cli import CommandResult, parsed, pass_warnings
 
 
 def list_commands(program):
-    """The host's program, its other releases from the last installed on, and this Python's."""
+    """List the commands to try: `program`, the installed releases (newest first), this Python."""
     markers = Path(program).parent.parent.parent.glob("*/.installed")
     newest_first = sorted(markers, key=os.path.getmtime, reverse=True)
     programs = [program, *(str(marker.with_name("bin") / "broker-trio") for marker in newest_first)]
@@ -22,7 +22,7 @@ def list_commands(program):
 
 
 def find_command(module):
-    """Return the first words of the command, or end the module."""
+    """Return the argv of the first `broker-trio` that has `backup step`, or fail the module."""
     for command in list_commands(module.params["program"]):
         try:
             code, _, error = module.run_command(

@@ -27,6 +27,6 @@ def served(manifest: dict[str, Any]) -> dict[str, list[str]]:
 
 
 def wheels_for(manifest: dict[str, Any], cpu: str) -> list[str]:
-    """The files that a host unpacks, those of all Pythons: their compiled modules differ in name."""
+    """List the wheels for a CPU. Those of all Pythons can be unpacked into one directory."""
     files = [wheel["file"] for wheel in manifest["wheels"] if wheel["file"] != manifest["pip"]]
     return [file for file in files if cpu_of(file) in ("", cpu)]

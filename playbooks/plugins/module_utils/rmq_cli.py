@@ -80,9 +80,7 @@ class Cli:
         return CommandResult(code, parsed(out), err.strip() or out.strip()[-500:])
 
     def ask_once(self, *words, **options):
-        """The same, but a response is used again until `forget`: loops ask the same for many
-        members.
-        """
+        """Like `ask`, but cache the result until `forget`, for loops over many servers."""
         key = words, tuple(options.get("nameservers", ()))
         if key not in self.answers:
             self.answers[key] = self.ask(*words, **options)
@@ -94,8 +92,8 @@ class Cli:
     def change(self, accepted, *words):
         """Run a command that refuses to make messages unreadable, unless that is `accepted`.
 
-        Check mode only counts these messages. Older releases have no loss check and cannot only
-        count: there check mode asks nothing.
+        In check mode the command runs with --dry-run. An older release lacks these options: there
+        the command runs unchecked, and check mode returns None.
         """
         more = ["--yes"] * accepted + ["--dry-run"] * self.module.check_mode
         result = self.ask(*words, *more)
@@ -104,14 +102,11 @@ class Cli:
         return self.checked(result, [*words, *more])
 
     def must(self, *words, **options):
-        """The data of a command's response.
-
-        An exit code other than 0 ends the module with its text.
-        """
+        """Run a command and return its JSON. A non-zero exit code fails the module."""
         return self.checked(self.ask(*words, **options), words)
 
     def checked(self, result, words):
-        """The data of a response. An exit code other than 0 ends the module."""
+        """Return a result's JSON, or fail the module if its exit code is not 0."""
         if result.code:
             text = "broker-trio %s: %s: %s" % (" ".join(words), result.meaning, result.text)
             self.module.fail_json(msg=text, rc=result.code, answer=result.data)

@@ -17,7 +17,7 @@ OPTIONS = {
 
 
 class Declared:
-    """What `rmq_topic` and `rmq_group` have in common; each says what its commands are."""
+    """The base class of `rmq_topic` and `rmq_group`, which supply their commands' options."""
 
     kind = ""  # of the commands: `broker-trio KIND list`
 
@@ -27,7 +27,7 @@ class Declared:
         self.cli = rmq_cli.Cli(module)
 
     def on_brokers(self):
-        """The settings on each broker that has it."""
+        """Return the current settings of the topic or group, for each broker that has it."""
         raise NotImplementedError
 
     def wanted(self):
@@ -35,26 +35,26 @@ class Declared:
         raise NotImplementedError
 
     def change_options(self):
-        """The options of the command that changes it."""
+        """Return the options for `broker-trio KIND change`."""
         raise NotImplementedError
 
     def create_options(self):
-        """The options of the command that creates it."""
+        """Return the options for `broker-trio KIND create`."""
         raise NotImplementedError
 
     def lite_options(self):
-        """The options for lite topics. Only `create` takes them, also where it exists."""
+        """Return the options for lite topics. Only `create` takes them, even for a change."""
         raise NotImplementedError
 
     def check_lite_change(self, before):
         """Fail or warn if the lite options delete messages, which `create` does not count."""
 
     def is_created_so(self):
-        """Whether the creation alone brings about what is wanted."""
+        """Whether `create` alone gives the wanted settings, without a `change` after it."""
         raise NotImplementedError
 
     def place(self, before, brokers):
-        """Of the settings `before` and of the `brokers`, those that the declaration is about."""
+        """Narrow `before` and `brokers` to the brokers that the declaration applies to."""
         return before, brokers
 
     def bring_about(self):
@@ -98,7 +98,7 @@ class Declared:
         self.cli.must(self.kind, "create", self.params["name"], *options)
 
     def change(self, verb, *options):
-        """A command that refuses where messages get out of reach, unless the inventory accepts that."""
+        """Run `change` or `delete`, which loses no messages without `even_with_messages`."""
         accepted = self.params["even_with_messages"]
         return self.cli.change(accepted, self.kind, verb, self.params["name"], *options)
 

@@ -25,12 +25,12 @@ def has_native_module(release: str) -> bool:
 
 
 def has_automatic_failover(release: str) -> bool:
-    """Floating addresses came with it."""
+    """Whether the release has automatic failover, and with it floating addresses."""
     return not is_older(release, "0.6")
 
 
 def has_accounts(release: str) -> bool:
-    """TLS came with them."""
+    """Whether the release has accounts, and with them TLS."""
     return not is_older(release, "0.7")
 
 

@@ -78,7 +78,7 @@ def start_job(work):
 
 
 def detach(log):
-    """Ansible waits until every process has closed the module's output."""
+    """Start a new session and redirect the output, since Ansible waits until that is closed."""
     os.setsid()
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     os.dup2(log.fileno(), 1)

@@ -51,7 +51,7 @@ def runs(directory):
 
 
 def switch(module, root, release):
-    """Let `current` name another release and `previous` the one before; True where that is a change."""
+    """Point `current` at a release and `previous` at the old one. Return whether that changes."""
     before = current(root)
     if before == release:
         return False

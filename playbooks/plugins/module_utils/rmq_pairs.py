@@ -1,7 +1,8 @@
 """Reads `pair status --json` for the modules that poll on a host, where no package is importable.
 
-They take the verdict of the host's own command. An older release lacks some of its keys, and each
-function below has the one fallback for that. The controller asks its package instead.
+The modules trust the verdict of the host's own `broker-trio`. An older release lacks some JSON
+keys, so the functions here fall back to what it does report. Code on the controller calls the
+package instead.
 """
 
 from typing import Any
@@ -40,7 +41,7 @@ def has_pair_timed_out(status: Status) -> bool:
 
 
 def has_nameserver_timed_out(row: dict[str, Any]) -> bool:
-    """The same for a row of `cluster nameservers --json`."""
+    """Whether the nameserver in a row of `cluster nameservers --json` has timed out."""
     return _has_timed_out(row, row.get("error", ""))
 
 

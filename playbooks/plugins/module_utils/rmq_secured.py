@@ -1,6 +1,4 @@
-"""Reads the secrets, certificates and modes of a host, and its servers' pages as the cluster
-identity.
-"""
+"""Reads a host's secrets, certificates and security modes, and fetches its servers' HTTP pages."""
 
 from __future__ import annotations
 
@@ -28,7 +26,7 @@ PAIR_KEY = ".pair-key"
 NEXT = ".next"
 CLUSTER_USER = "broker-trio"
 NO_CHECK_TIME = 0x200000  # OpenSSL's flag: an expired certificate must not block its own renewal
-PARTIAL_CHAIN = 0x80000  # another, which the servers set too; ssl has no name for it before 3.10
+PARTIAL_CHAIN = 0x80000  # An OpenSSL flag that the servers set too; unnamed before Python 3.10.
 PAGE_BYTES_MAX = 64 << 20
 COMMAND = "/usr/local/bin/broker-trio"
 TOML_TO_JSON = "import json, sys, tomllib; json.dump(tomllib.load(sys.stdin.buffer), sys.stdout)"
@@ -63,7 +61,7 @@ def certificates_in(text: str) -> list[str]:
 
 @functools.lru_cache(maxsize=64)
 def tables_in(text: str) -> dict[str, Any]:
-    """What a TOML text says; nothing if it is damaged, for site.yml writes it again."""
+    """Parse TOML. Damaged text gives {} instead of an error, so that site.yml can replace it."""
     if sys.version_info >= (3, 11):
         import tomllib  # noqa: PLC0415
 

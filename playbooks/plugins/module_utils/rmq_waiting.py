@@ -28,7 +28,7 @@ class Wait:
 
     @property
     def can_report(self):
-        """False if the module runs without the action, as it does under its short name."""
+        """Whether the action rmq_progress runs this module. It does not under a short name."""
         return "report_s" in self.state
 
     @property

@@ -116,7 +116,7 @@ def measure(command, is_watched, log):
 
 
 def is_controller_gone():
-    """The pipe to the controller is closed when its playbook has ended."""
+    """Whether the playbook has ended, which closes this module's stdout."""
     poller = select.poll()
     poller.register(1, select.POLLERR | select.POLLHUP)
     return bool(poller.poll(0))

@@ -95,7 +95,10 @@ class Steps:
         return json.dumps(self.timed("look", self.cli.must, *words))
 
     def fence(self, replica):
-        """Return why the old master is not fenced, or "". One that is cut off loses its lease."""
+        """Fence the old master; return why that failed, or "".
+
+        An unreachable master is no error: it stops writing when its lease expires.
+        """
         if self.module.check_mode:
             return ""
         words = ["fence", replica, *self.common, "--wait", str(self.params["wait"]), "--yes"]

@@ -161,9 +161,7 @@ class Changes:
             self.permit(path, wanted)
 
     def adopt(self, path, wanted):
-        """Give a directory's contents to its new owner: on a reinstalled host users have
-        other ids.
-        """
+        """Give a directory's contents to its new owner, as user ids change on a reinstall."""
         former, (owner, group) = os.stat(path).st_uid, self.ids(wanted)
         if former not in (0, owner) and owner != 0:
             self.must("chown -R -h --from=%d %d:%d %s/" % (former, owner, group, shlex.quote(path)))

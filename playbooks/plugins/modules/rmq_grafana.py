@@ -96,7 +96,7 @@ class Grafana:
         return [each["uid"] for each in sources if each["name"] == self.params["source_name"]]
 
     def check_source(self):
-        """Only a warning: that Prometheus may get its first reload or its credentials later."""
+        """Warn if the data source is unhealthy. Its Prometheus may simply not be set up yet."""
         for uid in self.find_source_uids():
             try:
                 self.request("GET", "datasources/uid/%s/health" % uid)

@@ -77,7 +77,11 @@ class Group(Declared):
         self.paused_on = []
 
     def on_brokers(self):
-        """Brokers store a pause as a disabled group, but it is no setting of the inventory."""
+        """Return the group's settings by broker.
+
+        A paused group counts as enabled if the inventory enables it, although brokers store a pause
+        as "disabled". Otherwise every run would end the pause.
+        """
         described = self.cli.must("group", "describe", self.params["name"]) or {}
         settings = {
             row["broker"]: {key: row.get(key) for key in self.wanted()}
@@ -90,7 +94,7 @@ class Group(Declared):
         return settings
 
     def create(self, brokers):
-        """A new broker must not deliver to a group that is paused on the others."""
+        """Create the group, and pause it on the new brokers too if it is paused on others."""
         super().create(brokers)
         if self.paused_on:
             self.cli.must("group", "pause", self.params["name"], "--yes")
@@ -124,7 +128,7 @@ class Group(Declared):
         return ["--retries", str(self.params["retries"]), *order]
 
     def is_created_so(self):
-        """A new group may consume, and one for lite topics is ordered."""
+        """Whether `create` is enough: it always enables a group, and makes a lite one ordered."""
         is_ordered_so = self.params["ordered"] or not self.params.get("lite_parent")
         return self.params["enabled"] and is_ordered_so
 

@@ -249,7 +249,7 @@ def notes(ending, directory="/etc/broker-trio"):
 
 
 def late(instances, stamp=STARTED):
-    """Instances that started with other files than are on disk now, by the hashes of their start."""
+    """List the instances whose files have changed since they started, by their start's hashes."""
     found = []
     for instance in instances:
         try:

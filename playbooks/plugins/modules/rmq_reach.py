@@ -82,7 +82,7 @@ def blocked(targets, timeout):
 
 
 def end_listener(address):
-    """Returns when the listener's sockets are closed."""
+    """Stop the listener of an earlier call, and wait until its sockets are closed."""
     with socket.socket(socket.AF_UNIX) as control:
         control.settimeout(30)
         if control.connect_ex(CONTROL + address) == 0:
@@ -91,7 +91,7 @@ def end_listener(address):
 
 
 def start_listener(address, ports, seconds):
-    """Listen in a process of its own. The kernel completes connections, so it accepts none."""
+    """Listen in a child process. It never calls `accept`: the kernel completes the handshakes."""
     family, _, _, _, where = socket.getaddrinfo(address, 0, type=socket.SOCK_STREAM)[0]
     sockets = [
         socket.create_server((where[0], port), family=family, backlog=4096) for port in ports

@@ -120,7 +120,8 @@ def by_unpacking(module, wheels, house, directory, pythons):
             packed.extractall(packages)
     tag = "cpython-" + own[len("python") :].replace(".", "")
     if not os.path.exists("%s/broker_trio/__pycache__/__init__.%s.pyc" % (packages, tag)):
-        # A file that does not compile is none that we import, or the caller's trial run fails.
+        # Errors are ignored here. If a file that we import is broken, the trial run in `install`
+        # fails.
         words = ["-m", "compileall", "-qq", "-j0", "-x", UNUSED, packages]
         module.run_command([directory + "/bin/python", *words])
     program = directory + "/bin/broker-trio"

@@ -47,7 +47,7 @@ def sync(directory):
 
 
 def contents(path, new, step):
-    """The text of each file after a step, in the order of writing; empty for a file that goes."""
+    """Return the text of each file after a step. An empty text means that the file is deleted."""
     present = secrets_of(path)
     ordered = {"accept": [*present, new], "use": [new, *present], "drop": [new]}[step]
     secrets = list(dict.fromkeys(ordered))

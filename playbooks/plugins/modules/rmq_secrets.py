@@ -52,7 +52,10 @@ GRAFANA_FILE = "/etc/grafana/broker-trio.secret"
 
 
 def read_accounts(module):
-    """The command writes secrets only into a file. Ansible removes this directory afterwards."""
+    """Return each account's secret by name.
+
+    The command writes secrets only to a file. That is in `tmpdir`, which Ansible removes.
+    """
     path = os.path.join(module.tmpdir, "accounts.json")
     result = Cli(module).ask("account", "list", "--to", path, "--with-secrets")
     if result.code:

@@ -138,7 +138,10 @@ def find_refusal(
 
 
 def report_uncounted(params: dict[str, Any], reason: str) -> dict[str, Any]:
-    """Return only the section store of the files, since the others may hold secrets."""
+    """Build the result for a broker whose loss could not be counted.
+
+    It has only the section `[store]` of the old and new file, since others may hold secrets.
+    """
     result = {"changes": [], "is_live": False}
     path = Path(params["path"])
     if not (is_limited(params) and path.is_file()):
@@ -149,9 +152,12 @@ def report_uncounted(params: dict[str, Any], reason: str) -> dict[str, Any]:
 
 
 def list_undone_keys(module: AnsibleModule, cli: Cli, changes: list[dict[str, str]]) -> list[str]:
-    """These stop a run even without the guard, because the inventory has not asked for the loss.
+    """List the settings that were changed at run time, and that the new file would change back.
 
-    With the guard the run stops anyway, so they are named only if undoing them is what deletes.
+    For example, an operator raises the retention with `cluster config` but not in the inventory.
+    Undoing that deletes messages although nobody edited the inventory, so it stops the run even
+    without `guard`. With `guard` the run stops anyway, and the settings are listed only if undoing
+    them deletes messages.
     """
     address = module.params["address"]
     present = cli.must("cluster", "config", address, "--compare", module.params["path"])
@@ -166,7 +172,7 @@ def describe_changes(changes: list[dict[str, str]]) -> str:
 
 
 def reload_file(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
-    """The command counts again, and is held to the loss that the comparison has allowed."""
+    """Have the broker reload its file, unless that now loses more than `allowed_unread`."""
     address = module.params["address"]
     changes = module.params["changes"]
     if not module.check_mode:

@@ -97,7 +97,10 @@ class Alertmanager:
         return self.call("POST", "silences", silence)["silenceID"]
 
     def wait_until_resolved(self, ids):
-        """Prometheus notices a recovery one scrape later. Until then a removal would notify."""
+        """Wait until the silenced alerts have resolved, for at most `wait` seconds.
+
+        Prometheus sees a recovery one scrape late, so ending a silence at once would notify.
+        """
         until = time.monotonic() + self.params["wait"]
         while ids and time.monotonic() < until:
             alerts = self.call("GET", "alerts?active=false")

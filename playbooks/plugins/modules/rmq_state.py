@@ -115,7 +115,10 @@ class Inspection:
         self.missing.append(text)
 
     def suspects_firewall(self):
-        """`cluster list` does not say how a nameserver has failed, so another command is asked."""
+        """Whether a server has timed out instead of refusing, which suggests a firewall.
+
+        `cluster list` does not say how a nameserver failed, so this runs `cluster nameservers`.
+        """
         if unmet.NAMESERVER not in self.causes:
             return self.has_timed_out
         rows = (self.cli.ask_once("cluster", "nameservers").data or {}).get("nameservers", [])
@@ -143,7 +146,7 @@ class Inspection:
             self.add(unmet.NOT_READY, problem)
 
     def nameserver(self):
-        """A nameserver serves if it has all routes of the others. It may stop if another one serves."""
+        """Check that a nameserver has all routes or, before its stop, that another one serves."""
         result = self.cli.ask_once("cluster", "nameservers")
         rows = (result.data or {}).get("nameservers", [])
         self.seen = {row["nameserver"]: row for row in rows}
@@ -172,7 +175,10 @@ class Inspection:
             self.role = "master"
 
     def needed_nameservers(self):
-        """All nameservers, or those that respond if a majority is enough and they are one."""
+        """List the nameservers that must show the broker.
+
+        Without `all_nameservers`, those that respond are enough if they are a majority.
+        """
         every = self.params["nameservers"]
         if self.params["all_nameservers"]:
             return every
@@ -212,7 +218,7 @@ class Inspection:
                 self.role = "master" if name == master_of(result.data, pair) else "slave"
 
     def measure_copies(self, pair, status):
-        """This reads the master's lags, because older releases report those too."""
+        """Note each slave's progress from the master's lags, which older releases report too."""
         for lag in status.get("slaves", []):
             if lag["bytes"] and not lag["in_sync"]:
                 slave = "%s/%d" % (pair, lag["replica_id"])
@@ -228,7 +234,7 @@ def members_of(params):
 
 
 def list_progress(inspections):
-    """Both replicas of a pair see the same copy, which gets one line."""
+    """Return the lines of progress, one per slave although both replicas report its copy."""
     lines = {}
     for inspection in inspections:
         lines.update(inspection.progress)
@@ -236,7 +242,7 @@ def list_progress(inspections):
 
 
 def list_index_work(inspections):
-    """A broker serves before its key index is complete, so that work is shown but not awaited."""
+    """Describe key indexes that are still being built. They are shown, but not waited for."""
     work = [each for inspection in inspections for each in inspection.seen.get("work", [])]
     return sorted({each["text"] for each in work if each["kind"] == "key_index"})
 

@@ -156,7 +156,7 @@ class Bundle:
                     self.lack(path, error)
 
     def keep_events(self, store):
-        """The command `events` lacks those of a server that is down."""
+        """Collect a server's files of events, which `events` cannot fetch while it is down."""
         for name in ("previous", "current"):
             path = os.path.join(os.path.realpath(store), "events", name)
             if os.path.realpath(path) == path:  # Root must not follow a link of the server's user.

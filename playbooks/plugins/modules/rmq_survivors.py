@@ -105,7 +105,7 @@ class SurvivorPromotion:
             self.promote(copies[0], options)
 
     def check_silent_stores(self, status: Status, addresses: list[str]) -> None:
-        """A store whose broker is only stopped may be the better copy."""
+        """Fail if a replica is down but its host still has its store, which may hold more."""
         for address in addresses:
             if address in self.module.params["stored"] and address not in status["replicas"]:
                 text = (
@@ -115,7 +115,10 @@ class SurvivorPromotion:
                 self.module.fail_json(msg=text % address, rc=REFUSED)
 
     def check_nameservers(self, status: Status, replica: Status) -> None:
-        """Two lists that each have a majority could give leases to two masters."""
+        """Fail if the replica uses another list of nameservers, most of which still respond.
+
+        The old and the new list could then each grant a lease, to two different masters.
+        """
         if set(replica["witnesses"]) == set(self.module.params["nameservers"]):
             self.current.append(replica["address"])
         elif has_majority(status, replica):

@@ -43,7 +43,7 @@ HEAD = struct.Struct(">iI")  # size of the whole record, magic code
 
 
 def count(path):
-    """Messages in a piece of a commit log that begins at a record; others' padding is not counted."""
+    """Count the messages in a piece of a commit log that begins at a record, without fillers."""
     found = 0
     with open(path, "rb") as log:
         while True:

@@ -168,7 +168,7 @@ class Topic(Declared):
         return rows
 
     def apply_retention(self):
-        """The command refuses if a broker with a shorter retention takes the topic's messages."""
+        """Set the retention. That is refused if a broker with a shorter one takes the topic."""
         words = ["topic", "create", self.params["name"], *self.retention_options()]
         if not self.module.check_mode:
             self.cli.must(*words)
@@ -202,7 +202,10 @@ class Topic(Declared):
         return self.cli.change(True, *words)
 
     def check_lite_change(self, before):
-        """Any lite topic may be idle for long enough, so this counts as if the parent were deleted."""
+        """Fail or warn if a shorter expiration could delete unread messages.
+
+        Any lite topic may be idle for long enough, so this counts as if the parent were deleted.
+        """
         minutes = self.params["lite_expiration_minutes"]
         present = [have.get("lite_expiration_minutes", minutes) for have in before.values()]
         if minutes == -1 or not any(one == -1 or minutes < one for one in present):
@@ -245,7 +248,7 @@ class Topic(Declared):
         return ["--queues", str(self.params["queues"]), "--perm", self.params["perm"]]
 
     def is_created_so(self):
-        """A new topic takes messages in all of its queues."""
+        """Whether `create` is enough: it makes as many write queues as read queues."""
         return self.wanted()["write_queues"] == self.params["queues"]
 
 

@@ -22,7 +22,7 @@ UNKNOWN: Final = DriftVerdict("unknown", 2, "could not check everything: fix the
 
 
 def drift_verdict(changed: Results, failed: Results, unreachable: Results) -> DriftVerdict:
-    """An incomplete comparison is never "differs", on which a pipeline may deploy."""
+    """Return the verdict. An incomplete run is never "differs", on which a pipeline may deploy."""
     if failed or unreachable:
         return UNKNOWN
     return DIFFERS if changed else SAME

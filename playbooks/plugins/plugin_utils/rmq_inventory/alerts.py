@@ -49,7 +49,7 @@ def _suggest(word: str, known: Iterable[str]) -> str:
 
 
 def _read_number(value: Any) -> float:
-    """Also with the separators of thousands."""
+    """Read a finite number of at least 0, also as 10,000. Raises `ValueError`."""
     text = str(value).strip()
     number = float(text.replace(",", "") if re.fullmatch(r"\d{1,3}(,\d{3})+", text) else text)
     if not 0 <= number < math.inf:
@@ -133,7 +133,11 @@ def tuned_rules(rules: str, variables: Variables) -> str:
 
 
 def tuned_routing(routing: dict[str, Any], variables: Variables) -> dict[str, Any]:
-    """Our routes and inhibitions go by name. With other severities, they must not swallow a page."""
+    """Adapt Alertmanager's routing if the inventory changes any severity.
+
+    Our routes and inhibitions match alerts by name. Without the matchers added here, an alert that
+    was raised to `page` could still go to the ticket receiver, or be inhibited by a ticket.
+    """
     if not any("labels" in changes for changes in _read_tuning(variables).values()):
         return routing
     routes = [
@@ -155,7 +159,7 @@ def tuned_routing(routing: dict[str, Any], variables: Variables) -> dict[str, An
 
 
 def tuned_alertmanager_config(config: str, variables: Variables) -> str:
-    """The same for the text of a monitor's configuration, whose receivers come last."""
+    """Apply `tuned_routing` to the text of a configuration whose receivers come last."""
     head, separator, receivers = config.partition("\nreceivers:")
     routing = yaml.safe_load(head)
     tuned = tuned_routing(routing, variables)
@@ -219,7 +223,7 @@ def with_own_groups(rules: str, variables: Variables) -> str:
 
 
 def list_alert_problems(variables: Variables) -> Iterator[str]:
-    """The mistakes in both variables."""
+    """Yield the mistakes in `prometheus_alerts` and `prometheus_rule_files`."""
     for name, written in option(variables, "prometheus_alerts").items():
         try:
             _read_changes(str(name), written)

@@ -28,7 +28,7 @@ OF_ROLES = {
     "broker_backup_max_age_hours": Quantity.HOURS,
     "broker_restore_drill_max_age_hours": Quantity.HOURS,
 }
-"""Their type in the argument specs is raw, because Ansible would refuse a unit in an int."""
+"""The roles' variables with a unit. Their spec's type is raw, as Ansible's int refuses units."""
 OF_PLAYS = {
     "capacity_max_bytes": Quantity.BYTES,
     "capacity_max_seconds": Quantity.SECONDS,
@@ -56,7 +56,7 @@ PROMETHEUS_SIZE = re.compile(r"0|\d+[MGT]B")
 
 
 def play_amount(value: Any, name: str) -> Any:
-    """A playbook's option as a number; a blank stays. Jinja's `int` would make 0 of `10m`."""
+    """Convert a playbook's option to a number; "" stays. Jinja's `int` would turn `10m` into 0."""
     if value == "":
         return value
     try:

@@ -43,7 +43,7 @@ def bucket_mistakes(hostvars: HostVars, groups: Groups) -> list[Found]:
 
 
 def backup_warnings(hostvars: HostVars, groups: Groups) -> list[str]:
-    """Where the inventory says how much to keep for one kind of backups, but not for the other."""
+    """Warn if the inventory limits only the other kind of backup: scheduled, or in a bucket."""
     found = set()
     for variables in (hostvars[host] for host in groups.get("brokers", [])):
         has_bucket = bool(option(variables, "broker_backup_bucket"))
@@ -82,7 +82,10 @@ def list_bucket_failures(hostvars: HostVars, groups: Groups) -> Iterator[tuple[s
 
 
 def recovery_sources(inspected: Sequence[Mapping[str, Any]]) -> dict[str, str]:
-    """For each broker without a store its own name, and for an interrupted one its backup's.
+    """Choose what to restore for each broker.
+
+    A broker without a store maps to its own name. One whose recovery was interrupted maps to the
+    backup that it began with. Other brokers are left out.
 
     `inspected` has the results of rmq_restore for all replicas.
     """

@@ -50,9 +50,9 @@ def uncounted_deletions(compared: list[Mapping[str, Any]]) -> list[str]:
 
 
 def _read_store(section: str) -> dict[str, Any]:
-    """The settings that delete, as a broker reads them.
+    """Read the settings that delete messages from the text of `[store]`.
 
-    A file that a person has broken says nothing, and the run may be what repairs it.
+    A broken file gives the defaults instead of an error, because this run may be what repairs it.
     """
     fields = [one for one in msgspec.structs.fields(StoreConfig) if one.name in DELETING_KEYS]
     defaults = {one.name: one.default for one in fields}
@@ -106,7 +106,7 @@ def stranded_topic_problems(
     holdings: Mapping[str, Any],
     abandon: Collection[str],
 ) -> list[str]:
-    """For each topic that needs this pair, the ways out. `holdings` is that command's JSON."""
+    """Say what to do about each topic that only this pair has, by `cluster holdings --json`."""
     others = {name: one for name, one in pair_retentions(hostvars, groups).items() if name != pair}
     promised = {one["topic"]: one["hours"] for one in holdings.get("promised", ())}
     promised |= holdings.get("retention_hours", {})  # 0.11.0 lacks it

@@ -105,7 +105,10 @@ def arguments_of(fault: str, target: Target, hostvars: HostVars) -> list[str]:
 
 
 def hidden(targets: Sequence[Target], groups: Groups) -> list[Target]:
-    """These targets among all hosts of the cluster, where fault.sh does `nothing` to the others."""
+    """Pad the targets to all servers' hosts, so that the output hides which one is hit.
+
+    On the other hosts, fault.sh does `nothing`.
+    """
     hit = {target["host"]: target for target in targets}
     names = sorted({*groups["nameservers"], *groups["brokers"]})
     return [hit.get(name, {"host": name, "words": ["nothing"]}) for name in names]

@@ -114,7 +114,7 @@ def survival_notes(hostvars: HostVars, groups: Groups) -> list[str]:
 
 
 def _limit_of(settings: Mapping[str, Any]) -> str:
-    """What a replica's settings leave to a person, wherever the nameservers run."""
+    """Say which fault a replica's settings leave to an operator, or return ""."""
     if settings["mode"] == "async":
         if str(settings.get("takeover_lag_max_messages", -1)) != "-1":
             return ""

@@ -110,7 +110,7 @@ def taken(port: int | str, who: str) -> str:
 def port_problems(
     facts: Facts, variables: Variables, groups: Sequence[str], release: str
 ) -> Iterator[str]:
-    """The servers' ports that other programs have. A proxy's count once the release has one."""
+    """Yield the ports that other programs use. A proxy's count only if the release has a proxy."""
     for port, who in sorted(facts["taken"].items()):
         if int(port) not in proxy_ports(variables, groups):
             if int(port) in ports_of(variables, groups):

@@ -119,9 +119,7 @@ def declared_of(variables: Variables) -> list[Variables]:
 
 
 def data_of(each: Variables, variables: Variables, instance: str, index: int) -> str:
-    """The directory of a store: the broker's, the host's, one on the next of its disks, or the
-    default.
-    """
+    """Return a store's directory: `broker_data`, else on the next disk, else the default."""
     configured = option(each, "broker_data") or option(variables, "broker_data")
     disks = option(variables, "broker_disks")
     if configured or not disks:

@@ -114,7 +114,11 @@ class Observations:
         return Condition.ALIVE if is_heard else self._judge_unread_host(replica["host"])
 
     def _judge_unread_host(self, host: str) -> Condition:
-        """If no server responds at all, the fault may as well be on this side."""
+        """Judge a host without facts.
+
+        It is down only if ssh failed and some server responds. If none responds, the fault may be
+        in the controller's own network.
+        """
         is_down = self.read_host(host).get("unreachable") and self.responding
         return Condition.DOWN if is_down else Condition.UNKNOWN
 

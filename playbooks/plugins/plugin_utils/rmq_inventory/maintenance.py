@@ -62,7 +62,10 @@ def peers_to_degrade(hostvars: HostVars, groups: Groups, host: str) -> list[str]
 
 
 def _needs_two_copies(hostvars: HostVars, replica: Instance) -> bool:
-    """The file of a manual pair lacks broker_alone, but patch.yml heeds it too."""
+    """Whether a replica must not run degraded.
+
+    A manual pair's settings lack `alone`, so the inventory's `broker_alone` is the fallback.
+    """
     alone = replica["settings"].get("alone", option(hostvars[replica["host"]], "broker_alone"))
     return bool(replica["settings"]["mode"] == "sync" and alone == "refuse")
 

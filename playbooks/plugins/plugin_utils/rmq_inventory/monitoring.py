@@ -31,13 +31,13 @@ from .variables import Variables, option, option_value
 
 MONITORED = (*SERVER_GROUPS, "proxies", "monitors")
 WITH_NODE_EXPORTER = (*MONITORED, "consoles", "canaries")
-"""The last two get theirs from their own plays, so that a lost one does not block monitoring.yml."""
 """The groups whose hosts may get a node exporter."""
+"""Consoles and canaries get it in their own plays, so a lost one cannot block monitoring.yml."""
 OUR_FOLDER = "/etc/prometheus/broker-trio"
 CONTROLLER = "localhost"
 PASSWORD_CHARS_MIN = 8
 SAMPLES_SHARE = 1 / 3
-"""Of their file system. Compaction needs room beyond the limit, and so does the rest of the host."""
+"""The samples' default share of their file system. Compaction and the host need the rest."""
 DROP_CANARY_TOPIC = {"action": "drop", "source_labels": ["topic"], "regex": CANARY_TOPIC}
 HEADER = "# Written by broker-trio's playbooks, which replace it.\n"
 ROUTES = ROOT / "roles/alertmanager/templates/alertmanager.yml.j2"
@@ -177,7 +177,7 @@ def _write_links(rules: str, annotation: re.Pattern[str], base_url: str) -> str:
 
 
 def without_resolved(receiver: Mapping[str, Any]) -> dict[str, Any]:
-    """The receiver of Watchdog. A dead man's switch would take the alert's end for a beat."""
+    """Turn off `send_resolved` for Watchdog: a dead man's switch would count it as a heartbeat."""
     return {
         kind: [{"send_resolved": False, **each} for each in configs or []]
         for kind, configs in receiver.items()
@@ -274,7 +274,7 @@ def export_files(
 
 
 def _choose_export_variables(hostvars: HostVars, groups: Groups) -> Variables:
-    """A nameserver's, with the first monitor's alerts, which may be set for monitors only."""
+    """Return the first nameserver's variables, with the first monitor's alerts and rule files."""
     monitors = [hostvars[host] for host in groups.get("monitors", [])[:1]]
     names = ("prometheus_alerts", "prometheus_rule_files")
     of_monitor = {name: each[name] for each in monitors for name in names if name in each}
@@ -343,7 +343,7 @@ def _jobs(hostvars: HostVars, groups: Groups, directory: str) -> Iterator[dict[s
 
 
 def _rule_groups(variables: Variables, runbooks: str, panels: str) -> Iterator[dict[str, Any]]:
-    """Without the alerts about Prometheus itself: its owner has their own."""
+    """Yield our rules for export, without the alerts about the operator's own Prometheus."""
     cluster = option(variables, "cluster_name")
     with_compat = option(variables, "prometheus_compat_rocketmq_exporter")
     for path in sorted(Path(shipped_path("grafana/rules")).glob("*.yml")):

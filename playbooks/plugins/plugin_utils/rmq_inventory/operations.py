@@ -23,9 +23,7 @@ def hosts_outside_limit(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
 
 
 def can_query_cluster(read: TaskResult) -> bool:
-    """Whether a host has our command and settings to sign in with, by the response of
-    `rmq_host`.
-    """
+    """Whether a host has our command and settings to sign in with, by its `rmq_host` result."""
     facts = read.get("facts", {})
     return bool(facts.get("release") and facts["security"]["programs"])
 
@@ -33,7 +31,8 @@ def can_query_cluster(read: TaskResult) -> bool:
 def query_host(results: Sequence[TaskResult]) -> str:
     """The host from which a play asks the cluster, by the results of tasks/find_asker.yml.
 
-    Where no host has settings, it is one with the command, which an open cluster still responds.
+    If no host has settings, one with just the command is chosen, which is enough for an open
+    cluster.
     """
 
     def fitness(read: TaskResult) -> tuple[bool, bool, bool]:
@@ -43,7 +42,7 @@ def query_host(results: Sequence[TaskResult]) -> str:
 
 
 def restart_plan(groups: Groups, hosts: Sequence[str], tags: Sequence[str] = ("all",)) -> str:
-    """The order of the restarts. Without the tag of brokers they were not sorted, and none restarts."""
+    """Describe the order of the restarts, for the hosts and tags of this run."""
     order = []
     only = ""
     if {"all", "restart_nameservers"} & set(tags):

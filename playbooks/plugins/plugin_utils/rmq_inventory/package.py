@@ -49,7 +49,7 @@ def _collection_version() -> str:
 
 
 def _package_version(package: Path) -> str:
-    """Read without an import, after which no other package could take its place."""
+    """Read a package's version from its source. Importing it would rule out any other copy."""
     file = package / "__init__.py"
     text = file.read_text("utf-8") if file.is_file() else ""
     found = re.search(r'^__version__ = "(.+)"', text, re.MULTILINE)

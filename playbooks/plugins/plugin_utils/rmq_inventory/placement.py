@@ -60,7 +60,7 @@ def _list_names(variables: Variables) -> list[str]:
 
 
 def pair_retentions(hostvars: HostVars, groups: Groups) -> dict[str, BrokerRetention]:
-    """By broker name; the shorter one where its replicas differ. Raises `ValueError`."""
+    """Return each pair's retention, the shorter if its replicas differ. Raises `ValueError`."""
     found: dict[str, BrokerRetention] = {}
     for host in groups.get("brokers", []):
         for name in _list_names(hostvars[host]):
@@ -132,7 +132,7 @@ def old_unplaced_topics(hostvars: HostVars, groups: Groups) -> list[str]:
 def ignored_retentions(
     hostvars: HostVars, groups: Groups, listed: Mapping[str, Any], *, if_unknown: bool = False
 ) -> list[str]:
-    """Those of them that exist. `listed` is the result of tasks/old_retentions.yml."""
+    """List the `old_unplaced_topics` that exist, by the result of tasks/old_retentions.yml."""
     unplaced = old_unplaced_topics(hostvars, groups)
     try:
         existing = json.loads(listed["stdout"])["topics"]

@@ -94,7 +94,7 @@ def preflight_notes(hostvars: HostVars, groups: Groups, is_upgrade: bool = False
 
 
 def cautions(hostvars: HostVars, groups: Groups) -> list[str]:
-    """Values that work but are hardly meant."""
+    """List values that are accepted, but are probably mistakes."""
     found: list[Found] = []
     for host in hosts_of(groups):
         variables = hostvars[host]

@@ -52,7 +52,10 @@ def backup_release(installed: Iterable[str], running: str = "") -> str:
 
 
 def connection_limits(release: str) -> dict[str, Any]:
-    """Room for a whole cluster behind one address. Earlier releases keep their files unchanged."""
+    """Return connection limits high enough for many clients behind one address.
+
+    Older releases get none, so that their files stay unchanged.
+    """
     limits = {"connections_max": 16_384, "connections_per_address_max": 8_192}
     return {"remoting": limits} if rmq_features.has_room_for_many_connections(release) else {}
 

@@ -45,7 +45,7 @@ def restore_drill_arguments(
 def restore_drill_outcome(
     hosts_runs: Iterable[Mapping[str, Any]], names: Iterable[str]
 ) -> dict[str, list[str]]:
-    """The `lines` of all reports, and the `problems`. A broker that no host has tried is one."""
+    """Collect the `lines` and `problems` of all drills. An untested broker is a problem too."""
     lines = []
     problems = []
     tried = set()

@@ -47,8 +47,9 @@ def unknown_nameservers(
 ) -> dict[str, str]:
     """Hosts of nameservers that a running broker does not know, each with that broker's instance.
 
-    A broker knows the nameservers of its file, if it began with that file. If it began with another
-    one, what the nameserver shows decides (`scale_seen`, registered by scale_out.yml).
+    A broker knows the nameservers in its settings file, unless that file has changed since the
+    broker started. Then the nameserver must also show the broker (`scale_seen`, registered by
+    scale_out.yml).
     """
     found: dict[str, str] = {}
     for host in nameservers:
@@ -146,7 +147,7 @@ def scale_additions(
 def nameserver_removal_problems(
     new: Added, nameservers: Sequence[str], seen: Mapping[str, Any]
 ) -> list[str]:
-    """Why the nameservers that leave cannot. `seen` has their rows of `cluster nameservers`.
+    """Say why nameservers cannot be removed. `seen` has their rows of `cluster nameservers`.
 
     Every majority of the old list must include a nameserver that stays, or a failover that it has
     recorded could be forgotten.

@@ -11,7 +11,7 @@ def read_yaml(path: Path) -> Any:
 
 
 def parse_yaml(text: str) -> Any:
-    """Uses libyaml if PyYAML has it, because each of Ansible's workers parses these files anew."""
+    """Parse YAML, with the faster libyaml if available, since each Ansible worker repeats this."""
     if yaml.__with_libyaml__:
         return yaml.load(text, Loader=yaml.CSafeLoader)
     return yaml.safe_load(text)

@@ -89,7 +89,7 @@ def console_url(variables: Variables) -> str:
 
 
 def stateless_services(hostvars: HostVars, groups: Groups, host: str) -> list[dict[str, str]]:
-    """Those that the inventory gives a host."""
+    """Describe the console, proxy and canary that the inventory gives a host."""
     kinds = [kind for kind in SERVERS if host in stateless_hosts(groups, kind)]
     return [stateless_service(hostvars[host], kind) for kind in kinds]
 

@@ -61,7 +61,7 @@ def deployment_summary(hostvars: HostVars, groups: Groups, release: str) -> list
 
 
 def _list_paused_groups(hostvars: HostVars, groups: Groups) -> Iterator[str]:
-    """topics.yml has registered its results on the nameservers that took part."""
+    """Yield a warning for each group that topics.yml has left paused."""
     paused = {
         result["consumers"]["name"]
         for host in groups["nameservers"]
@@ -132,7 +132,7 @@ def _list_failures(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, st
 
 
 def _list_monitoring_gaps(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, str]]:
-    """What would happen without a notification. The receivers of another Prometheus are unknown."""
+    """Yield missing monitors and receivers. Those of an operator's Prometheus are not checked."""
     monitors = [hostvars[host] for host in groups.get("monitors", [])]
     if not monitors and not option(hostvars[groups["nameservers"][0]], "prometheus_export_dir"):
         site = playbook_command("site")
@@ -176,7 +176,7 @@ def _list_pair_gaps(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, s
 
 
 def _list_canary_gaps(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, str]]:
-    """The monitors' canaries do not see a fault of the applications' network."""
+    """Yield missing canaries. One on a monitor cannot see faults of the applications' network."""
     site = playbook_command("site")
     for host in groups.get("monitors", []):
         if obstacle := find_canary_obstacle(hostvars, groups, host):

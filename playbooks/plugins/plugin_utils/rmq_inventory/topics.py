@@ -76,7 +76,11 @@ def _read_entries(value: Any, variable: str) -> list[ReadEntry]:
 
 
 def _read_entry(entry: Mapping[str, Any], variable: str) -> ReadEntry:
-    """Releases before 0.10 ignored other spellings, so these neither override a key nor fail."""
+    """Normalize one entry's keys.
+
+    Releases before 0.10 ignored aliases, so an alias that is invalid or contradicts its key only
+    causes a warning.
+    """
     if "name" not in entry:
         raise ValueError(f"{entry!r} has no name; add one, such as name: orders")
     normalized = {key: value for key, value in entry.items() if key in KEYS[variable]}

@@ -45,7 +45,7 @@ CHOICES = {
     "broker_deletion_guard": ["warn", "refuse"],
     "node_exporter_mode": ["auto", "install", "existing"],
 }
-"""They are not in the argument specs, by which Ansible would refuse any other letter case."""
+"""Allowed values. They are not in the argument specs, where Ansible would be case-sensitive."""
 VAULTED = ("vault_inner_secret", "vault_admin_secret", "vault_prometheus_secret")
 OF_SECURITY: Specs = {
     "accounts": {"type": "list", "elements": "dict", "default": []},
@@ -143,7 +143,7 @@ def option_value(value: Any, name: str) -> Any:
 
 
 def read_choice(value: Any, name: str, choices: list[str]) -> str:
-    """The choice that a value is in any letter case. Raises `ValueError`, which advises none."""
+    """Match a value to one of `choices`, ignoring case. Raises `ValueError`."""
     written = str(value).strip().lower().replace("-", "_")
     for choice in choices:
         if choice.lower() == written:

@@ -56,7 +56,7 @@ def _check_pairs(hostvars: HostVars, groups: Groups, zones: Mapping[str, str]) -
 
 
 def _check_nameservers(hosts: Sequence[str], zones: Mapping[str, str]) -> Iterator[str]:
-    """Half of them are too many as well, because the other half is no majority."""
+    """Warn of a zone with half or more of the nameservers, since the rest is no majority."""
     for zone, count in Counter(zones[host] for host in hosts).items():
         if zone and 2 * count >= len(hosts):
             yield (

@@ -59,7 +59,7 @@ def tls_paths(variables: Variables) -> dict[str, str]:
 
 
 def tls_sources(variables: Variables) -> dict[str, str]:
-    """Those of them that exist."""
+    """Return the `tls_paths` whose files exist."""
     return {name: path for name, path in tls_paths(variables).items() if os.path.isfile(path)}
 
 

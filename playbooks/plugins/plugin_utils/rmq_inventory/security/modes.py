@@ -45,7 +45,7 @@ def is_secured(variables: Variables) -> bool:
 
 
 def is_closed(variables: Variables) -> bool:
-    """Whether a host enforces both."""
+    """Whether a host enforces both accounts and TLS."""
     return all(security_mode(variables, kind) == "enforcing" for kind in KINDS)
 
 
@@ -133,7 +133,7 @@ def accounts_of(variables: Variables) -> list[dict[str, Any]]:
 
 
 def _describe_canary_account(variables: Variables) -> dict[str, Any]:
-    """Its secret is derived, so that the vault of an existing cluster needs no new entry."""
+    """Build the canary's account. Its secret is derived, so existing vaults need no new entry."""
     key = option(variables, "vault_prometheus_secret").encode()
     return {
         "secret": hmac.digest(key, CANARY_ACCOUNT.encode(), "sha256").hex(),

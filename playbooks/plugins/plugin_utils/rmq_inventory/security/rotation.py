@@ -54,7 +54,7 @@ def stateless_hosts_to_rotate(groups: Groups, what: str) -> list[str]:
 
 
 def reload_seconds(hostvars: HostVars, groups: Groups, what: str) -> int:
-    """The time in which consoles, proxies and floating addresses load their files; none is asked."""
+    """Return how long to wait for consoles, proxies and floating addresses to reload files."""
     hosts = stateless_hosts_to_rotate(groups, what)
     if any(facts_of(hostvars, host).get("stateless") for host in hosts):
         return 22 if what == "ca" else 12
