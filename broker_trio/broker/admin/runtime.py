@@ -165,7 +165,7 @@ class RuntimeAdmin:
             uptime = int(self._clock.monotonic() - self._stats.started)
             table = {
                 **runtime_table.process(
-                    self._stats.boot_timestamp_ms, uptime, active=self._config.broker_id == 0
+                    self._stats.boot_timestamp_ms, uptime, active=self._role.is_master()
                 ),
                 **runtime_table.traffic(self._stats, self._store.stats.put_ms_max),
                 **runtime_table.storage(self._store, self._stats, self._disk.usage(), earliest),

@@ -182,7 +182,7 @@ def in_short(found: dict[str, str]) -> list[tuple[str, str]]:
     rows: list[tuple[str, object]] = [
         ("version", summary.version or None),
         ("up", span_text((now - summary.boot_ms) / 1_000) if summary.boot_ms else None),
-        ("takes messages", {"true": "yes", "false": "no"}.get(found.get("brokerActive", ""))),
+        ("is master", {"true": "yes", "false": "no"}.get(found.get("brokerActive", ""))),
         ("in/s", summary.puts_per_s),
         ("out/s", summary.gets_per_s),
         ("stored today", summary.puts_today),

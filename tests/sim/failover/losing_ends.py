@@ -45,6 +45,13 @@ async def command(pair, name, verb, **fields):
         return await ask(operator, f"{name}:10911", RequestCode.PAIR_ORDER, action)
 
 
+async def switch_over(pair):
+    paused = await command(pair, "a", "pause")
+    await command(pair, "b", "handover", end=paused.log_end)
+    await pair.writable("b")
+    await trio.sleep(2)
+
+
 async def force(pair, name):
     await command(pair, name, "force", above=100, risk=Risk("operator", "a test", 0))
     await pair.writable(name)

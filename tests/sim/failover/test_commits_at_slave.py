@@ -10,7 +10,7 @@ from broker_trio.client.errors import BrokerRefused
 from broker_trio.sim.cluster.cluster import SYNC
 from tests.sim.admin_calls import create
 from tests.sim.clients import TOPIC, client, numbered, send
-from tests.sim.failover.losing_ends import command
+from tests.sim.failover.losing_ends import switch_over
 from tests.sim.servers import started
 from tests.simulated import simulated
 from tests.waiting import until
@@ -29,13 +29,6 @@ async def reading_at_a(world):
     async with client(pair, "reader") as mq:
         [(queue, address)] = readable(TOPIC, await mq.session.nameservers.route(TOPIC)).items()
         yield pair, GroupCalls(mq.session.calls, "g"), (address, queue)
-
-
-async def switch_over(pair):
-    paused = await command(pair, "a", "pause")
-    await command(pair, "b", "handover", end=paused.log_end)
-    await pair.writable("b")
-    await trio.sleep(2)
 
 
 @simulated(1)
