@@ -55,6 +55,8 @@ class Kind(Enum):
 
 NATIVE: Final = (Need.COMPILER,)
 CONDA: Final = (*NATIVE, Need.MICROMAMBA)
+WITH_RULES: Final = (*NATIVE, Need.MONITORING)  # Tests of alerts skip without promtool and amtool.
+OTHER_PYTHON: Final = (*WITH_RULES, Need.MICROMAMBA)
 CLIENTS: Final = (*NATIVE, Need.CLIENTS)
 MONITORED: Final = (*CLIENTS, Need.MONITORING)
 NETWORKS: Final = (*MONITORED, Need.ROOT)
@@ -112,12 +114,13 @@ def _on_hosts(name: str, seconds: int, files: str, workers: int = 1) -> Group:
 
 GROUPS: Final = (
     Group("check", 60, (Need.ACTIONLINT,), kind=Kind.CHECK),
-    Group(FAST, 90, NATIVE, kind=Kind.README),
-    Group(MEDIUM, 80, NATIVE, ("tests/sim/", "tests/"), workers=2),
-    Group("fast-3.12-without-native", 200, (Need.MICROMAMBA,), kind=Kind.README, python="3.12"),
-    Group("fast-3.13", 170, CONDA, kind=Kind.README, python="3.13"),
-    Group("fast-3.14-newest", 170, CONDA, kind=Kind.README, python="3.14", is_pinned=False),
-    Group("fast-3.15", 170, CONDA, kind=Kind.README, python="3.15"),
+    Group(FAST, 80, WITH_RULES, kind=Kind.README),
+    Group(MEDIUM, 90, WITH_RULES, ("tests/sim/", "tests/"), workers=2),
+    Group("fast-3.12-without-native", 200, (Need.MONITORING, Need.MICROMAMBA), kind=Kind.README,
+          python="3.12"),
+    Group("fast-3.13", 170, OTHER_PYTHON, kind=Kind.README, python="3.13"),
+    Group("fast-3.14-newest", 170, OTHER_PYTHON, kind=Kind.README, python="3.14", is_pinned=False),
+    Group("fast-3.15", 170, OTHER_PYTHON, kind=Kind.README, python="3.15"),
     Group("sim", 80, NATIVE, kind=Kind.FIXED_SEEDS),
     Group("sim-fresh", 300, NATIVE, kind=Kind.FRESH_SEEDS),
     Group("regressions", 50, NATIVE,
