@@ -8,10 +8,15 @@ It keeps only connections and caches. It needs the packages of the extra `proxy`
 from importlib.util import find_spec
 from typing import Final
 
-PROXY_PACKAGES: Final = ("h2", "protobuf", "cryptography")
+PROXY_PACKAGES: Final = ("ngh2", "h2", "protobuf", "cryptography")
 """Those of the extra. The last one only makes the certificate of a proxy that has none."""
 
 
-def has_packages() -> bool:
-    """Whether the two without which no proxy starts are installed; imports neither."""
+def has_client_packages() -> bool:
+    """Return whether the packages for calling a proxy are installed, without importing them."""
     return all(find_spec(name) for name in ("h2", "google", "google.protobuf"))
+
+
+def has_packages() -> bool:
+    """Return whether the packages for running a proxy are installed, without importing them."""
+    return has_client_packages() and find_spec("ngh2") is not None

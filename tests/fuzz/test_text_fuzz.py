@@ -18,7 +18,6 @@ from broker_trio.model.settings.apache import read_levels
 from broker_trio.model.settings.placement import RESERVE_TIME, promised_hours, read_retention
 from broker_trio.model.sql.compiler import compile_sql
 from broker_trio.proxy.calls.tokens import read_handle, read_transaction_id
-from broker_trio.proxy.grpc.http2 import split_fields
 from broker_trio.proxy.status import CallRefused
 from broker_trio.wire.java_properties import parse_config
 from broker_trio.wire.pop.handles import parse_handle
@@ -66,7 +65,6 @@ AMOUNTS = [
 ]  # fmt: skip
 PARSERS = {
     "proxy header": (decode_client, RemoteProtocolError, PROXY_HEADERS),
-    "header fields": (split_fields, NEVER, [b"\x83\x86\x44\x03/a/\x40\x01a\x01b\x0f\x10\x01x"]),
     "traces": (lambda data: decode_steps(data, "client"), NEVER, [*TRACES, DIGITS]),
     "pop handle": (of_text(parse_handle), RemoteProtocolError, [b"0 1 1000 999 0 broker 0 7"]),
     "receipt handle": (of_text(read_handle), CallRefused, [b"2 chat p 0 1 2 3 4 broker-a"]),

@@ -6,6 +6,7 @@ import weakref
 import zlib
 from contextlib import suppress
 
+import ngh2
 import pytest
 import trio
 from hyperframe import frame as frames
@@ -236,11 +237,12 @@ async def test_reset_calls_count_until_their_work_has_ended(rig):
 @pytest.mark.parametrize(
     ("data", "kind"),
     [
-        (frames.ContinuationFrame(1, b"").serialize() * 1_000, "malformed"),
+        (frames.ContinuationFrame(1, b"").serialize() * 1_000, "too_large"),
+        (frames.PingFrame(0).serialize(), "malformed"),
         (frames.ContinuationFrame(1, bytes(16_000)).serialize() * 60, "too_large"),
         (b"\xff\xff\xff\x09\0\0\0\0\1" + bytes(1 << 20), "too_large"),
     ],
-    ids=["empty", "large", "frame of 16 MiB"],
+    ids=["empty", "interrupted", "large", "frame of 16 MiB"],
 )
 async def test_endless_header_block_closes_its_connection(rig, data, kind):
     rig.nursery.start_soon(pour, rig, HELLO + frames.HeadersFrame(1, b"").serialize() + data)
@@ -340,6 +342,11 @@ async def test_proxy_without_nameservers_serves_what_it_knows(rig):
     assert (await caller.status("QueryRoute", requests.route("unknown"), 10)).code == 40402
 
 
+def count_sessions():
+    """They allow no weak reference."""
+    return sum(type(one) is ngh2.Connection for one in gc.get_objects())
+
+
 async def test_closed_connection_is_freed_without_the_garbage_collector(rig):
     caller = await rig.caller()
     await caller.telemetry(requests.consumer_settings("g", "t"))
@@ -348,10 +355,11 @@ async def test_closed_connection_is_freed_without_the_garbage_collector(rig):
     await caller.status("SendMessage", requests.send("t", ""))
     gc.disable()
     try:
-        references = [weakref.ref(x) for one in rig.app.server.connections for x in (one, one._h2)]
+        (reference,) = map(weakref.ref, rig.app.server.connections)
+        sessions_before = count_sessions()
         await caller.channel.stream.aclose()
         await trio.sleep(3)
-        assert [one() for one in references] == [None, None]
+        assert (reference(), count_sessions()) == (None, sessions_before - 1)
     finally:
         gc.enable()
 

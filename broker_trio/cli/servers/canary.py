@@ -24,7 +24,7 @@ from broker_trio.installation import install_hint
 from broker_trio.model.settings.load import load
 from broker_trio.ops.connection.default_nameservers import ENVIRONMENT
 from broker_trio.ops.errors import Failure
-from broker_trio.proxy import has_packages
+from broker_trio.proxy import has_client_packages
 from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.network import RealNetwork, check_local
 
@@ -75,7 +75,7 @@ def canary(path: Path | None, *, check_only: bool, **given: object) -> None:
     if path is not None and ParameterSource.COMMANDLINE in map(source, given):
         raise click.UsageError("--config names the cluster and the address: drop the other options")
     config = load_config(path, CanaryConfig, check) if path else _read_options()
-    if config.proxies and not has_packages():
+    if config.proxies and not has_client_packages():
         raise Failure("gRPC needs h2 and protobuf", install_hint("h2", "protobuf"))
     log_to_stderr(as_json=config.log_json)
     app = CanaryApp(RealClock(), RealNetwork(), config)

@@ -32,7 +32,7 @@ from broker_trio.ops.errors import Failure
 from broker_trio.ops.ledger.file import open_path
 from broker_trio.ops.ledger.read import LedgerReader, PulledBatch, Stored
 from broker_trio.ops.ledger.write import LedgerWriter, Send, SendResult, WritingPlan
-from broker_trio.proxy import has_packages
+from broker_trio.proxy import has_client_packages
 from broker_trio.runtime.ambient import fresh_entropy
 from broker_trio.runtime.clock import RealClock
 
@@ -64,7 +64,7 @@ def proxy_sender(mq: Client, plan: WritingPlan, account: Credentials | None) -> 
 
     Raises `Failure` if the packages for gRPC are not installed.
     """
-    if not has_packages():
+    if not has_client_packages():
         raise Failure("gRPC needs h2 and protobuf", install_hint("h2", "protobuf"))
     # This module needs the extra `proxy`.
     from broker_trio.ops.ledger.through_proxy import ProxySender  # noqa: PLC0415

@@ -48,8 +48,9 @@ class GrpcCall:
 
     __slots__ = (
         "began", "blocked_at", "bytes_max", "connection", "credit", "granted", "has_headers",
-        "headers", "is_lost", "is_started", "is_stream", "is_timed", "metadata", "method",
-        "on_lost", "received", "sender", "stream_id", "tenant", "trailers", "unsent", "working",
+        "has_trailers", "headers", "is_lost", "is_started", "is_stream", "is_timed", "metadata",
+        "method", "on_lost", "received", "sender", "stream_id", "tenant", "trailers", "unsent",
+        "working",
     )  # fmt: skip
 
     def __init__(
@@ -58,16 +59,18 @@ class GrpcCall:
         self.connection = connection
         self.stream_id = stream_id
         self.metadata = metadata
-        self.began = self.blocked_at = now
+        self.began = now
+        self.blocked_at: float | None = None  # since when it waits for the client's window
         self.method = "unknown"  # the service sets this and the next five
         self.sender: Any = None  # only the service reads it
         self.tenant = UNAUTHENTICATED  # whose share of the limits it uses
         self.bytes_max = 0
         self.is_stream = self.is_timed = False
-        self.is_started = self.is_lost = self.has_headers = False
+        self.is_started = self.is_lost = False
+        self.has_headers = self.has_trailers = False  # whether HTTP/2 has been given them
         self.on_lost: Callable[[], None] | None = None
         self.received = bytearray()
-        self.unsent = bytearray()
+        self.unsent = 0  # bytes of its response that HTTP/2 has queued
         self.granted = self.working = 0  # bytes of its window, and of its request at the handler
         self.credit = 0  # bytes of its connection that do not count as waste
         self.headers = RESPONSE

@@ -1,6 +1,6 @@
 """Turns the bytes of one HTTP/2 connection into calls, and responses into bytes; does no I/O.
 
-    bytes ─▶ h2 ─▶ a call's message is whole ─▶ service ─▶ finish ─▶ client's window ─▶ h2 ─▶ bytes
+    receive ─▶ nghttp2 ─▶ a complete message ─▶ service ─▶ finish ─▶ nghttp2 ─▶ output
 
 Memory is bounded by flow control: a stream may send 64 KiB, and gets the window for a larger
 message when its turn comes. Time is bounded by `pause_s`: bytes that serve no call, such as PINGs
@@ -11,9 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, final
 
-from h2 import events
-from h2.errors import ErrorCodes
-from h2.exceptions import H2Error
+import ngh2
 from hyperframe.frame import GoAwayFrame
 
 from broker_trio.model.errors import RemoteProtocolError, TooLarge
@@ -28,7 +26,13 @@ from broker_trio.proxy.grpc.call import (
     GrpcService,
     Headers,
 )
-from broker_trio.proxy.grpc.http2 import CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW, GrpcH2
+from broker_trio.proxy.grpc.http2 import (
+    HEADER_BYTES_MAX,
+    STREAM_WINDOW,
+    explain_error,
+    explain_goaway,
+    start_http2,
+)
 from broker_trio.proxy.stats import ProxyStats
 from broker_trio.proxy.status import CallRefused, StatusCode
 
@@ -36,7 +40,8 @@ UNSUPPORTED_MEDIA_TYPE: Final[Headers] = ((b":status", b"415"),)
 ONLY_UNCOMPRESSED: Final[Headers] = (*RESPONSE, (b"grpc-accept-encoding", b"identity"))
 PREFIX: Final = 5  # a message's flags and length
 GRANTED_MAX: Final = 32 << 20  # windows of large messages that are open at a time
-UNDIGESTED_MAX: Final = 4 * HEADER_BYTES_MAX  # without an event; h2 itself would buffer 16 MiB
+WINDOW_PER_BYTE: Final = 2  # nghttp2 gives back what padding has used only at half a window
+UNDIGESTED_MAX: Final = 4 * HEADER_BYTES_MAX  # nghttp2 would read a CONTINUATION of 16 MiB
 WASTE_BURST: Final = 32 << 10
 WASTE_A_SECOND: Final = 8 << 10  # some 500 small frames
 PAUSE_S_MAX: Final = 2.0  # after one read
@@ -61,6 +66,7 @@ class GrpcConnection:
         self.peer_address = peer_address
         self.is_tls = False
         self.is_closed = self.is_draining = self.has_spoken = False
+        self.error: RemoteProtocolError | None = None  # the bad input that has closed it
         self.sign_in_failures = 0
         self.calls_opened = 0
         self.buffered = 0  # unfinished requests and unsent responses
@@ -69,11 +75,14 @@ class GrpcConnection:
         self._stats = stats
         self._now = now
         self._wake = wake
-        self._h2: GrpcH2 | None = None  # a silent client costs no more than its socket
-        self._calls: dict[int, GrpcCall] = {}
-        self._blocked: dict[int, GrpcCall] = {}  # wait for the client's window
-        self._wanting: dict[int, GrpcCall] = {}  # wait for ours
-        self._granted = self._working = self._queued = self._consumed = self._undigested = 0
+        self._h2: ngh2.Connection | None = None  # a silent client costs no more than its socket
+        self._calls: dict[int, GrpcCall] = {}  # by stream id, as are the next three
+        self._responding: dict[int, GrpcCall] = {}  # wait for `output`, or for the client's window
+        self._wanting: dict[int, GrpcCall] = {}  # wait for our window
+        self._window_used: dict[int, int] = {}
+        self._granted = self._working = self._last_stream_id = 0
+        self._undigested = 0  # bytes since the last event
+        self._is_client_leaving = False  # it has sent GOAWAY
         self._opened = self._heard = self._wasted_at = now()
         self._waste = 0.0  # bytes that served no call; below 0, credit
         self._pinged: float | None = None
@@ -84,36 +93,21 @@ class GrpcConnection:
     # -- reading ----------------------------------------------------------------------------------
 
     def receive(self, data: bytes) -> None:
-        """Handle the bytes of one read. Raises `RemoteProtocolError`; then send `output`, close."""
-        h2 = self._h2 = self._h2 or GrpcH2(self._limits.streams_max)
+        """Handle bytes from the client. Bad ones set `error`, here or in the next `output`."""
+        h2 = self._h2 = self._h2 or start_http2(self._limits.streams_max)
         now = self._heard = self._now()
         drained = max(self._waste - (now - self._wasted_at) * WASTE_A_SECOND, 0)
         self._waste = max(min(self._waste, drained), -WASTE_BURST) + len(data)
         self._wasted_at = now
         try:
-            happened = h2.receive_data(data)
-        except Exception as error:  # some broken frames fail an assertion in h2
-            raise RemoteProtocolError(f"no valid HTTP/2: {error!r:.200}") from error
-        self._undigested = 0 if happened else self._undigested + len(data)
+            h2.receive_data(data)
+        except ngh2.NGH2Error as error:
+            self._close_after(explain_error(error))
+            return
+        self._undigested += len(data)
+        self._handle_events(h2)
         if self._undigested > UNDIGESTED_MAX:
-            raise TooLarge(f"{self._undigested} bytes of one frame or header block")
-        self.has_spoken = self.has_spoken or bool(happened)
-        has_room = False
-        credit = CALL_CREDIT + _header_bytes_per_call(h2.take_header_bytes(), happened)
-        for event in happened:
-            if isinstance(event, events.DataReceived):
-                self._take_data(event)
-            elif isinstance(event, events.RequestReceived):
-                self._open(event.stream_id, dict(event.headers), credit)
-            elif isinstance(event, events.StreamEnded):
-                self._handle_request_end(event.stream_id)
-            else:
-                has_room = self._control(event) or has_room
-        for call in list(self._blocked.values()) if has_room else ():
-            self._push(call)
-        if self._consumed > CONNECTION_WINDOW // 4:
-            self._credit(self._consumed, None)
-            self._consumed = 0
+            self._close_after(TooLarge(f"{self._undigested} bytes of one frame or header block"))
         self._waste = min(self._waste, WASTE_BURST + PAUSE_S_MAX * WASTE_A_SECOND)
         if self._wanting:
             self._grant()
@@ -124,38 +118,70 @@ class GrpcConnection:
         """How long to wait before the next read."""
         return (self._waste - WASTE_BURST) / WASTE_A_SECOND
 
-    def _control(self, event: events.Event) -> bool:
-        """Handle any other event; returns whether the client's windows may have grown."""
-        if isinstance(event, events.StreamReset):
-            call = self._calls.get(event.stream_id)
-            if call is None:
-                self._waste += CALL_CREDIT
+    def _handle_events(self, h2: ngh2.Connection) -> None:
+        for event in h2.events():
+            self._undigested = 0
+            if type(event) is ngh2.DataReceived:
+                self._take_data(event.stream_id, event.data)
+                if event.end_stream:
+                    self._handle_request_end(event.stream_id)
+            elif type(event) is ngh2.RequestReceived:
+                self._open(event.stream_id, dict(event.headers))
+                if event.end_stream:
+                    self._handle_request_end(event.stream_id)
+            elif type(event) is ngh2.StreamClosed:
+                # Any earlier, this would renew the stream's window with that of the connection.
+                self._renew_windows(event.stream_id, self._window_used.pop(event.stream_id, 0))
+                if event.error_code and (call := self._calls.get(event.stream_id)):
+                    self._lose(call)
             else:
-                if self._heard - call.began < HASTY_S:
-                    self._waste += call.credit
-                self._lose(call)
-        elif isinstance(event, events.PingAckReceived):
-            self._pinged = None
-            self._confirming = []
-            if self._unconfirmed:
-                self._ping()
-        elif isinstance(event, events.ConnectionTerminated):
-            self.is_draining = True
-            if event.error_code:
-                self.close()
-        return isinstance(event, events.WindowUpdated | events.RemoteSettingsChanged)
+                self._handle_rare_event(event)
+                if self.is_closed:
+                    return
 
-    def _open(self, stream_id: int, metadata: dict[bytes, bytes], credit: int) -> None:
+    def _handle_rare_event(self, event: ngh2.Event) -> None:
+        match event:
+            case ngh2.PingAcknowledged():
+                self._pinged = None
+                self._confirming = []
+                if self._unconfirmed:
+                    self._ping()
+            case ngh2.SettingsReceived():  # the first frame of every client
+                self.has_spoken = True
+            case ngh2.StreamReset():
+                self._handle_reset(event.stream_id)
+            case ngh2.TrailersReceived():
+                self._handle_request_end(event.stream_id)
+            case ngh2.GoAwayReceived():
+                self.is_draining = self._is_client_leaving = True
+                if event.error_code:
+                    self.close()
+            case ngh2.ConnectionClosed():
+                self._close_after(explain_goaway(event) if event.error_code else None)
+
+    def _handle_reset(self, stream_id: int) -> None:
+        call = self._calls.get(stream_id)
+        if call is None:
+            self._waste += CALL_CREDIT
+            return
+        if self._heard - call.began < HASTY_S:
+            self._waste += call.credit
+        self._lose(call)
+
+    def _open(self, stream_id: int, metadata: dict[bytes, bytes]) -> None:
         stats = self._stats
         limits = self._limits
         if self.is_draining or len(self._calls) >= limits.streams_max:  # reset ones are working
-            with suppress(H2Error):
-                self._live.reset_stream(stream_id, ErrorCodes.REFUSED_STREAM)
+            with suppress(ngh2.NGH2Error):
+                self._live.reset_stream(stream_id, ngh2.ErrorCode.REFUSED_STREAM)
             return
         call = self._calls[stream_id] = GrpcCall(self, stream_id, metadata, self._heard)
+        self._last_stream_id = stream_id
         self.calls_opened += 1
-        call.credit = credit
-        self._waste -= credit
+        call.credit = CALL_CREDIT
+        if self._waste > 0:  # Only large headers, such as a sidecar's, need to be measured.
+            call.credit += sum(len(name) + len(value) for name, value in metadata.items())
+        self._waste -= call.credit
         is_known = call.is_grpc and self._service.open(call)
         has_room = stats.call_shares.has_room(call.tenant, limits.calls_max)
         stats.call_shares.add(call.tenant, 1)
@@ -170,15 +196,15 @@ class GrpcConnection:
             )
             self._refuse(call, StatusCode.TOO_MANY_REQUESTS, text)
 
-    def _take_data(self, event: events.DataReceived) -> None:
-        data = event.data
-        self._consumed += event.flow_controlled_length
-        call = self._calls.get(event.stream_id)
+    def _take_data(self, stream_id: int, data: bytes) -> None:
+        call = self._calls.get(stream_id)
+        if call is not None and call.is_stream:  # Its messages are small, and handled at once.
+            self._renew_windows(stream_id, len(data))
+        else:
+            self._window_used[stream_id] = self._window_used.get(stream_id, 0) + len(data)
         if call is None or not _is_reading(call):
             return
         self._waste -= len(data) * 1.125  # these bytes serve a call; their frames may add an eighth
-        if padding := event.flow_controlled_length - len(data):
-            self._credit(padding, call.stream_id)
         received = call.received
         received += data
         self._buffer(len(data))
@@ -193,7 +219,7 @@ class GrpcConnection:
             elif size <= len(received):
                 self._start(call, size)
             else:
-                if size > STREAM_WINDOW and not call.granted:
+                if size * WINDOW_PER_BYTE > STREAM_WINDOW and not (call.granted or call.is_stream):
                     self._wanting[call.stream_id] = call
                 return
 
@@ -204,7 +230,6 @@ class GrpcConnection:
             del call.received[:size]
             self._buffer(-size)
             self._waste += size + CALL_CREDIT // 8  # clients send settings once in minutes
-            self._credit(size, call.stream_id)
         else:
             self._drop_request(call)
         limit = self._limits.working_bytes_max
@@ -244,11 +269,15 @@ class GrpcConnection:
             del self._wanting[call.stream_id]
             call.granted = size
             self._granted += size
-            self._credit(size, call.stream_id)
+            with suppress(ngh2.NGH2Error):  # the library has closed it
+                self._live.set_local_window_size(size * WINDOW_PER_BYTE, stream_id=call.stream_id)
+            self._wake()
 
-    def _credit(self, size: int, stream_id: int | None) -> None:
-        with suppress(H2Error, KeyError):  # a later frame of the same read has closed it
-            self._live.increment_flow_control_window(size, stream_id)
+    def _renew_windows(self, stream_id: int, size: int) -> None:
+        try:
+            self._live.acknowledge_received_data(size, stream_id)
+        except ngh2.ConnectionStateError:  # A later event says that the connection has ended.
+            return
 
     def _drop_request(self, call: GrpcCall) -> None:
         self._buffer(-len(call.received))
@@ -261,11 +290,25 @@ class GrpcConnection:
     # -- writing ----------------------------------------------------------------------------------
 
     def write(self, call: GrpcCall, data: bytes) -> None:
+        """Queue bytes of a response, and its trailers if they need not follow a PING."""
         if call.is_lost:
             return
-        call.unsent += data
+        h2 = self._live
+        stream_id = call.stream_id
+        try:
+            if not call.has_headers:
+                call.has_headers = True
+                h2.send_response(stream_id, call.headers)
+            h2.send_data(stream_id, data)
+            if call.trailers is not None and call.on_lost is None and not self._is_client_leaving:
+                h2.send_trailers(stream_id, call.trailers)
+                call.has_trailers = True
+        except ngh2.NGH2Error:  # a later frame of the same read has closed it
+            self._lose(call)
+            return
+        call.unsent += len(data)
         self._buffer(len(data))
-        self._push(call)
+        self._responding[stream_id] = call
         self._wake()
 
     def finish(self, call: GrpcCall, outcome: str, data: bytes, trailers: Headers) -> None:
@@ -284,39 +327,50 @@ class GrpcConnection:
         self._waste -= len(data) / 8  # for the client's window updates
         self.write(call, data)
 
-    def _push(self, call: GrpcCall) -> None:
-        """Hand over what the client's window allows, and at the end the trailers."""
-        h2 = self._live
-        stream_id = call.stream_id
-        unsent = call.unsent
-        try:
-            if not call.has_headers:
-                call.has_headers = True
-                h2.send_headers(stream_id, call.headers)
-            while unsent:
-                window = h2.local_flow_control_window(stream_id)
-                size = min(len(unsent), window, h2.max_outbound_frame_size)
-                if size <= 0:
-                    if stream_id not in self._blocked:
-                        self._blocked[stream_id], call.blocked_at = call, self._now()
-                    return
-                h2.send_data(stream_id, bytes(unsent[:size]))
-                del unsent[:size]
-                self._queued += size
-                self._blocked.pop(stream_id, None)
-            if call.trailers is None:
-                return
-            is_first = self._pinged is None
-            if call.on_lost is not None:  # nginx may read nothing behind the trailers
-                self._ping()
-            h2.send_headers(stream_id, call.trailers, end_stream=True)
-        except H2Error:  # a later frame of the same read has closed it
-            self._lose(call)
+    def output(self) -> tuple[bytes, int]:
+        """Take the bytes to send, and the number to give to `sent` afterwards."""
+        h2 = self._h2
+        if h2 is None:
+            return b"", 0
+        data = h2.data_to_send()
+        self._handle_events(h2)
+        taken = 0
+        has_blocked_calls = h2.queued_body_size() > 0
+        for call in list(self._responding.values()):
+            unsent = h2.queued_body_size(call.stream_id) if has_blocked_calls else 0
+            if unsent and (unsent < call.unsent or call.blocked_at is None):
+                call.blocked_at = self._now()
+            taken += call.unsent - unsent
+            call.unsent = unsent
+            if not unsent:
+                self._complete_write(call)
+        if h2.want_write and not self.is_closed:
+            data += h2.data_to_send()
+            self._handle_events(h2)
+        if self._farewell:
+            data += self._farewell
+            self._farewell = b""
+        return data, taken
+
+    def _complete_write(self, call: GrpcCall) -> None:
+        """Go on with a call whose messages are all in the output.
+
+        Its PING is queued only now, because nghttp2 lets a PING overtake messages. The trailers
+        follow the PING, because nginx may read nothing behind them.
+        """
+        call.blocked_at = None
+        if call.trailers is None:
+            del self._responding[call.stream_id]
             return
-        if call.on_lost is not None:
-            waiting = self._confirming if is_first else self._unconfirmed
-            waiting.append(call.on_lost)
-            call.on_lost = None
+        if not call.has_trailers:
+            if call.on_lost is not None:
+                self._unconfirmed.append(call.on_lost)
+                call.on_lost = None
+                self._ping()
+            if self._is_client_leaving and self._confirming:
+                return  # After the last trailers nghttp2 would not read the response to the PING.
+            self._live.send_trailers(call.stream_id, call.trailers)
+        del self._responding[call.stream_id]
         self._release(call)
 
     def _ping(self) -> None:
@@ -325,19 +379,9 @@ class GrpcConnection:
             self._pinged = self._now()
             self._confirming = self._unconfirmed
             self._unconfirmed = []
-            with suppress(H2Error):
+            with suppress(ngh2.NGH2Error):
                 self._live.ping(PING)
             self._wake()
-
-    def output(self) -> tuple[bytes, int]:
-        """Take the bytes to send, and the number to give to `sent` afterwards."""
-        data = self._h2.data_to_send() if self._h2 else b""
-        if self._farewell:
-            data = data + self._farewell
-            self._farewell = b""
-        queued = self._queued
-        self._queued = 0
-        return data, queued
 
     def sent(self, queued: int) -> None:
         if not self.is_closed:
@@ -350,9 +394,9 @@ class GrpcConnection:
             return
         call.is_lost = True
         self._drop_request(call)
-        self._buffer(-len(call.unsent))
-        call.unsent.clear()
-        self._blocked.pop(call.stream_id, None)
+        self._buffer(-call.unsent)
+        call.unsent = 0
+        self._responding.pop(call.stream_id, None)
         if call.trailers is not None:
             self._release(call)
         elif not call.is_started:
@@ -370,11 +414,11 @@ class GrpcConnection:
     def drain(self) -> None:
         """Send GOAWAY: the client takes new calls elsewhere, and open ones go on.
 
-        `h2` would send nothing more after a GOAWAY of its own.
+        The frame bypasses nghttp2, which would end the connection with its last call. The response
+        to a PING would then go unread, and delivered messages would be given back.
         """
         if self._h2 is not None and not self.is_draining:
-            last = self._h2.highest_inbound_stream_id
-            self._farewell = GoAwayFrame(0, last_stream_id=last).serialize()
+            self._farewell = GoAwayFrame(0, last_stream_id=self._last_stream_id).serialize()
         self.is_draining = True
         self._wake()
 
@@ -395,24 +439,21 @@ class GrpcConnection:
         self._confirming = []
         self._unconfirmed = []
         self._buffer(-self.buffered)
+        self._h2 = None  # Its queued responses must not leave: their messages were given back.
         self._wake()
 
-    def forget(self) -> None:
-        """After `close`: `h2` refers to itself, and a running server collects no old cycles."""
-        if self._h2 is not None:
-            vars(self._h2).clear()
-            self._h2 = None
+    def _close_after(self, error: RemoteProtocolError | None) -> None:
+        if not self.is_closed:
+            self.error = error
+            self.close()
 
     def overdue(self, now: float) -> str | None:
         """End requests that take too long; returns the deadline that the connection has passed."""
         limits = self._limits
         if not self.has_spoken:
             return "first_frame" if now - self._opened > limits.first_frame_s else None
-        waits = [call.blocked_at for call in self._blocked.values()]
-        if (
-            now - min([*waits, now if self._pinged is None else self._pinged])
-            > limits.write_stall_s
-        ):
+        waits = [self._pinged, *(call.blocked_at for call in self._responding.values())]
+        if any(since is not None and now - since > limits.write_stall_s for since in waits):
             return "stalled"
         if now - self._heard > limits.idle_s:
             return "idle"
@@ -428,7 +469,7 @@ class GrpcConnection:
         return None
 
     @property
-    def _live(self) -> GrpcH2:
+    def _live(self) -> ngh2.Connection:
         assert self._h2 is not None
         return self._h2
 
@@ -441,14 +482,6 @@ class GrpcConnection:
         call.working = size
         self._working += change
         self._stats.working_shares.add(call.tenant, change)
-
-
-def _header_bytes_per_call(header_bytes: int, happened: list[events.Event]) -> int:
-    """Divide the header blocks of one read among the calls that it has opened."""
-    if not header_bytes:
-        return 0
-    opened = [type(event) for event in happened].count(events.RequestReceived)
-    return header_bytes // max(opened, 1)
 
 
 def _fail_unknown(call: GrpcCall) -> None:

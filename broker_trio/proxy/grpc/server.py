@@ -13,7 +13,7 @@ import structlog
 import trio
 
 from broker_trio.model.addresses import host_of
-from broker_trio.model.errors import RemoteProtocolError, TooLarge
+from broker_trio.model.errors import TooLarge
 from broker_trio.proxy.config import GrpcLimits
 from broker_trio.proxy.grpc.call import GrpcService
 from broker_trio.proxy.grpc.connection import GrpcConnection
@@ -32,6 +32,7 @@ ROUND_S: Final = 0.0015  # A call needs about eight loop iterations here, twice 
 SWEEP_S: Final = 1.0
 SWEPT_A_STEP: Final = 100
 LINGER_S: Final = 1.0
+ONLY_GRPC: Final = "this port is for gRPC clients; all others connect to a nameserver"
 PEER_LEFT: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
 
 log = structlog.get_logger("grpc")
@@ -108,7 +109,7 @@ class GrpcServer:
                     socket.scope.cancel()
         finally:
             connection.close()
-            connection.forget()
+            self._report_error(connection)
             del self.connections[connection]
             self._per_host[host] -= 1
             if not self._per_host[host]:
@@ -141,16 +142,18 @@ class GrpcServer:
             data = await socket.stream.receive_some(READ_BYTES)
 
     def _receive(self, connection: GrpcConnection, data: bytes) -> None:
-        try:
-            connection.receive(data)
-        except RemoteProtocolError as error:
-            kind = "too_large" if isinstance(error, TooLarge) else "malformed"
-            self._stats.protocol_errors[kind] += 1
-            hint = "this port is for gRPC clients; all others connect to a nameserver"
-            self._warn("connection.protocol_error", connection.peer_address, problem=str(error),
-                       **({} if connection.has_spoken else {"hint": hint}))  # fmt: skip
-            connection.close()
+        connection.receive(data)
         self._relieve(connection)
+
+    def _report_error(self, connection: GrpcConnection) -> None:
+        if (error := connection.error) is None:
+            return
+        kind = "too_large" if isinstance(error, TooLarge) else "malformed"
+        self._stats.protocol_errors[kind] += 1
+        facts = {} if connection.has_spoken else {"hint": ONLY_GRPC}
+        self._warn(
+            "connection.protocol_error", connection.peer_address, problem=str(error), **facts
+        )
 
     async def _write(self, connection: GrpcConnection, socket: GrpcSocket) -> None:
         with suppress(*PEER_LEFT):

@@ -7,9 +7,11 @@ import pytest
 import trio
 
 from broker_trio.model.hashes import jump_hash
+from broker_trio.proxy.calls.messages import to_broker
 from broker_trio.proxy.grpc.schema import pb
 from broker_trio.proxy.status import StatusCode
 from broker_trio.sim.scenarios.proxy import requests
+from broker_trio.sim.scenarios.proxy.channel import CallBroken
 from tests.unit.proxy.rig import OK, ids
 
 pytestmark = pytest.mark.rocketmq(proxies=1)
@@ -254,12 +256,12 @@ async def test_checks_go_to_the_sender_until_it_leaves(rig):
 
 
 async def test_client_id_adds_no_property_to_a_half_message(rig):
-    caller = await rig.caller(**{"x-mq-client-id": "a\x02colour\x01red"})
-    entry = await caller.send("yes", message_type="TRANSACTION")
-    decision = requests.decision("t", "yes", entry.transaction_id, commit=True)
-    assert (await caller.status("EndTransaction", decision)).code == OK
-    (message,) = await caller.receive()
-    assert dict(message.user_properties) == {}
+    client_id = "a\x02TAGS\x01forged"
+    caller = await rig.caller(**{"x-mq-client-id": client_id})
+    with pytest.raises(CallBroken, match="PROTOCOL_ERROR"):  # HTTP/2 allows no such header.
+        await caller.send("yes", message_type="TRANSACTION")
+    (message,) = requests.send("t", "yes", message_type="TRANSACTION").messages
+    assert "forged" not in to_broker(message, "t", "host", client_id, 100).properties
 
 
 async def test_calls_that_are_left_out_say_so(rig):

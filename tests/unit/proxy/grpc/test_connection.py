@@ -1,0 +1,207 @@
+"""A connection keeps its promises about windows, PINGs and bad input, frame by frame."""
+
+from unittest.mock import Mock
+
+import pytest
+from h2 import events
+from h2.config import H2Configuration
+from h2.connection import H2Connection
+from hyperframe import frame as frames
+
+from broker_trio.model.errors import RemoteProtocolError, TooLarge
+from broker_trio.proxy.config import GrpcLimits
+from broker_trio.proxy.grpc import connection, http2
+from broker_trio.proxy.grpc.schema import pb
+from broker_trio.proxy.stats import ProxyStats
+
+HEADERS = [(":method", "POST"), (":scheme", "http"), (":authority", "proxy")]
+HEADERS += [("content-type", "application/grpc")]
+UNCHECKED = H2Configuration(validate_outbound_headers=False, normalize_outbound_headers=False)
+GOAWAY = frames.GoAwayFrame(0).serialize()
+
+
+class Peers:
+    """A client and the proxy's connection. It is also the service, and keeps the requests."""
+
+    def __init__(self):
+        self.now = 0.0
+        self.requests = []
+        self.stats = ProxyStats()
+        self.server = connection.GrpcConnection(
+            "127.0.0.1:1", self, GrpcLimits(), self.stats, lambda: self.now, Mock()
+        )
+        self.client = H2Connection(UNCHECKED)
+        self.client.initiate_connection()
+        self.exchange()
+
+    def open(self, call):
+        call.is_stream = call.header(b":path") == "/stream"
+        call.bytes_max = 1 << 20
+        return True
+
+    def request(self, call, _data):
+        self.requests.append(call)
+
+    def exchange(self, extra=b""):
+        """Pass bytes to the server and back, and return the types of the client's events."""
+        self.server.receive(self.client.data_to_send() + extra)
+        data, taken = self.server.output()
+        self.server.sent(taken)
+        return [type(event) for event in self.client.receive_data(data)]
+
+    def begin_call(self, path="/unary", headers=()):
+        stream_id = self.client.get_next_available_stream_id()
+        self.client.send_headers(stream_id, [(":path", path), *HEADERS, *headers])
+        return stream_id
+
+    def upload(self, stream_id, data, padding=None):
+        """Send as much as the proxy's windows allow, and return the number of bytes left."""
+        overhead = 0 if padding is None else padding + 1
+        while data and (room := self.client.local_flow_control_window(stream_id) - overhead) > 0:
+            size = min(room, 4_000)
+            self.client.send_data(stream_id, data[:size], pad_length=padding)
+            data = data[size:]
+            self.exchange()
+        return len(data)
+
+    def call(self):
+        self.client.send_data(self.begin_call(), message_of(0), end_stream=True)
+        self.exchange()
+        return self.requests[-1]
+
+
+def message_of(size):
+    return size.to_bytes(5) + bytes(size)
+
+
+def deliver(call, size=10):
+    """Finish a call as a receive does, and return what gives its messages back."""
+    call.on_lost = give_back = Mock()
+    call.finish("20000", pb.Message(body=bytes(size)))
+    return give_back
+
+
+@pytest.fixture
+def peers():
+    return Peers()
+
+
+def test_ping_comes_between_the_last_message_and_the_trailers(peers):
+    call = peers.call()
+    deliver(call, 70_000)
+    assert events.PingReceived not in peers.exchange()
+    peers.client.acknowledge_received_data(65_535, call.stream_id)
+    assert peers.exchange()[:2] == [events.DataReceived, events.PingReceived]
+    assert (peers.stats.calls_count, peers.stats.buffered_bytes) == (0, 0)
+
+
+def test_ping_confirms_no_response_that_came_behind_it(peers):
+    first, second = peers.call(), peers.call()
+    give_back_first = deliver(first)
+    peers.exchange()
+    give_back_second = deliver(second)
+    peers.server.output()
+    peers.server.receive(peers.client.data_to_send())
+    peers.server.close()
+    assert (give_back_first.call_count, give_back_second.call_count) == (0, 1)
+
+
+def test_messages_that_were_given_back_do_not_leave(peers):
+    give_back = deliver(peers.call())
+    peers.server.close()
+    assert (give_back.call_count, peers.server.output()) == (1, (b"", 0))
+
+
+def test_response_after_a_clients_goaway_is_still_confirmed(peers):
+    call = peers.call()
+    peers.exchange(GOAWAY)
+    give_back = deliver(call)
+    peers.exchange()
+    assert events.TrailersReceived in peers.exchange()
+    assert (peers.server.is_closed, peers.server.error, give_back.call_count) == (True, None, 0)
+
+
+def test_response_after_the_proxys_goaway_is_still_confirmed(peers):
+    call = peers.call()
+    peers.server.drain()
+    assert peers.server.output()[0] == frames.GoAwayFrame(0, call.stream_id).serialize()
+    give_back = deliver(call)
+    peers.exchange()
+    assert not peers.server.is_done
+    peers.exchange()
+    assert (peers.server.is_done, give_back.call_count) == (True, 0)
+
+
+@pytest.mark.parametrize(("window", "verdict"), [(0, "stalled"), (100, None)])
+def test_client_is_stalled_only_while_it_takes_nothing(peers, window, verdict):
+    call = peers.call()
+    deliver(call, 70_000)
+    peers.exchange()
+    peers.now = 20
+    if window:
+        peers.client.increment_flow_control_window(window)
+        peers.client.increment_flow_control_window(window, call.stream_id)
+    peers.exchange()
+    assert peers.server.overdue(40) == verdict
+
+
+def test_large_request_gets_its_window_only_in_its_turn(peers, monkeypatch):
+    monkeypatch.setattr(connection, "GRANTED_MAX", 150_000)
+    message = message_of(100_000)
+    first, second = peers.begin_call(), peers.begin_call()
+    assert peers.upload(first, message[:-1]) == 0
+    assert peers.upload(second, message) == len(message) - http2.STREAM_WINDOW
+    peers.upload(first, message[-1:])
+    peers.upload(second, message[http2.STREAM_WINDOW :])
+    assert len(peers.requests) == 2
+
+
+@pytest.mark.parametrize("path", ["/unary", "/stream"])
+def test_padding_does_not_use_up_the_window(peers, path):
+    assert peers.upload(peers.begin_call(path), message_of(65_000), padding=255) == 0
+    assert len(peers.requests) == 1
+
+
+def test_ended_calls_give_back_the_window_of_the_connection(monkeypatch):
+    monkeypatch.setattr(http2, "CONNECTION_WINDOW", 70_000)
+    peers = Peers()
+    for _ in range(6):
+        stream_id = peers.begin_call()
+        assert peers.upload(stream_id, message_of(20_000)) == 0
+        peers.client.end_stream(stream_id)
+        peers.requests[-1].finish("20000")
+        peers.exchange()
+
+
+def test_illegal_header_ends_only_its_call(peers):
+    peers.begin_call(headers=[("x-mq-client-id", "line\nbreak")])
+    assert peers.exchange() == [events.StreamReset]
+    assert (peers.call().is_lost, peers.stats.calls_count) == (False, 1)
+
+
+def test_call_that_the_library_resets_is_released(peers):
+    stream_id = peers.begin_call(headers=[("content-length", "9")])
+    peers.client.send_data(stream_id, b"\0", end_stream=True)
+    assert peers.exchange() == [events.StreamReset]
+    assert peers.stats.calls_count == 0
+
+
+def test_many_resets_do_not_end_a_shared_connection(peers):
+    reset = frames.RstStreamFrame(peers.call().stream_id).serialize()
+    assert peers.exchange(reset * 1_100) == []
+    assert peers.server.pause_s > 0
+
+
+@pytest.mark.parametrize(
+    ("data", "kind"),
+    [
+        (frames.DataFrame(99, b"of no stream").serialize(), RemoteProtocolError),
+        (b"\xff\xff\xff\0\0\0\0\0\1", TooLarge),
+        (frames.HeadersFrame(3, b"\x90" * 1_000).serialize(), TooLarge),
+    ],
+    ids=["idle stream", "frame of 16 MiB", "short block of many fields"],
+)
+def test_bad_frame_closes_the_connection_and_loses_its_calls(peers, data, kind):
+    call = peers.call()
+    peers.exchange(data)
+    assert (type(peers.server.error), peers.server.is_done, call.is_lost) == (kind, True, True)
