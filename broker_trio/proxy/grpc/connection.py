@@ -61,7 +61,7 @@ class GrpcConnection:
         limits: GrpcLimits,
         stats: ProxyStats,
         now: Callable[[], float],
-        wake: Callable[[], None],
+        wake: Callable[["GrpcConnection"], None],
     ) -> None:
         self.peer_address = peer_address
         self.is_tls = False
@@ -111,7 +111,7 @@ class GrpcConnection:
         self._waste = min(self._waste, WASTE_BURST + PAUSE_S_MAX * WASTE_A_SECOND)
         if self._wanting:
             self._grant()
-        self._wake()
+        self._wake(self)
 
     @property
     def pause_s(self) -> float:
@@ -271,7 +271,7 @@ class GrpcConnection:
             self._granted += size
             with suppress(ngh2.NGH2Error):  # the library has closed it
                 self._live.set_local_window_size(size * WINDOW_PER_BYTE, stream_id=call.stream_id)
-            self._wake()
+            self._wake(self)
 
     def _renew_windows(self, stream_id: int, size: int) -> None:
         try:
@@ -309,7 +309,7 @@ class GrpcConnection:
         call.unsent += len(data)
         self._buffer(len(data))
         self._responding[stream_id] = call
-        self._wake()
+        self._wake(self)
 
     def finish(self, call: GrpcCall, outcome: str, data: bytes, trailers: Headers) -> None:
         assert call.trailers is None, f"{call.method} is finished twice"
@@ -381,7 +381,7 @@ class GrpcConnection:
             self._unconfirmed = []
             with suppress(ngh2.NGH2Error):
                 self._live.ping(PING)
-            self._wake()
+            self._wake(self)
 
     def sent(self, queued: int) -> None:
         if not self.is_closed:
@@ -409,7 +409,7 @@ class GrpcConnection:
         self._stats.call_shares.add(call.tenant, -1)
         self._stats.open_calls[call.method] -= 1
         if self.is_draining:
-            self._wake()
+            self._wake(self)
 
     def drain(self) -> None:
         """Send GOAWAY: the client takes new calls elsewhere, and open ones go on.
@@ -420,7 +420,7 @@ class GrpcConnection:
         if self._h2 is not None and not self.is_draining:
             self._farewell = GoAwayFrame(0, last_stream_id=self._last_stream_id).serialize()
         self.is_draining = True
-        self._wake()
+        self._wake(self)
 
     @property
     def is_done(self) -> bool:
@@ -440,7 +440,7 @@ class GrpcConnection:
         self._unconfirmed = []
         self._buffer(-self.buffered)
         self._h2 = None  # Its queued responses must not leave: their messages were given back.
-        self._wake()
+        self._wake(self)
 
     def _close_after(self, error: RemoteProtocolError | None) -> None:
         if not self.is_closed:

@@ -1,5 +1,8 @@
 """Accepts connections, tells TLS from plaintext by the first byte, and moves their bytes.
 
+One task reads all sockets, and one writes to all. A connection's own task runs only to open it, to
+pause its reading, and to close it.
+
 Once a second a sweep closes the connections that have passed a deadline. An error of a connection
 ends that connection; any other exception stops the process.
 """
@@ -23,12 +26,13 @@ from broker_trio.remoting.rate_limited_log import LogLimit
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.remoting.turns.scheduler import FairScheduler, RoundSteps
 from broker_trio.remoting.waiters import running_loop
+from broker_trio.runtime.pauses.socket_reads import SocketReads
 from broker_trio.runtime.seams import Listener
 from broker_trio.runtime.tls.seam import HELLO
 from broker_trio.runtime.tls.stream import HandshakeTurns
 
-READ_BYTES: Final = 16 << 10  # of PINGs, this many take 20 ms
-ROUND_S: Final = 0.0015  # A call needs about eight loop iterations here, twice a broker's number.
+READ_BYTES: Final = 16 << 10
+ROUND_S: Final = 0.0015  # Shorter than a broker's, because a call needs more loop iterations.
 SWEEP_S: Final = 1.0
 SWEPT_A_STEP: Final = 100
 LINGER_S: Final = 1.0
@@ -40,12 +44,13 @@ log = structlog.get_logger("grpc")
 
 @final
 class GrpcSocket:
-    """The stream of one connection, and the state of its two tasks."""
+    """The stream of one connection, and its tasks. Cancelling `scope` closes it."""
 
-    def __init__(self, stream: trio.abc.Stream) -> None:
+    def __init__(self, stream: trio.abc.Stream, nursery: trio.Nursery) -> None:
         self.plain = self.stream = stream
-        self.scope = trio.CancelScope()
-        self.writer = running_loop().waiter()
+        self.nursery = nursery
+        self.scope = nursery.cancel_scope
+        self.is_closing = False
         self.sending: tuple[float, trio.Event] | None = None  # since when a send waits, its end
 
 
@@ -65,6 +70,9 @@ class GrpcServer:
         self._per_host = Counter[str]()
         self._turns = HandshakeTurns()
         self._scheduler = FairScheduler(RoundSteps(), ROUND_S)
+        self._reads = SocketReads(self._scheduler)
+        self._unflushed: dict[GrpcConnection, None] = {}  # an ordered set
+        self._writer = running_loop().waiter()
         self._logged = LogLimit()
         self._accepting = trio.CancelScope()
 
@@ -73,6 +81,8 @@ class GrpcServer:
         async with trio.open_nursery() as sweeping:
             sweeping.start_soon(self._sweep)
             sweeping.start_soon(self._scheduler.run, name="requests")
+            sweeping.start_soon(self._reads.run, name="requests")
+            sweeping.start_soon(self._write, name="responses")
             async with trio.open_nursery() as connections:
                 with self._accepting:
                     await trio.serve_listeners(self._run, [listener], handler_nursery=connections)
@@ -91,29 +101,29 @@ class GrpcServer:
             self._stats.refused[reason] += 1
             self._warn("connection.refused", peer, setting=f"grpc.{reason}_max")
             return
-        socket = GrpcSocket(stream)
         connection = GrpcConnection(
-            peer, self._service, self._limits, self._stats, self._now, socket.writer.wake
+            peer, self._service, self._limits, self._stats, self._now, self._flush_soon
         )
-        self.connections[connection] = socket
-        self._per_host[host] += 1
-        self._stats.accepted += 1
-        if self._accepting.cancel_called:
-            connection.drain()
-        try:
-            with socket.scope:
-                async with trio.open_nursery() as nursery:
-                    nursery.start_soon(self._write, connection, socket, name="responses")
-                    with suppress(*PEER_LEFT):
-                        await self._read(connection, socket)
-                    socket.scope.cancel()
-        finally:
-            connection.close()
-            self._report_error(connection)
-            del self.connections[connection]
-            self._per_host[host] -= 1
-            if not self._per_host[host]:
-                del self._per_host[host]
+        async with trio.open_nursery() as nursery:
+            socket = self.connections[connection] = GrpcSocket(stream, nursery)
+            self._per_host[host] += 1
+            self._stats.accepted += 1
+            if self._accepting.cancel_called:
+                connection.drain()
+            try:
+                with suppress(*PEER_LEFT):
+                    await self._read(connection, socket)
+            finally:
+                self._remove(connection)
+
+    def _remove(self, connection: GrpcConnection) -> None:
+        connection.close()
+        self._report_error(connection)
+        self.connections.pop(connection).scope.cancel()
+        host = host_of(connection.peer_address)
+        self._per_host[host] -= 1
+        if not self._per_host[host]:
+            del self._per_host[host]
 
     def _limit_reached(self, host: str) -> str | None:
         if len(self.connections) >= self._limits.connections_max:
@@ -129,17 +139,24 @@ class GrpcServer:
             connection.is_tls = True
             data = await socket.stream.receive_some(READ_BYTES)
         turns = GrpcTurns(self._scheduler, connection, self._receive)
-        while data:
+
+        def take(data: bytes) -> bool:
             self._stats.bytes_in += len(data)
-            if not connection.is_closed:  # else it is read only so that our last bytes arrive
-                await turns.decode(bytes(data))
+            has_room = turns.add(data) < READ_BYTES
+            return has_room and connection.pause_s <= 0 and socket.sending is None
+
+        is_open = bool(data)
+        take(bytes(data))
+        while is_open:  # A closed connection is read too, so that our last bytes arrive.
+            await turns.wait_until_decoded()
             if (pause_s := connection.pause_s) > 0:
                 problem = "it sends many frames that serve no call, such as PINGs or resets"
                 self._warn("connection.throttled", connection.peer_address, problem=problem)
                 await trio.sleep(pause_s)
             if socket.sending is not None:  # each request would add to what it does not take
                 await socket.sending[1].wait()
-            data = await socket.stream.receive_some(READ_BYTES)
+            is_open = await self._reads.feed(socket.stream, READ_BYTES, take)
+        await turns.wait_until_decoded()  # The last read may confirm delivered messages.
 
     def _receive(self, connection: GrpcConnection, data: bytes) -> None:
         connection.receive(data)
@@ -155,35 +172,61 @@ class GrpcServer:
             "connection.protocol_error", connection.peer_address, problem=str(error), **facts
         )
 
-    async def _write(self, connection: GrpcConnection, socket: GrpcSocket) -> None:
-        with suppress(*PEER_LEFT):
-            while True:
-                self._relieve(connection)
-                data, queued = connection.output()
-                if data:
-                    await self._send(socket, data)
-                    connection.sent(queued)
-                elif connection.is_done:
-                    break
-                else:
-                    await socket.writer.wait()
-            connection.close()
-            # Closing with unread bytes would reset the connection, and drop our last ones.
-            if isinstance(socket.plain, trio.abc.HalfCloseableStream) and socket.sending is None:
-                with suppress(trio.BusyResourceError):  # in a handshake
-                    await socket.plain.send_eof()
-                await trio.sleep(LINGER_S)
-        socket.scope.cancel()
+    def _flush_soon(self, connection: GrpcConnection) -> None:
+        if not self._unflushed:
+            self._writer.wake()
+        self._unflushed[connection] = None
 
-    async def _send(self, socket: GrpcSocket, data: bytes) -> None:
+    async def _write(self) -> None:
+        while True:
+            while self._unflushed:
+                self._flush_all()
+            await self._writer.wait()
+
+    def _flush_all(self) -> None:
+        connections = self._unflushed
+        self._unflushed = {}
+        for connection in connections:
+            socket = self.connections.get(connection)
+            if socket is not None and not socket.is_closing:
+                self._relieve(connection)
+                if socket.sending is None:
+                    self._flush(connection, socket)
+
+    def _flush(self, connection: GrpcConnection, socket: GrpcSocket) -> None:
+        """Send a connection's responses with one system call. A task waits for a slow client."""
+        data, queued = connection.output()
         self._stats.bytes_out += len(data)
         send_nowait = getattr(socket.stream, "send_nowait", None)
-        sent = send_nowait(data) if send_nowait else 0
+        try:
+            sent = send_nowait(data) if data and send_nowait else 0
+        except PEER_LEFT:
+            socket.scope.cancel()
+            return
         if sent < len(data):
-            socket.sending = (self._now(), done := trio.Event())
-            await socket.stream.send_all(memoryview(data)[sent:])
-            socket.sending = None
-            done.set()
+            socket.sending = (self._now(), trio.Event())
+            rest = memoryview(data)[sent:]
+            socket.nursery.start_soon(self._send_rest, connection, socket, rest, queued)
+            return
+        connection.sent(queued)
+        if connection.is_done:
+            connection.close()
+            socket.is_closing = True
+            socket.nursery.start_soon(_close_gently, socket)
+
+    async def _send_rest(
+        self, connection: GrpcConnection, socket: GrpcSocket, rest: memoryview, queued: int
+    ) -> None:
+        assert socket.sending is not None
+        try:
+            await socket.stream.send_all(rest)
+        except PEER_LEFT:
+            socket.scope.cancel()
+            return
+        socket.sending[1].set()
+        socket.sending = None
+        connection.sent(queued)
+        self._flush_soon(connection)
 
     def _relieve(self, grown: GrpcConnection) -> None:
         """Close the connections with the largest buffers until the limits are kept."""
@@ -221,3 +264,13 @@ class GrpcServer:
     def _warn(self, event: str, peer: str, **facts: object) -> None:
         if (skipped := self._logged.skipped_before(self._now())) is not None:
             log.warning(event, peer=peer, skipped=skipped, **facts)
+
+
+async def _close_gently(socket: GrpcSocket) -> None:
+    """Let the client close first: unread bytes would cause a reset, which drops our last ones."""
+    if isinstance(socket.plain, trio.abc.HalfCloseableStream):
+        with suppress(*PEER_LEFT):
+            with suppress(trio.BusyResourceError):  # in a handshake
+                await socket.plain.send_eof()
+            await trio.sleep(LINGER_S)
+    socket.scope.cancel()

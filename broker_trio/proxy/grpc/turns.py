@@ -1,16 +1,15 @@
 """Decodes what a gRPC connection has read in the turns that the scheduler gives it.
 
-HTTP/2 is most of a proxy's work, so this is where its clients compete. A connection reads again
-only when its last read is decoded, and so TCP slows the clients that need more than their share.
+Handling requests is most of a proxy's work, so this is where its clients compete. A connection is
+not read while much of it waits here, and so TCP slows the clients that need more than their share.
 """
 
 from collections.abc import Callable
 from typing import Final, final
 
-import trio
-
 from broker_trio.proxy.grpc.connection import GrpcConnection
 from broker_trio.remoting.turns.scheduler import FairScheduler, FairShare, TurnEnd
+from broker_trio.remoting.waiters import running_loop
 
 SLICE_BYTES: Final = 4 << 10
 SLICE_WORK: Final = 4
@@ -32,14 +31,17 @@ class GrpcTurns:
         self._connection = connection
         self._receive = receive
         self._data = b""
-        self._decoded = trio.Event()
+        self._reader = running_loop().waiter()
 
-    async def decode(self, data: bytes) -> None:
-        """Wait until the connection has handled these bytes, or is closed."""
-        self._data = data
-        self._decoded = trio.Event()
-        self._scheduler.wake(self, len(data))
-        await self._decoded.wait()
+    def add(self, data: bytes) -> int:
+        """Queue the bytes of a read, and return how many wait now."""
+        self._data += data
+        self._scheduler.wake(self, len(self._data))
+        return len(self._data)
+
+    async def wait_until_decoded(self) -> None:
+        if self._data:
+            await self._reader.wait()
 
     def take_turn(self, work_max: float, now: float, *, may_send: bool) -> TurnEnd:
         del now, may_send
@@ -52,5 +54,6 @@ class GrpcTurns:
             self._receive(connection, self._data[:SLICE_BYTES])
             self._data = self._data[SLICE_BYTES:]
             self.share.work += SLICE_WORK + CALL_WORK * (connection.calls_opened - opened_before)
-        self._decoded.set()
+        self._data = b""
+        self._reader.wake()
         return TurnEnd.DRAINED
