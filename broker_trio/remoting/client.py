@@ -1,6 +1,7 @@
 """Sends requests over one connection to each address, which all callers share; uses AnyIO.
 
     call(address, command)   connects if necessary, queues the frame, waits for its response
+    start_call(…, on_end)    the same on an open connection, for a caller without a task
     writer task              one for each connection: sends all queued frames together
     reader task              one for each connection: responses go to callers, requests to a hook
     deadline task            one for each connection: wakes the callers whose time is up
@@ -14,6 +15,7 @@ command line and the brokers' registrations use this module, so it runs on Trio 
 """
 
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from functools import partial
 from heapq import heapify, heappop, heappush
 from itertools import chain, repeat
@@ -87,6 +89,7 @@ class ByteStream(Protocol):
 Connect = Callable[[str], Awaitable[ByteStream]]
 Hook = Callable[[str, Command], Command | None]
 Sign = Callable[[Command], Command]
+CallOutcome = Command | Unreachable | TimeoutError
 
 
 async def connect_tcp(address: str) -> ByteStream:
@@ -125,7 +128,7 @@ class _Link:
         self.address = address
         self.stream = stream
         self.frames = FrameBuffer()
-        self.waiting: dict[int, Waiter] = {}  # by opaque; each caller removes its own
+        self.waiting: dict[int, Waiter | _StartedCall] = {}  # by opaque; each removes itself
         self.responses: dict[int, Command] = {}  # of waiting calls only
         self.new_deadlines: dict[int, float] = {}  # of waiting calls since the last alarm
         self.deadlines: list[tuple[float, int]] = []  # a heap of the older ones, with opaques
@@ -141,6 +144,7 @@ class _Link:
         self.broken: str | None = None
         self.is_refused = False  # for the reason in `broken`, before the peer read any request
         self.needs_ca_file = False  # of that refusal
+        self._now = loop.now
         self.heard = loop.now()  # when its last bytes came
 
     def queue(self, frame: bytes) -> int:
@@ -151,6 +155,25 @@ class _Link:
         self.unsent += len(frame)
         self.queued += 1
         return self.queued
+
+    def queue_request(self, opaque: int, frame: bytes, deadline: float) -> int:
+        """As `queue`, and wake the waiting call at its deadline."""
+        self.new_deadlines[opaque] = deadline
+        if deadline < self.alarm_at:
+            self.alarm.deadline = self.alarm_at = deadline
+        return self.queue(frame)
+
+    def end_call(self, opaque: int) -> Command | None:
+        """Forget a waiting call, and return its response if that has come."""
+        del self.waiting[opaque]
+        self.new_deadlines.pop(opaque, None)
+        return self.responses.pop(opaque, None)
+
+    def explain_no_response(self, number: int, deadline: float) -> Unreachable | TimeoutError:
+        """Return why the call whose frame has this number was woken without a response."""
+        if self.broken is None or self._now() >= deadline:
+            return TimeoutError()
+        return self.error(sent=number <= self.begun)
 
     async def room(self) -> None:
         """Wait until a frame may be queued. Raises `Unreachable`."""
@@ -222,12 +245,27 @@ class _Link:
     def fail(self, cause: str) -> None:
         """End all waiting calls; the reader task then closes the stream."""
         self.broken = self.broken or cause
-        for waiter in self.waiting.values():
+        for waiter in list(self.waiting.values()):
             waiter.wake()
         self.progress()
         self.reading.cancel()
         self.writing.cancel()
         self.alarm.cancel()
+
+
+@dataclass(slots=True)
+class _StartedCall:
+    """Takes the place of a waiting task."""
+
+    link: _Link
+    opaque: int
+    number: int
+    deadline: float
+    on_end: Callable[[CallOutcome], None]
+
+    def wake(self) -> None:
+        response = self.link.end_call(self.opaque)
+        self.on_end(response or self.link.explain_no_response(self.number, self.deadline))
 
 
 @final
@@ -300,20 +338,31 @@ class RemotingClient:
             if link.unsent > UNSENT_MAX or link.broken is not None:
                 with anyio.fail_after(deadline - self.now()):
                     await link.room()
-            number = link.queue(self._frame(command))
-            link.new_deadlines[opaque] = deadline
-            if deadline < link.alarm_at:
-                link.alarm.deadline = link.alarm_at = deadline
+            number = link.queue_request(opaque, self._frame(command), deadline)
             await waiter.wait()
         finally:
-            del link.waiting[opaque]
-            link.new_deadlines.pop(opaque, None)
-            response = link.responses.pop(opaque, None)
-        if response is not None:
-            return response
-        if link.broken is None or self.now() >= deadline:
-            raise TimeoutError
-        raise link.error(sent=number <= link.begun)
+            response = link.end_call(opaque)
+        if response is None:
+            raise link.explain_no_response(number, deadline)
+        return response
+
+    def start_call(
+        self, address: str, request: Command, deadline: float, on_end: Callable[[CallOutcome], None]
+    ) -> bool:
+        """Queue a request. Return False, and send nothing, if it needs a connection or room first.
+
+        `on_end` is called once, with what `call` would return or raise. It runs in the middle of
+        the connection's work, so it must neither raise nor use this client.
+        """
+        link = self._links.get(address)
+        if link is None or link.broken is not None:
+            return False
+        if link.unsent > UNSENT_MAX or len(link.waiting) >= CALLS_MAX:
+            return False
+        opaque = request.opaque = next(self._opaques)
+        number = link.queue_request(opaque, self._frame(request), deadline)
+        link.waiting[opaque] = _StartedCall(link, opaque, number, deadline, on_end)
+        return True
 
     async def send_oneway(self, address: str, command: Command) -> None:
         """Send a one-way request; returns when it was sent. Raises `Unreachable`."""
@@ -418,6 +467,7 @@ class RemotingClient:
             while link.broken is None:
                 if not link.outbox:
                     await link.writer.wait()
+                    continue  # If it has broken meanwhile, callers were told that nothing was sent.
                 data = b"".join(link.outbox)
                 link.outbox = []
                 link.begun = link.queued

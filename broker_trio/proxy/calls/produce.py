@@ -1,14 +1,22 @@
 """Handles SendMessage, EndTransaction and RecallMessage.
 
 A send waits for a master, but is never repeated once one may have stored it: the client decides.
+
+A send gets a task only to wait: for its topic's route, for room, for the message before it, or
+after its first attempt has failed. All other sends of a loop iteration leave in one write.
 """
 
 from collections import defaultdict
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final, final
+
+import msgspec
 
 from broker_trio.client.routes.calls import number_of
 from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.hosts import decode_message_id
 from broker_trio.model.message import SysFlag
 from broker_trio.model.names import CANARY_TOPIC
@@ -24,13 +32,15 @@ from broker_trio.proxy.calls.context import (
 from broker_trio.proxy.calls.messages import ID_CHARS_MAX, BrokerMessage, to_broker
 from broker_trio.proxy.calls.tokens import TransactionId, read_transaction_id
 from broker_trio.proxy.cluster.facts import BrokerQueue, BrokerResponse, KnownTopic
+from broker_trio.proxy.cluster.masters import MasterAttempt
 from broker_trio.proxy.cluster.send_window import SendWindow
 from broker_trio.proxy.grpc.call import GrpcCall
 from broker_trio.proxy.grpc.schema import Proto, pb
 from broker_trio.proxy.status import CallRefused, StatusCode, refusal_of
+from broker_trio.remoting.client import CallOutcome
 from broker_trio.wire.access.rights import PUB, on_topic
 from broker_trio.wire.access.signing import BY
-from broker_trio.wire.frames.command import Ext
+from broker_trio.wire.frames.command import Command, Ext
 from broker_trio.wire.headers.transaction import EndTransactionRequestHeader
 from broker_trio.wire.timers import RecallMessageRequestHeader, decode_handle
 
@@ -45,13 +55,29 @@ DECISIONS: Final = {
 _SEND: Final = RequestCode.SEND_MESSAGE_V2
 _OK: Final = StatusCode.OK.value
 
+RunInTask = Callable[[GrpcCall, Callable[[], Awaitable[None]]], None]
+"""Goes on with a call in a task, and responds to the errors that a handler may raise."""
+SendAttempt = Callable[[], Awaitable[BrokerResponse]]
+
+
+class OpenSend(msgspec.Struct, frozen=True):
+    """One SendMessage call whose messages have been checked."""
+
+    call: GrpcCall
+    sender: CallSender
+    topic: str
+    facts: KnownTopic
+    messages: list[BrokerMessage]
+    deadline: float
+
 
 @final
 class ProduceCalls:
     """The calls of producers."""
 
-    def __init__(self, context: CallContext) -> None:
+    def __init__(self, context: CallContext, run_in_task: RunInTask) -> None:
         self._context = context
+        self._run_in_task = run_in_task
         self._masters = context.masters
         self._windows = defaultdict[str, SendWindow](SendWindow)  # The key is the broker's name.
 
@@ -62,33 +88,95 @@ class ProduceCalls:
             self._context.access.require(sender, on_topic(PUB, topic))
         return topic
 
-    async def send(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
-        """Several messages are stored one by one, and none behind the first that fails."""
+    def send(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
         given = request.messages
         if not 0 < len(given) <= MESSAGES_MAX:
             text = f"the request has {len(given)} messages, allowed are 1 to {MESSAGES_MAX}"
             raise CallRefused(StatusCode.BAD_REQUEST, text)
         topic = self._authorize(sender, given[0].topic)
-        deadline = deadline_of(call)
         if len(given) > 1 and any(one.topic.name != topic for one in given):
             raise CallRefused(StatusCode.BAD_REQUEST, "the messages of a request need one topic")
-        facts = await self._context.facts.topics.get(topic, deadline)
+        facts = self._context.facts.topics.get_nowait(topic)
+        if facts is None:
+            self._run_in_task(call, partial(self._look_up_and_start, call, sender, topic, given))
+        else:
+            self._start(call, sender, topic, facts, given)
+
+    async def _look_up_and_start(
+        self, call: GrpcCall, sender: CallSender, topic: str, given: Proto
+    ) -> None:
+        if call.is_lost:
+            call.finish("reset")
+            return
+        facts = await self._context.facts.topics.get(topic, deadline_of(call))
+        self._start(call, sender, topic, facts, given)
+
+    def _start(
+        self, call: GrpcCall, sender: CallSender, topic: str, facts: KnownTopic, given: Proto
+    ) -> None:
         host = host_of(call.connection.peer_address)
         messages = self._convert_messages(given, topic, facts, host, sender.client_id)
+        send = OpenSend(call, sender, topic, facts, messages, deadline_of(call))
+        queue = self._choose_queue(topic, facts, messages[0])
+        if not self._start_attempt(send, queue):
+            first = partial(self._attempt, send, messages[0], queue)
+            self._run_in_task(call, partial(self._store_all, send, first))
+
+    def _start_attempt(self, send: OpenSend, queue: BrokerQueue) -> bool:
+        """Send the first message now. Return False if it must wait."""
+        broker = queue.broker_name
+        is_shared = self._windows[broker].enter_nowait(send.sender.client_id)
+        if is_shared is None:
+            return False
+        message = send.messages[0]
+        header = _make_send_header(send.sender, send.topic, queue, message)
+        on_end = partial(self._end_attempt, send, is_shared)
+        if self._masters.start_attempt(broker, _SEND, header, send.deadline, message.body, on_end):
+            return True
+        self._windows[broker].leave(send.sender.client_id, is_shared=is_shared)
+        return False
+
+    def _end_attempt(
+        self, send: OpenSend, is_shared: bool, attempt: MasterAttempt, outcome: CallOutcome
+    ) -> None:
+        self._windows[attempt.broker_name].leave(send.sender.client_id, is_shared=is_shared)
+        if not self._finish_if_stored(send, attempt.broker_name, outcome):
+            first = partial(self._conclude, attempt, outcome)
+            self._run_in_task(send.call, partial(self._store_all, send, first))
+
+    def _finish_if_stored(self, send: OpenSend, broker: str, outcome: CallOutcome) -> bool:
+        """Finish a call whose only message is stored. Return False for any other call."""
+        if not isinstance(outcome, Command) or outcome.code or len(send.messages) > 1:
+            return False
+        (message,) = send.messages
         response = pb.SendMessageResponse()
+        entry = response.entries.add(message_id=message.id)
+        try:
+            self._confirm(send.topic, message, entry, broker, outcome)
+        except RemoteProtocolError:  # `_store` reads the same response, and reports the error.
+            return False
+        succeed(send.call, response)
+        return True
+
+    async def _conclude(self, attempt: MasterAttempt, outcome: CallOutcome) -> BrokerResponse:
+        return BrokerResponse(attempt.broker_name, await self._masters.conclude(attempt, outcome))
+
+    async def _store_all(self, send: OpenSend, first: SendAttempt) -> None:
+        """Store the messages one by one, and none behind the first that fails."""
+        response = pb.SendMessageResponse()
+        head, *others = send.messages
+        await self._store(send, head, response.entries.add(message_id=head.id), first)
         failure = None
-        for message in messages:
+        for message in others:
             entry = response.entries.add(message_id=message.id)
             try:
                 if failure is None:
-                    await self._store(sender, topic, facts, message, entry, deadline)
+                    await self._store(send, message, entry, first=None)
             except CallRefused as refusal:
-                if message is messages[0]:
-                    raise
                 failure = CallRefused(refusal.code, refusal.text)
             if failure is not None:
                 set_status(entry.status, failure)
-        finish_entries(call, response)
+        finish_entries(send.call, response)
 
     def _convert_messages(
         self, given: Proto, topic: str, facts: KnownTopic, host: str, client_id: str
@@ -110,40 +198,42 @@ class ProduceCalls:
             room -= len(message.body)
         return messages
 
+    async def _attempt(
+        self, send: OpenSend, message: BrokerMessage, queue: BrokerQueue | None = None
+    ) -> BrokerResponse:
+        """Wait for room, and send a message once. Raises `CallRefused`."""
+        queue = queue or self._choose_queue(send.topic, send.facts, message)
+        broker = queue.broker_name
+        header = _make_send_header(send.sender, send.topic, queue, message)
+        window = self._windows[broker]
+        is_shared = await window.enter(send.sender.client_id, send.deadline)
+        try:
+            response = await self._masters.attempt(
+                broker, _SEND, header, send.deadline, message.body
+            )
+        finally:
+            window.leave(send.sender.client_id, is_shared=is_shared)
+        return BrokerResponse(broker, response)
+
     async def _store(
-        self,
-        sender: CallSender,
-        topic: str,
-        facts: KnownTopic,
-        message: BrokerMessage,
-        entry: Proto,
-        deadline: float,
+        self, send: OpenSend, message: BrokerMessage, entry: Proto, first: SendAttempt | None
     ) -> None:
-        """Send one message to a master, and fill its entry of the response."""
-
-        async def attempt() -> BrokerResponse:
-            queue = self._choose_queue(topic, facts, message)
-            broker = queue.broker_name
-            header = _make_send_header(sender, topic, queue, message)
-            window = self._windows[broker]
-            is_shared = await window.enter(sender.client_id, deadline)
-            try:
-                response = await self._masters.attempt(
-                    broker, _SEND, header, deadline, message.body
-                )
-            finally:
-                window.leave(sender.client_id, is_shared=is_shared)
-            return BrokerResponse(broker, response)
-
-        broker, response = await self._masters.retry(attempt, deadline, unknown_too=False)
+        """Send one message until a master responds, and fill its entry of the response."""
+        broker, response = await self._masters.retry(
+            partial(self._attempt, send, message), send.deadline, unknown_too=False, first=first
+        )
         if response.code:
             if response.code in OUTDATED:
-                self._context.facts.topics.refresh(topic)
+                self._context.facts.topics.refresh(send.topic)
             is_timer = message.type == "DELAY"
             illegal = StatusCode.ILLEGAL_DELIVERY_TIME if is_timer else StatusCode.BAD_REQUEST
             raise refusal_of(broker, response, {ResponseCode.MESSAGE_ILLEGAL: illegal})
-        if topic != CANARY_TOPIC:  # AllProxiesDown pages only where users have gRPC clients.
-            self._context.stats.messages_in += 1
+        self._confirm(send.topic, message, entry, broker, response)
+
+    def _confirm(
+        self, topic: str, message: BrokerMessage, entry: Proto, broker: str, response: Command
+    ) -> None:
+        """Fill the entry of a stored message. Raises `RemoteProtocolError`."""
         entry.status.code = _OK
         entry.offset = number_of(response, "queueOffset", 0)
         if message.type == "TRANSACTION":
@@ -151,6 +241,8 @@ class ProduceCalls:
             entry.transaction_id = str(TransactionId(entry.offset, position, broker))
         elif message.type == "DELAY":
             entry.recall_handle = str(response.ext.get("recallHandle", ""))
+        if topic != CANARY_TOPIC:  # AllProxiesDown pages only where users have gRPC clients.
+            self._context.stats.messages_in += 1
 
     def _choose_queue(self, topic: str, facts: KnownTopic, message: BrokerMessage) -> BrokerQueue:
         """The queue of the message's key. Without one, the next at a broker that responds."""

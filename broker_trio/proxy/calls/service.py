@@ -1,10 +1,11 @@
 """Passes each call of MessagingService to its handler, and turns a refusal into its response.
 
 A handler gets the call, its sender and the request. It finishes the call or raises `CallRefused`.
-One that is no coroutine runs within the read that brought the request.
+One that is no coroutine runs within its connection's turn.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from functools import partial
 from inspect import iscoroutinefunction
 from typing import Any, Final, NamedTuple, final
 
@@ -72,7 +73,7 @@ class MessagingService:
         self.telemetry = TelemetryCalls(context)
         self._receives = ReceiveCalls(context, clock)
         routes = RouteCalls(context)
-        produce = ProduceCalls(context)
+        produce = ProduceCalls(context, self._run_in_task)
         leases = LeaseCalls(context)
         handlers: dict[str, Handler] = {
             "QueryRoute": routes.query_route,
@@ -157,9 +158,18 @@ class MessagingService:
     ) -> None:
         if call.is_lost:
             call.finish("reset")
-            return
+        else:
+            await self._run_step(call, partial(method.handler, call, sender, request), request)
+
+    def _run_in_task(self, call: GrpcCall, step: Callable[[], Awaitable[None]]) -> None:
+        self._context.tasks.run(self._run_step, call, step, None)
+
+    async def _run_step(
+        self, call: GrpcCall, step: Callable[[], Awaitable[None]], request: Proto
+    ) -> None:
+        """Run a part of a handler that may wait, and respond to its errors."""
         try:
-            await method.handler(call, sender, request)
+            await step()
         except CallRefused as refusal:
             self.refuse(call, refusal, request)
         except RemoteProtocolError as error:

@@ -74,13 +74,20 @@ class FactCache(Generic[K, V]):
             self.refresh(key)
         return None if kept is None else kept.value
 
+    def get_nowait(self, key: K) -> V | None:
+        """Return the cached value, or None if `get` would wait."""
+        kept = self._kept.get(key)
+        if kept is None or (age_s := self._now() - kept.loaded_at) >= OLD_S:
+            return None
+        if age_s > FRESH_S:
+            self.refresh(key)
+        return kept.value
+
     async def get(self, key: K, deadline: float) -> V:
         """Return the cached value, or load it. Raises `CallRefused`."""
+        if (value := self.get_nowait(key)) is not None:
+            return value
         kept = self._kept.get(key)
-        if kept is not None and (age_s := self._now() - kept.loaded_at) < OLD_S:
-            if age_s > FRESH_S:
-                self.refresh(key)
-            return kept.value
         while True:
             load = self.refresh(key)
             until = deadline if kept is None else min(deadline, self._now() + OLD_WAIT_S)

@@ -8,10 +8,13 @@ requests wait. So a dead nameserver delays nothing. An address is only ever repl
 because a nameserver lacks it: that one may have just started.
 """
 
+from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from math import inf
 from typing import Final, TypeVar, final
 
+import msgspec
 import structlog
 import trio
 
@@ -23,7 +26,8 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.route import BrokerData
 from broker_trio.proxy.stats import ProxyStats
 from broker_trio.proxy.status import CallRefused, StatusCode
-from broker_trio.remoting.client import RemotingClient, Unreachable
+from broker_trio.remoting.client import CallOutcome, RemotingClient, Unreachable
+from broker_trio.remoting.waiters import running_loop
 from broker_trio.wire.access.signing import REFUSAL
 from broker_trio.wire.frames.command import Command, Ext
 from broker_trio.wire.headers.base import Header
@@ -61,6 +65,18 @@ class MasterAway(CallRefused):
         self.is_unknown = is_unknown
 
 
+class MasterAttempt(msgspec.Struct, frozen=True, gc=False):
+    """Where and when a request was sent."""
+
+    broker_name: str
+    address: str
+    began: float
+    deadline: float
+
+
+OnAttemptEnd = Callable[[MasterAttempt, CallOutcome], None]
+
+
 @final
 class BrokerMasters:
     """The masters of all brokers, over one connection each."""
@@ -81,6 +97,8 @@ class BrokerMasters:
         self._connecting: dict[str, trio.Event] = {}
         self._doubt = trio.Event()
         self._moved = trio.Event()
+        self._ended = deque[tuple[OnAttemptEnd, MasterAttempt, CallOutcome]]()
+        self._reporter = running_loop().waiter()
         self._nursery: trio.Nursery | None = None
         self.on_new_master: Callable[[str], None] = lambda _address: None
 
@@ -116,6 +134,7 @@ class BrokerMasters:
 
     def start(self, nursery: trio.Nursery) -> None:
         self._nursery = nursery
+        nursery.start_soon(self._report_ends, name="calls")
         for address in self._nameservers:
             nursery.start_soon(self._poll_nameserver, address)
 
@@ -177,13 +196,22 @@ class BrokerMasters:
         )
 
     async def retry(
-        self, attempt: Callable[[], Awaitable[T]], deadline: float, *, unknown_too: bool = True
+        self,
+        attempt: Callable[[], Awaitable[T]],
+        deadline: float,
+        *,
+        unknown_too: bool = True,
+        first: Callable[[], Awaitable[T]] | None = None,
     ) -> T:
-        """Repeat an attempt that raises `MasterAway`, for as long as the deadline allows."""
+        """Repeat an attempt that raises `MasterAway`, for as long as the deadline allows.
+
+        `first` takes the place of the first attempt.
+        """
         while True:
             try:
-                return await attempt()
+                return await (first or attempt)()
             except MasterAway as away:
+                first = None
                 left_s = deadline - LAST_ATTEMPT_S - self.now()
                 if left_s <= 0 or (away.is_unknown and not unknown_too):
                     raise
@@ -210,31 +238,80 @@ class BrokerMasters:
         """Send a request once. Returns a master's response, or raises `MasterAway`."""
         address = self._find_address(broker_name)
         remoting = self._remoting
-        faults = self._faults
         if remoting.spoken(address) is None:
             await self._wait_for_connection(broker_name, address, deadline)
         if (serialize := remoting.spoken(address)) is None:
             raise self._note_fault(broker_name, address, f"no connection to {address}")
-        began = self.now()
+        attempt = MasterAttempt(broker_name, address, self.now(), deadline)
         try:
             response = await remoting.call(
                 address, request(code, header, body, serialize), deadline
             )
-        except Unreachable as error:
-            raise self._note_fault(
-                broker_name, address, str(error), is_unknown=error.sent
-            ) from None
-        except TimeoutError:
-            why = f"no response from {address} within {deadline - began:.3g} s"
-            if deadline - began < SILENT_S:  # one client's short deadline must not harm the others
-                raise MasterAway(broker_name, why, is_unknown=True) from None
-            remoting.drop_silent(address, began)
-            raise self._note_fault(broker_name, address, why, is_unknown=True) from None
-        if response.code and await self._is_deposed(broker_name, address, response):
-            raise self._note_fault(broker_name, address, response.remark or "it is not the master")
-        if faults.faults:
-            faults.succeeded(address)
-        return response
+        except (Unreachable, TimeoutError) as error:
+            raise self._note_no_response(attempt, error) from None
+        return await self.conclude(attempt, response)
+
+    def start_attempt(
+        self,
+        broker_name: str,
+        code: RequestCode,
+        header: Ext,
+        deadline: float,
+        body: bytes,
+        on_end: OnAttemptEnd,
+    ) -> bool:
+        """Send a request once, without a task. Return False if only `attempt` can send it.
+
+        `on_end` must pass any outcome but a success to `conclude`.
+        """
+        address = self._addresses.get(broker_name)
+        if address is None or address in self._faults.faults:
+            return False
+        if (serialize := self._remoting.spoken(address)) is None:
+            return False
+        attempt = MasterAttempt(broker_name, address, self.now(), deadline)
+        command = request(code, header, body, serialize)
+        note_end = partial(self._note_end, on_end, attempt)
+        return self._remoting.start_call(address, command, deadline, note_end)
+
+    def _note_end(self, on_end: OnAttemptEnd, attempt: MasterAttempt, outcome: CallOutcome) -> None:
+        if not self._ended:
+            self._reporter.wake()
+        self._ended.append((on_end, attempt, outcome))
+
+    async def _report_ends(self) -> None:
+        """Report all attempts that have ended in one task step."""
+        while True:
+            while self._ended:
+                on_end, attempt, outcome = self._ended.popleft()
+                on_end(attempt, outcome)
+                del on_end  # An idle task must not keep a message and its connection.
+            await self._reporter.wait()
+
+    async def conclude(self, attempt: MasterAttempt, outcome: CallOutcome) -> Command:
+        """Return the response if it is a master's, or raise `MasterAway`."""
+        if not isinstance(outcome, Command):
+            raise self._note_no_response(attempt, outcome)
+        broker_name = attempt.broker_name
+        address = attempt.address
+        if outcome.code and await self._is_deposed(broker_name, address, outcome):
+            raise self._note_fault(broker_name, address, outcome.remark or "it is not the master")
+        self._faults.succeeded(address)
+        return outcome
+
+    def _note_no_response(
+        self, attempt: MasterAttempt, error: Unreachable | TimeoutError
+    ) -> MasterAway:
+        broker_name = attempt.broker_name
+        address = attempt.address
+        if isinstance(error, Unreachable):
+            return self._note_fault(broker_name, address, str(error), is_unknown=error.sent)
+        waited_s = attempt.deadline - attempt.began
+        why = f"no response from {address} within {waited_s:.3g} s"
+        if waited_s < SILENT_S:  # one client's short deadline must not harm the others
+            return MasterAway(broker_name, why, is_unknown=True)
+        self._remoting.drop_silent(address, attempt.began)
+        return self._note_fault(broker_name, address, why, is_unknown=True)
 
     def _find_address(self, broker_name: str) -> str:
         """Return the address of a broker's master.

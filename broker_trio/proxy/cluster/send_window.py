@@ -5,7 +5,6 @@ under way delays all clients of that proxy. So each client has a few sends under
 and its further ones share a window with those of other heavy clients.
 """
 
-from collections import Counter
 from typing import Final, final
 
 import trio
@@ -22,17 +21,24 @@ class SendWindow:
     """The sends that are under way to one broker."""
 
     def __init__(self) -> None:
-        self._own = Counter[str]()
+        self._own: dict[str, int] = {}
         self._shared = trio.Semaphore(SHARED_SENDS)
 
-    async def enter(self, client_id: str, deadline: float) -> bool:
-        """Wait until a send may leave, and return whether it is shared. Raises `CallRefused`."""
-        if self._own[client_id] < OWN_SENDS:
-            self._own[client_id] += 1
+    def enter_nowait(self, client_id: str) -> bool | None:
+        """As `enter`, but return None if the send must wait."""
+        own = self._own.get(client_id, 0)
+        if own < OWN_SENDS:
+            self._own[client_id] = own + 1
             return False
         if self._shared.value:
             self._shared.acquire_nowait()
             return True
+        return None
+
+    async def enter(self, client_id: str, deadline: float) -> bool:
+        """Wait until a send may leave, and return whether it is shared. Raises `CallRefused`."""
+        if (is_shared := self.enter_nowait(client_id)) is not None:
+            return is_shared
         with trio.move_on_at(deadline - RESPONSE_S):
             await self._shared.acquire()
             return True

@@ -25,16 +25,18 @@ pytestmark = pytest.mark.slow
 
 def a_send_of_unknown_outcome_is_repeated(patch):
     retry = BrokerMasters.retry
-    patch.setattr(BrokerMasters, "retry", lambda *given, **_: retry(*given))
+    patch.setattr(
+        BrokerMasters, "retry", lambda *given, first=None, **_: retry(*given, first=first)
+    )
 
 
 def a_send_without_a_master_is_confirmed(patch):
     store = produce.ProduceCalls._store
 
-    async def hopeful(calls, sender, topic, facts, message, entry, deadline):
+    async def hopeful(calls, send, message, entry, first):
         entry.status.code = StatusCode.OK
         with suppress(MasterAway):
-            await store(calls, sender, topic, facts, message, entry, deadline)
+            await store(calls, send, message, entry, first)
 
     patch.setattr(produce.ProduceCalls, "_store", hopeful)
 

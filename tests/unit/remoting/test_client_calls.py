@@ -141,3 +141,29 @@ def test_a_response_before_a_broken_frame_reaches_its_caller(backend):
                 await client.call(PEER, Command(IGNORED))
 
     anyio.run(main, backend=backend)
+
+
+async def test_started_calls_leave_together_and_each_ends_once(autojump_clock):
+    peer, ended = Peer(), []
+    async with RemotingClient(peer.connect) as client:
+        await client.call(PEER, Command(ANSWERED))
+        for code, deadline in ((ANSWERED, 5), (IGNORED, 5), (IGNORED, 20)):
+            assert client.start_call(PEER, Command(code), deadline, ended.append)
+        await anyio.sleep(10)
+        assert client.start_call(PEER, Command(ANSWERED), 20, ended.append)
+        await client.drop(PEER)
+        await anyio.sleep(20)
+    assert peer.writes[:2] == [1, 3]
+    assert [type(one) for one in ended] == [Command, TimeoutError, Unreachable, Unreachable]
+    assert [one.sent for one in ended[2:]] == [True, False]
+    assert sum(peer.writes) == 4, "a request has left although it was reported as not sent"
+
+
+async def test_no_call_is_started_without_a_connection_or_without_room(autojump_clock):
+    ended = []
+    async with RemotingClient(Peer().connect) as client:
+        assert not client.start_call(PEER, Command(ANSWERED), 5, ended.append)
+        await client.call(PEER, Command(ANSWERED))
+        assert client.start_call(PEER, Command(BLOCKING, body=bytes(UNSENT_MAX)), 5, ended.append)
+        assert not client.start_call(PEER, Command(ANSWERED), 5, ended.append)
+    assert len(ended) == 1
