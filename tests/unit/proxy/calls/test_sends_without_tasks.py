@@ -43,6 +43,15 @@ async def test_send_that_waited_for_a_connection_leaves_the_window_free(rig, cal
     assert await count_tasks_of_five_sends(rig, caller) == 2
 
 
+@pytest.mark.rocketmq(proxies=1, brokers=2)
+async def test_second_attempt_goes_to_another_broker(rig, caller):
+    await rig.mq.kill_broker("broker-b")
+    await trio.sleep(0.01)
+    for name in ("a", "b"):
+        await caller.send(name)
+    assert len(rig.mq.messages("t", broker="broker-a")) == 3
+
+
 async def test_each_message_of_a_request_is_stored_once(rig, caller):
     request = requests.send("t", "a")
     request.messages.extend(requests.send("t", "b").messages)
