@@ -18,7 +18,7 @@ PIP, UV = re.findall(r"```\w+\n(.*?)```", PAGE, re.DOTALL)[:2]
 LIBRARIES = {"anyio", "cbor2", "msgspec"}
 OF_ANYIO = {"idna", "sniffio", "typing-extensions", "typing_extensions"}
 OF_SERVERS = {"trio", "outcome", "structlog", "prometheus_client", "starlette", "h11"}
-OF_SERVERS |= {"h2", "google"}
+OF_SERVERS |= {"h2", "ngh2", "google"}
 CLIENT_LAYERS = {"client", "remoting", "wire", "runtime", "installation", "model", "native"}
 IMPORT_ALL = """
 import importlib, pkgutil, broker_trio.client as client, broker_trio.worker
