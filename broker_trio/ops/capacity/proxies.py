@@ -16,7 +16,7 @@ from broker_trio.ops.connection.target import ClusterTarget
 from broker_trio.ops.connection.temporary_account import temporary_account
 from broker_trio.ops.doctor.cluster_facts import fetch_proxies, find_http_address
 from broker_trio.ops.errors import Failure
-from broker_trio.proxy import has_packages
+from broker_trio.proxy import has_client_packages
 from broker_trio.wire.bodies.facts import ProxyView
 
 
@@ -62,7 +62,7 @@ def inspect_proxy(view: ProxyView, *, is_local: bool) -> LoadedProxy:
             "its metrics cannot be read from here: its http.address is empty or on its loopback, "
             "or it or the nameservers are older than 0.12.0"
         )
-    elif not has_packages():
+    elif not has_client_packages():
         problem = "this installation lacks the packages of the extra proxy"
     return LoadedProxy(view.name, view.address, http_address, problem)
 
