@@ -15,6 +15,9 @@ from tests.hostile.other_protocols import OTHER_PROTOCOLS
 from tests.hostile.servers import SERVERS, attacked
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
+
 REQUEST = {"broker": asks.ask(26), "nameserver": asks.ask(106)}
 
 
@@ -35,7 +38,6 @@ async def test_other_protocols_and_broken_frames_are_closed_at_once(world, serve
         assert stats.buffered_bytes == 0
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("server", SERVERS)
 @simulated(1)
 async def test_silent_cut_and_dripping_connections_are_closed_in_time(world, server):
@@ -92,7 +94,6 @@ async def test_silent_cut_and_dripping_connections_are_closed_in_time(world, ser
         ]
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("server", SERVERS)
 @simulated(1)
 async def test_connections_past_the_limits_are_closed_and_others_served(world, server):

@@ -20,6 +20,9 @@ from tests.hostile.servers import SERVERS, attacked, frame
 from tests.simulated import simulated
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 STEP_S = 0.5  # CPU time that one task step of a server may take: all others wait for so long
 QUICK = {"broker": RequestCode.GET_MAX_OFFSET, "nameserver": RequestCode.GET_ROUTEINFO_BY_TOPIC}
 
@@ -29,7 +32,6 @@ async def answers(peer, count):
     return [await peer.next_response() for _ in range(count)]
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("server", SERVERS)
 @simulated(1)
 async def test_ten_thousand_pipelined_requests(world, server):
@@ -105,7 +107,6 @@ async def test_woken_pulls_are_bounded_by_the_peers_read_rate(world):
         assert "(remoting.outbound_bytes_max)" in refused.remark
 
 
-@pytest.mark.medium
 @simulated(1)
 async def test_unsent_response_limit_spares_clients_that_read(world):
     """Peers that take nothing fill the limit of all; those that hold most of it go, and a client
@@ -193,7 +194,6 @@ async def test_held_pulls_are_bounded_by_their_tags_as_well(world):
         assert target.parts.held.codes == 0
 
 
-@pytest.mark.medium
 @simulated(1)
 async def test_a_heartbeat_with_a_hundred_thousand_groups(world):
     """Refused with the number allowed; nothing of it is kept."""
@@ -352,7 +352,6 @@ async def test_short_bodies_with_large_counts_are_refused_cheaply(world):
                 assert target.longest.seconds < STEP_S, target.longest.name
 
 
-@pytest.mark.medium
 @simulated(1)
 async def test_a_compressed_registration_is_bounded_before_it_is_read(world):
     """Sixty KiB that inflate past the limit, and three million topics that are a few bytes each

@@ -16,6 +16,8 @@ from tests.hostile.servers import SERVERS
 from tests.hostile.variants import ILLEGAL_NAMES
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
 
 def children() -> list[str]:
     """Processes that this one started, where the kernel tells."""

@@ -1,11 +1,16 @@
 """Tests illegal topic and group names on every request that could create or delete by them."""
 
+import pytest
+
 from broker_trio.model.codes import RequestCode
 from broker_trio.sim.simulate import simulate
 from tests.hostile import asks
 from tests.hostile.servers import attacked
 from tests.hostile.variants import ILLEGAL_NAMES
 from tests.simulated import simulated
+
+pytestmark = pytest.mark.medium
+
 
 TOPICS = {
     "a send": asks.send,

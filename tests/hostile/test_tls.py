@@ -20,6 +20,8 @@ from tests.hostile.tls_port import CLOSED_S, FRAME, attacked
 from tests.seeds import short_and_long
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.mark.parametrize("mode", ["permissive", "enforcing"])
 @simulated(1)
@@ -80,7 +82,6 @@ async def test_mutated_first_bytes_do_not_harm_the_server(world, tmp_path, seed,
             await trio.sleep(0.05)
 
 
-@pytest.mark.medium
 @simulated(5)
 async def test_a_record_that_ends_anywhere_is_never_handled(world, tmp_path):
     """Its connection ends with the peer's, or as an idle one."""

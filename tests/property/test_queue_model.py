@@ -4,6 +4,7 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+import pytest
 import trio
 from hypothesis import settings
 from hypothesis import strategies as st
@@ -15,6 +16,9 @@ from broker_trio.store.config import TINY
 from broker_trio.store.entry import Entry
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.queues.units import Unit
+
+pytestmark = pytest.mark.medium
+
 
 QUEUES = [("A", 0), ("A", 1), ("B", 0)]
 SIZE = 100

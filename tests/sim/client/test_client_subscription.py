@@ -20,6 +20,8 @@ from tests.sim.clients import TOPIC, Member, client, committed, numbered, send
 from tests.simulated import simulated
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
 
 @simulated(20)
 async def test_each_handles_many_at_once_and_waits_for_the_slow_ones(cluster: SimCluster) -> None:
@@ -43,7 +45,6 @@ async def test_each_handles_many_at_once_and_waits_for_the_slow_ones(cluster: Si
     assert sum((await committed(cluster, "g")).values()) == 24
 
 
-@pytest.mark.medium
 @simulated(21)
 async def test_user_exception_propagates_unwrapped(cluster: SimCluster) -> None:
     """A handler's exception propagates only if that was requested."""
@@ -139,7 +140,6 @@ async def test_fail_fast_subscription_raises_without_a_cluster(
         assert trio.current_time() - began <= 5.0
 
 
-@pytest.mark.medium
 @simulated(25, brokers=2)
 async def test_send_back_falls_back_to_another_broker(cluster: SimCluster) -> None:
     """The message goes to the group's %RETRY% topic there."""

@@ -38,6 +38,9 @@ from tests.sim.store.store_workload import (
     running,
 )
 
+pytestmark = pytest.mark.medium
+
+
 AWAY = PeerUnavailableError("the other replica, b:10911, does not respond")
 KINDS = ("bit", "zeros", "garbage", "bad sector", "truncate", "delete")
 SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 12))]
@@ -194,7 +197,6 @@ async def test_deleted_segment_that_is_open_loses_nothing(autojump_clock, is_rep
         assert await store.reader.record_at(at.physical_offset)
 
 
-@pytest.mark.medium
 async def test_request_is_refused_and_nothing_is_lost_while_the_other_replica_is_away(
     autojump_clock,
 ):
@@ -228,7 +230,6 @@ async def test_record_that_was_given_up_returns_with_the_other_replica(autojump_
     assert filled.log == read_log(filled.disk)
 
 
-@pytest.mark.medium
 async def test_segment_that_a_person_puts_back_replaces_its_placeholders(autojump_clock):
     filled = await fill_store()
     path, _ = locate(SEGMENT)

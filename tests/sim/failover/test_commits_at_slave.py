@@ -15,6 +15,8 @@ from tests.sim.servers import started
 from tests.simulated import simulated
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
 
 @asynccontextmanager
 async def reading_at_a(world):

@@ -12,6 +12,8 @@ from tests.sim.retention.expiring_pair import STORE, start_slave, stop_slave
 from tests.simulated import simulated
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
 
 async def set_retention(pair, hours, at="a"):
     async with client(pair, "admin") as mq:

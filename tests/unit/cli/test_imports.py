@@ -3,6 +3,11 @@
 import subprocess
 import sys
 
+import pytest
+
+pytestmark = pytest.mark.medium
+
+
 PROGRAM = """
 import importlib, sys
 extras = "h2 google cryptography obstore certifi yaml ansible watchfiles pytest taskiq"

@@ -11,6 +11,8 @@ from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.headers.admin import CreateTopicRequestHeader
 from tests.unit.cli.retentions import live_with_retentions
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.fixture(scope="module")
 def cluster():

@@ -13,6 +13,8 @@ from broker_trio.ops.diagnosis.stalls import process_text
 from broker_trio.wire.records.traces import TraceStep, encode_step
 from tests.unit.cli.live import Live, live
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Live]:

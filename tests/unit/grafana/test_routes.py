@@ -22,6 +22,9 @@ from tests.unit.grafana.alertmanager import (
     settled,
 )
 
+pytestmark = pytest.mark.medium
+
+
 __all__ = ["alive", "config"]  # fixtures
 
 RECEIVER = {"page": "page", "ticket": "ticket", "info": "nobody"}
@@ -82,7 +85,6 @@ DEAD_HOSTS = {
 """What ran on the host beside a nameserver: the alert that notifies, and the pair's other ones."""
 
 
-@pytest.mark.medium
 def test_dead_host_notifies_once(alive: Alive) -> None:
     """Alerts about another host and another pair are not inhibited."""
     expected = set()
@@ -107,7 +109,6 @@ TWO_EVENTS = {"no_lease", "undecided", "retention"}
 a page warns that unread messages will be deleted, and a ticket says later how many were."""
 
 
-@pytest.mark.medium
 def test_each_fault_notifies_once(alive: Alive) -> None:
     faults = {name: one.raises for name, one in FAULTS.items() if len(one.raises) > 1}
     for fault, names in faults.items():

@@ -16,6 +16,9 @@ from tests.sim.cluster.canary_account import RIGHTS
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, tree
 from tests.unit.playbooks.rendered import Rendered, with_variables
 
+pytestmark = pytest.mark.medium
+
+
 ACCOUNTS = "hostvars.ns1 | broker_trio.cluster.accounts_of"
 PROBLEMS = "hostvars | broker_trio.cluster.stateless_problems(groups)"
 SUMMARY = "hostvars | broker_trio.cluster.deployment_summary(groups, '0.10.0-0a')"
@@ -65,7 +68,6 @@ def test_an_entry_of_accounts_replaces_its_secret(directory: Path, tmp_path: Pat
     assert hosts.say("monitor1", "canary", SECRET_FILES)[0]["content"] == "the-next-secret\n"
 
 
-@pytest.mark.medium
 def test_the_group_moves_it_to_the_network_of_clients(directory: Path, tmp_path: Path) -> None:
     hosts = with_variables(directory, tmp_path, "[canaries]\napp ansible_host=10.77.0.9\n")
     assert (wants_canary(hosts, "app"), wants_canary(hosts, "monitor1")) == (True, False)
@@ -84,7 +86,6 @@ def test_an_empty_group_leaves_no_canary_and_no_account(directory: Path, tmp_pat
     assert CANARY_ACCOUNT not in [one["name"] for one in hosts.say("ns1", "base", ACCOUNTS)]
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize(
     ("variables", "cause"),
     [

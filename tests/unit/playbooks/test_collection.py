@@ -21,6 +21,9 @@ from broker_trio.ops.install.project import copy_project
 from tests.unit.playbooks.collection import BOOKS, NO_SSH, mine, name_of, play
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, filters, plugin, tree
 
+pytestmark = pytest.mark.medium
+
+
 __all__ = ["mine"]  # fixtures
 
 # The other playbooks differ from kill_master only in their name. tests/fleet starts each of them,
@@ -148,7 +151,6 @@ def test_playbooks_and_drills_enable_the_same_callbacks() -> None:
     assert enabled(PLAYBOOKS / "drills") == enabled(PLAYBOOKS)
 
 
-@pytest.mark.medium
 def test_installed_package_has_the_same_sources_as_the_checkout(
     site_packages: Path, tmp_path: Path
 ) -> None:

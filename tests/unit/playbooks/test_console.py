@@ -15,6 +15,9 @@ from playbooks.plugins.plugin_utils.rmq_inventory.shipped_yaml import parse_yaml
 from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, filters, inventory_module, plugin, tree
 from tests.unit.playbooks.rendered import Rendered, with_variables
 
+pytestmark = pytest.mark.medium
+
+
 OWN_HOST = (
     "consoles:\n  hosts:\n    web: {ansible_host: 10.20.0.41, console_names: [mq.example.org]}\n"
 )
@@ -70,7 +73,6 @@ def annotations_of(hosts: Rendered, *, is_exported: bool) -> dict[str, dict[str,
     return {e["alert"]: e["annotations"] for e in rules if "alert" in e}
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("is_exported", [False, True])
 @pytest.mark.parametrize(
     ("variables", "base"),
@@ -95,7 +97,6 @@ def test_alerts_link_to_the_first_console_unless_the_inventory_names_a_url(
         assert annotations["symptoms_url"] == base + "Symptoms"
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("is_exported", [False, True])
 def test_without_a_console_no_alert_has_a_link(tmp_path: Path, *, is_exported: bool) -> None:
     mine = shutil.copytree(ROOT / "inventory/example", tmp_path / "mine")

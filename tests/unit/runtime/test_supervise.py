@@ -104,6 +104,7 @@ async def test_a_signal_ends_the_role_cleanly(tmp_path: Path) -> None:
         assert [sock.recv(100), sock.recv(100)] == [b"READY=1", b"STOPPING=1"]
 
 
+@pytest.mark.medium
 def test_startup_objects_are_frozen_once(monkeypatch: pytest.MonkeyPatch) -> None:
     events: list[str] = []
     monkeypatch.setattr(gc, "freeze", lambda: events.append("frozen"))
@@ -240,6 +241,7 @@ async def test_operating_error_has_a_traceback_only_after_the_start(
     assert str(error) in logs[-1]["problem"]
 
 
+@pytest.mark.medium
 async def test_systemd_is_told_the_cause_inside_a_group(tmp_path: Path) -> None:
     async def role(_: trio.Event, *, task_status: trio.TaskStatus[None]) -> None:
         failure = StoreFailed("/data/commitlog: Read-only file system")

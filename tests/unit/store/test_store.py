@@ -267,6 +267,7 @@ async def test_an_idle_store_does_not_write(disk: SimDisk) -> None:
         assert disk.faults.operations == operations
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("lost", ["marks", "queues and index", "all of it"])
 @pytest.mark.parametrize("stop", [True, False])
 async def test_derived_files_come_back_byte_for_byte(lost: str, stop: bool) -> None:

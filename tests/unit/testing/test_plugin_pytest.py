@@ -17,6 +17,9 @@ import tests.unit.testing.talk
 from broker_trio.installation import install_hint
 from broker_trio.testing.embedded import open_embedded
 
+pytestmark = pytest.mark.medium
+
+
 pytest_plugins = ["pytester"]
 IMPORTED = (broker_trio.testing, tests.unit.testing.talk)
 
@@ -61,7 +64,6 @@ async def test_simulated(rocketmq_simulated):
     run(pytester, test).assert_outcomes(passed=2)
 
 
-@pytest.mark.medium
 def test_the_trio_mode_of_pytest_trio(pytester: pytest.Pytester) -> None:
     """With it nothing is written at all; fixtures of one's own may use ours."""
     test = """
@@ -85,7 +87,6 @@ async def test_simulated(rocketmq_simulated):
     run(pytester, test, settings="trio_mode = true").assert_outcomes(passed=3)
 
 
-@pytest.mark.medium
 def test_anyio_on_asyncio_and_on_trio(pytester: pytest.Pytester) -> None:
     """The threaded fixture works on both backends; the embedded one on anyio's Trio."""
     test = """
@@ -112,7 +113,6 @@ async def test_simulated(rocketmq_simulated):
     run(pytester, test, "-p", "no:trio").assert_outcomes(passed=4)
 
 
-@pytest.mark.medium
 def test_the_auto_mode_of_anyio_beside_pytest_trio(pytester: pytest.Pytester) -> None:
     """Both plugins are installed, and each fixture runs where anyio runs the test."""
     test = """
@@ -244,7 +244,6 @@ async def test_fails(rocketmq):
     found.stdout.no_fnmatch_line("*Captured stdout*")
 
 
-@pytest.mark.medium
 def test_seeds(pytester: pytest.Pytester) -> None:
     """A test's seed is its own and stays, unless the mark or the command line says otherwise."""
     test = """

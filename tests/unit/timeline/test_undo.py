@@ -7,7 +7,7 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.wire.events import UNDO
 from tests.unit.console.served import command_at
 
-pytestmark = pytest.mark.rocketmq(brokers=2)
+pytestmark = [pytest.mark.medium, pytest.mark.rocketmq(brokers=2)]
 QUEUES = [(broker, queue) for broker in ("broker-a", "broker-b") for queue in (0, 1)]
 
 

@@ -13,6 +13,9 @@ from broker_trio.sim.world import World
 from tests.sim.servers import PairServers, started
 from tests.simulated import simulated
 
+pytestmark = pytest.mark.medium
+
+
 AGE = "rocketmq_consumer_lag_latency_milliseconds"
 
 

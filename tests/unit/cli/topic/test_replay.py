@@ -26,6 +26,8 @@ from tests.unit.cli.backup.own_directories import own_directories  # noqa: F401 
 from tests.unit.cli.live import live
 from tests.waiting import wait_for
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.fixture(scope="module")
 def cluster():

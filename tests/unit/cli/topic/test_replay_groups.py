@@ -8,6 +8,8 @@ from tests.unit.cli.backup.backups import MadeLog, back_up
 from tests.unit.cli.backup.own_directories import own_directories  # noqa: F401 -- a fixture
 from tests.unit.cli.live import live
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.fixture(scope="module")
 def cluster():
@@ -47,7 +49,6 @@ def read_six_of_ten_and_delete(cluster, topic, directory):
     cluster.run("topic", "delete", topic, "--yes")
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("mode", ["cluster", "pop"])
 @pytest.mark.parametrize(("words", "first"), [([], 0), (["--resume-groups"], 6)])
 def test_stopped_group_misses_nothing(cluster, tmp_path, words, first, mode):
@@ -67,7 +68,6 @@ def test_second_replay_moves_no_group_back(cluster, tmp_path):
     assert consume(cluster, "twice", 2) == [8, 9]
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize(("read", "expected"), [(2, [6, 7, 8, 9]), (1, [11, *range(10)])])
 def test_offsets_of_a_recreated_topic_skip_no_unread_message(cluster, tmp_path, read, expected):
     topic = f"recreated-{read}"

@@ -17,6 +17,9 @@ from tests.unit.cli.live import live
 from tests.unit.client.admin.cluster import Running
 from tests.unit.client.cancelling import at_every_checkpoint
 
+pytestmark = pytest.mark.medium
+
+
 Method = Callable[[Admin], Awaitable[object]]
 
 

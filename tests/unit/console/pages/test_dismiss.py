@@ -12,6 +12,9 @@ from broker_trio.wire.dismissals import has_offset, merge_runs, subtract_runs
 from tests.unit.console.pages.dead_letters import dead_letters
 from tests.unit.console.served import ADMIN, SHOP, command_at, typed
 
+pytestmark = pytest.mark.medium
+
+
 CAUSES = ["no price", "too late", "no price", "too late"]
 RUNS = st.lists(
     st.builds(lambda begin, count: (begin, begin + count), st.integers(0, 20), st.integers(1, 5))
@@ -30,7 +33,6 @@ async def run_json(rocketmq, command):
     return json.loads((await command_at(rocketmq, *command.split(), "--json")).stdout)
 
 
-@pytest.mark.medium
 async def test_group_needs_no_attention_until_its_next_dead_letter(web, cluster, rocketmq, mq):
     async def is_warned_of():
         causes = (await run_json(rocketmq, "group why billing"))["causes"]

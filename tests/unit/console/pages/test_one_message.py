@@ -9,6 +9,9 @@ from broker_trio.console.pages import groups
 from tests.unit.console.pages.dead_letters import dead_letters
 from tests.unit.console.served import ADMIN, SHOP, command_at, typed
 
+pytestmark = pytest.mark.medium
+
+
 REFUSED = [f"OSError: Connect call failed ('10.0.0.{n}', 543{n})" for n in (1, 2)]
 
 

@@ -20,6 +20,9 @@ from tests.unit.console.served import served
 from tests.unit.ops.drill.drills import Made
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 two_brokers = pytest.mark.rocketmq(brokers=2)
 EMPTY = {
     "/": "No failover so far",

@@ -15,6 +15,8 @@ from broker_trio.client.errors import ClientClosed, ClientError
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.worker import HandlerConflict, Worker
 
+pytestmark = pytest.mark.medium
+
 
 @pytest.fixture
 async def rocketmq(rocketmq_simulated):
@@ -336,7 +338,6 @@ def test_the_blocking_client_consumes_lite_topics(rocketmq_threaded):
                 assert (message.body, chats.lite_topics) == (b"new", {"a"})
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("mode", ["cluster", "pop"])
 async def test_a_worker_with_a_plain_handler_in_a_lite_group_is_not_ready(mq, mode):
     app = Worker()

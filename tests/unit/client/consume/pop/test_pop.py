@@ -12,6 +12,9 @@ from broker_trio.client import blocking
 from broker_trio.client.consume.errors import MessageSettled
 from broker_trio.worker import Worker
 
+pytestmark = pytest.mark.medium
+
+
 POP = {"group": "g", "mode": "pop", "start": "first"}
 
 

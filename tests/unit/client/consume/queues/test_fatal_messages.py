@@ -13,6 +13,9 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.message import OUR_DLQ_CAUSE
 from tests.waiting import until
 
+pytestmark = pytest.mark.medium
+
+
 MODES = {"pull": {}, "ordered": {"ordered": True}, "pop": {"mode": "pop", "lease_s": 4}}
 GOOD = [f"good-{number}" for number in range(20)]
 CRASHES = "broker_trio.broker.consume.crashes"
@@ -117,7 +120,6 @@ async def run_to_the_end(service, dead=1):
     await service.run_until(is_done)
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("mode", MODES)
 async def test_only_the_fatal_message_becomes_a_dead_letter(rocketmq, mode):
     await send(rocketmq, ["fatal", *GOOD])
@@ -129,7 +131,6 @@ async def test_only_the_fatal_message_becomes_a_dead_letter(rocketmq, mode):
     assert service.fatal_attempts == ([1, 2, 3] if mode == "pop" else [1, 1, 1])
 
 
-@pytest.mark.medium
 async def test_crashes_are_attempts_only_of_the_message_at_fault(rocketmq):
     await send(rocketmq, ["fatal", *GOOD])
     service = Service(rocketmq, retries_max=3, **MODES["pull"])
@@ -137,7 +138,6 @@ async def test_crashes_are_attempts_only_of_the_message_at_fault(rocketmq):
     assert (service.fatal_attempts, service.other_attempts) == ([1, 1, 1, 3, 4], {1})
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("in_batches", [False, True])
 @pytest.mark.parametrize("mode", ["pull", "pop"])
 async def test_each_of_several_fatal_messages_is_one_dead_letter(rocketmq, mode, in_batches):
@@ -147,7 +147,6 @@ async def test_each_of_several_fatal_messages_is_one_dead_letter(rocketmq, mode,
     assert dead_bodies(rocketmq) == ["fatal-1", "fatal-2", "fatal-3"]
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("mode", ["pull", "pop"])
 async def test_another_group_of_the_process_gets_no_dead_letter(rocketmq, mode):
     await send(rocketmq, ["fatal"], tag="a")

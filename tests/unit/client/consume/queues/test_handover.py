@@ -10,6 +10,9 @@ from broker_trio import BrokerRefused, MessageQueue
 from broker_trio.client.admin.dead_letters import DeadLetters
 from broker_trio.client.consume.group_calls import GroupCalls
 
+pytestmark = pytest.mark.medium
+
+
 QUEUES = [MessageQueue("orders", "broker-a", number) for number in range(4)]
 
 
@@ -32,7 +35,6 @@ async def member(rocketmq, handler, stop, *, task_status, **options):
         await messages.close()
 
 
-@pytest.mark.medium
 @pytest.mark.parametrize("handover", [True, False])
 async def test_only_handover_keeps_a_rolling_restart_from_repeating(rocketmq, handover):
     handled, calls, stops = Counter(), count(), []

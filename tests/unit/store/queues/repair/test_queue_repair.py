@@ -166,6 +166,7 @@ async def test_writes_go_on(disk, damage):
         assert await consume(store) == [*ALL, COUNT]
 
 
+@pytest.mark.medium
 @each_damage
 @pytest.mark.parametrize("marks", ["final", "old", "damaged"])
 async def test_a_start_loses_no_unit(damage, marks):
