@@ -215,6 +215,7 @@ def status_of(state: str, master: str, members: tuple[str, ...], me: str) -> Mem
     slave = ReplicationLag(replica_id=2, bytes=0, messages=0, ms=0, in_sync=True)
     return MemberStatus(
         broker_name="broker-a",
+        replica_id=1 if state == "owner" else 2,
         address=me,
         state=PairState(state),
         kept=kept,
@@ -234,7 +235,7 @@ def test_wait_for_an_emptied_slave_names_the_command_that_ends_it(
     ]
     cause, command = why_not_healthy(replicas, " -n 127.0.0.1:7").text.splitlines()
     assert "a new or replaced disk" in cause
-    assert command == f" next: broker-trio degrade broker-a/{master.replica_id} -n 127.0.0.1:7"
+    assert command == " next: broker-trio degrade broker-a/1 -n 127.0.0.1:7"
 
 
 def test_pair_is_healthy_when_master_writes_and_slave_is_in_sync(
