@@ -219,6 +219,107 @@ FUNCTION(read_record) {
                                  code, stored_ms, (int32_t)get(rest.at + 36, 4), properties));
 }
 
+static PyObject *lenient_text(Span bytes) {
+    return PyUnicode_DecodeUTF8((const char *)bytes.at, bytes.size, "replace");
+}
+
+/* The records of a pull mostly repeat their topic, their hosts and many properties, so each of
+   these is compared with its counterpart in the record before, and shares its text if it can. */
+typedef struct {
+    Span bytes;
+    PyObject *text;
+} LastText;
+enum { LAST_TOPIC, LAST_BORN_HOST, LAST_STORE_HOST, LAST_PAIRS, PAIRS_KEPT = 16 };
+enum { TEXTS_KEPT = LAST_PAIRS + 2 * PAIRS_KEPT };
+typedef struct {
+    LastText of[TEXTS_KEPT];
+} LastTexts;
+
+static void release_texts(LastTexts *last) {
+    for (Size n = 0; n < TEXTS_KEPT; n++) Py_XDECREF(last->of[n].text);
+}
+
+/* A new reference to the text that `decode` makes of the bytes; without it they are UTF-8. */
+static PyObject *shared_text(LastText *last, Span bytes, PyObject *decode) {
+    if (!last->text || !is_same(last->bytes, bytes)) {
+        Py_XDECREF(last->text);
+        *last = (LastText){bytes, decode ? call_with(decode, bytes) : lenient_text(bytes)};
+    }
+    return Py_XNewRef(last->text);
+}
+
+static PyObject *parse_properties(Span rest, LastTexts *last) {
+    Owned properties = PyDict_New();
+    for (Size n = 0; properties && rest.size; n++) {
+        Span value_bytes = split(&rest, 2), name_bytes = split(&value_bytes, 1);
+        if (!name_bytes.size || !value_bytes.size) continue;
+        LastText *pair = &last->of[LAST_PAIRS + 2 * (n % PAIRS_KEPT)];
+        Owned name = shared_text(pair, name_bytes, NULL);
+        Owned value = name ? shared_text(pair + 1, value_bytes, NULL) : NULL;
+        if (!value || PyDict_SetItem(properties, name, value)) return NULL;
+    }
+    return Py_XNewRef(properties);
+}
+
+/* The keyword arguments of a MessageExt, which are set in the order of its fields. */
+typedef struct {
+    PyObject *names, *values;
+    Size count;
+} Keywords;
+
+static bool set_next(Keywords *fields, PyObject *new_value) {
+    Owned value = new_value;
+    PyObject *name = value ? PyTuple_GetItem(fields->names, fields->count++) : NULL;
+    return name && !PyDict_SetItem(fields->values, name, value);
+}
+
+static PyObject *i32_at(const uint8_t *at) { return PyLong_FromLong((int32_t)get(at, 4)); }
+static PyObject *i64_at(const uint8_t *at) { return PyLong_FromLongLong((Number)get(at, 8)); }
+
+/* For a record that `locate` has accepted. */
+static bool set_fields(Keywords *fields, Span record, Parts parts, LastTexts *last, PyObject *host_of) {
+    const uint8_t *head = record.at;
+    Span born = part(record, 48, 8 + (head[FLAG_AT] & 0x10 ? V6_BYTES : 0));
+    Span store = part(record, 56 + born.size, 8 + (head[FLAG_AT] & 0x20 ? V6_BYTES : 0));
+    return set_next(fields, shared_text(&last->of[LAST_TOPIC], parts.topic, NULL))
+        && set_next(fields, i32_at(head + 12)) /* queue_id */
+        && set_next(fields, i64_at(head + 20)) /* queue_offset */
+        && set_next(fields, i64_at(head + 28)) /* physical_offset */
+        && set_next(fields, i32_at(head + 16)) /* flag */
+        && set_next(fields, i32_at(head + 36)) /* sys_flag */
+        && set_next(fields, i64_at(head + 40)) /* born_timestamp_ms */
+        && set_next(fields, shared_text(&last->of[LAST_BORN_HOST], born, host_of))
+        && set_next(fields, i64_at(born.at + born.size)) /* store_timestamp_ms */
+        && set_next(fields, shared_text(&last->of[LAST_STORE_HOST], store, host_of))
+        && set_next(fields, i32_at(store.at + store.size))     /* reconsume_times */
+        && set_next(fields, i64_at(store.at + store.size + 4)) /* prepared_transaction_offset */
+        && set_next(fields, bytes_of(parts.body))
+        && set_next(fields, parse_properties(parts.properties, last))
+        && set_next(fields, i32_at(head))      /* size */
+        && set_next(fields, i32_at(head + 8)); /* body_crc */
+}
+
+FUNCTION(decode_records) {
+    PyObject *plainly, *type, *names, *host_of;
+    Viewed data = {0};
+    if (!PyArg_ParseTuple(args, "OOOOy*", &plainly, &type, &names, &host_of, &data)) return NULL;
+    __attribute__((cleanup(release_texts))) LastTexts last = {0};
+    Owned messages = PyList_New(0);
+    Owned values = PyDict_New();
+    Owned no_arguments = PyTuple_New(0);
+    if (!messages || !values || !no_arguments) return NULL;
+    for (Span rest = {data.buf, data.len}; rest.size;) {
+        Parts parts;
+        if (!locate(rest, &parts)) return PyObject_CallFunctionObjArgs(plainly, data.obj, NULL);
+        Size size = get(rest.at, 4);
+        if (!set_fields(&(Keywords){names, values, 0}, rest, parts, &last, host_of)
+            || !append(messages, PyObject_Call(type, no_arguments, values)))
+            return NULL;
+        rest = part(rest, size, rest.size - size);
+    }
+    return Py_NewRef(messages);
+}
+
 /* The topics that one call has decoded, by a hash of their bytes. */
 enum { TOPICS_KEPT = 256 };
 typedef struct {
@@ -342,4 +443,4 @@ FUNCTION(find_property) {
 PyMethodDef pull_functions[] = {EXPORT(cut_records),   EXPORT(select_records), EXPORT(read_record),
                                 EXPORT(find_property), EXPORT(verdict_of),     EXPORT(window_size),
                                 EXPORT(all_good),      EXPORT(join_records),   EXPORT(close_span),
-                                EXPORT(read_entries),  {0}};
+                                EXPORT(read_entries),  EXPORT(decode_records), {0}};

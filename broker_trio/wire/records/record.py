@@ -411,6 +411,7 @@ def decode_record(data: Buffer, at: int = 0, *, verify_crc: bool = False) -> Mes
     )
 
 
+@compiled(MessageExt, MessageExt.__struct_fields__, decode_host, falls_back=True)
 def decode_records(data: Buffer) -> list[MessageExt]:
     """All messages of a pull or query reply. Raises RemoteProtocolError for a bad or cut one."""
     messages = []
