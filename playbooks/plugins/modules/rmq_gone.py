@@ -61,6 +61,11 @@ def found(paths):
     return [path for path in sorted(there) if not any(inside(path, other) for other in there)]
 
 
+def depth(path):
+    """Count a path's names. Its slashes may be more, because normpath keeps two at the start."""
+    return len([name for name in path.split("/") if name])
+
+
 def inside(path, other):
     return path.startswith(other + "/")
 
@@ -93,7 +98,7 @@ def main():
         supports_check_mode=True,
     )
     paths = [os.path.normpath(path) for path in module.params["paths"]]
-    shallow = [p for p in paths if not p.startswith("/") or p.count("/") < DEPTH_MIN]
+    shallow = [path for path in paths if not path.startswith("/") or depth(path) < DEPTH_MIN]
     if shallow:
         text = "%s is not removed: the path must be at least two levels deep"
         module.fail_json(msg=text % ", ".join(shallow))

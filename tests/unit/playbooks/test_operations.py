@@ -426,7 +426,7 @@ def test_of_a_mounted_directory_the_contents_go(
     assert not gone(tmp_path / "volume")["changed"]
 
 
-@pytest.mark.parametrize("path", ["/", "/etc", "/var/..", "relative/path"])
+@pytest.mark.parametrize("path", ["/", "//", "/etc", "//etc", "/var/..", "relative/path"])
 def test_root_and_top_level_paths_are_never_removed(path: str) -> None:
     """If the check breaks, the fake protects this machine."""
     assert run("rmq_gone", Played({}, paths=[path]), found=lambda _: [])["failed"]
