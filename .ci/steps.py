@@ -30,7 +30,7 @@ GATE_S: Final = 25 * 60
 RUN_MAX_S: Final = 75 * 60
 HUNG_FACTOR: Final = 4
 HUNG_MIN_S: Final = 15 * 60
-"""A group is interrupted after so many times its expected duration, but not before this."""
+"""A group is interrupted after `HUNG_FACTOR` times its expected duration, but not before this."""
 CLEAN_UP_S: Final = 45
 """What an interrupted group has to stop its clusters."""
 DIGEST_LINES: Final = 12

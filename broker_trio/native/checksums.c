@@ -15,7 +15,7 @@ static uint32_t tables[STEP_BYTES][256];
 static bool can_fold;
 static uint64_t fold_factors[2], lane_factors[2];
 
-/* Multiplies by x so many times, modulo the polynomial. The highest bit stands for 1. */
+/* Multiplies by a power of x, modulo the polynomial. The highest bit stands for 1. */
 static uint32_t shift(uint32_t crc, int bits) {
     while (bits--) crc = crc >> 1 ^ (crc & 1 ? POLYNOMIAL : 0);
     return crc;

@@ -36,7 +36,7 @@ options:
     default: []
   lite: {description: Make it a parent of lite topics. False leaves its type alone., type: bool, default: false}
   lite_expiration_minutes:
-    description: So long after its last send a lite topic is deleted, read or not; -1 for never. It needs I(lite).
+    description: The time after its last send at which a lite topic is deleted, read or not; -1 for never. It needs I(lite).
     type: int
     default: -1
   even_with_messages: {description: Accept that messages cannot be read any more., type: bool, default: false}

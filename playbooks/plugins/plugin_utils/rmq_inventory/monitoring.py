@@ -31,8 +31,10 @@ from .variables import Variables, option, option_value
 
 MONITORED = (*SERVER_GROUPS, "proxies", "monitors")
 WITH_NODE_EXPORTER = (*MONITORED, "consoles", "canaries")
-"""The groups whose hosts may get a node exporter."""
-"""Consoles and canaries get it in their own plays, so a lost one cannot block monitoring.yml."""
+"""The groups whose hosts may get a node exporter.
+
+Consoles and canaries get it in their own plays, so a lost one cannot block monitoring.yml.
+"""
 OUR_FOLDER = "/etc/prometheus/broker-trio"
 CONTROLLER = "localhost"
 PASSWORD_CHARS_MIN = 8
