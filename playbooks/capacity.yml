@@ -23,7 +23,7 @@
       program: "{{ broker_program }}"
       pair: "{{ pair | default('') }}"
       proxy: "{{ capacity_proxy | default('') }}"
-      rate: "{{ capacity_rate | default('') }}"
+      rate: "{{ capacity_rate | default('') | broker_trio.cluster.play_amount('capacity_rate') }}"
       p99_ms: "{{ capacity_p99_ms | default('') | broker_trio.cluster.play_amount('capacity_p99_ms') }}"
       size: "{{ capacity_size | default('') | broker_trio.cluster.play_amount('capacity_size') }}"
       step_seconds: "{{ capacity_step_seconds | default('') | broker_trio.cluster.play_amount('capacity_step_seconds') }}"

@@ -8,7 +8,7 @@ from typing import Any, Final
 import click
 import trio
 
-from broker_trio.cli.common.amounts import Amount, Size
+from broker_trio.cli.common.amounts import Amount, Size, WholeAmount
 from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
 from broker_trio.cli.common.ending import signals_heeded
 from broker_trio.client.admin.cluster import Cluster
@@ -50,7 +50,7 @@ RATE_MAX: Final = 100_000_000
 @click.option("--no-proxies", is_flag=True, help="Measure only the pairs.")
 @click.option(
     "--rate",
-    type=click.IntRange(1, RATE_MAX),
+    type=WholeAmount(Quantity.PER_SECOND, 1, RATE_MAX),
     help="The messages a second to size the proxies for. Default: the pairs' rate to plan with.",
 )
 @click.option(

@@ -33,6 +33,7 @@ OF_PLAYS = {
     "capacity_max_bytes": Quantity.BYTES,
     "capacity_max_seconds": Quantity.SECONDS,
     "capacity_p99_ms": Quantity.MILLISECONDS,
+    "capacity_rate": Quantity.PER_SECOND,
     "capacity_size": Quantity.BYTES,
     "capacity_step_seconds": Quantity.SECONDS,
     "decommission_look_s": Quantity.SECONDS,
