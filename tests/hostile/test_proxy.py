@@ -314,7 +314,7 @@ async def test_thousand_silent_clients_are_closed(rig):
     for stream in streams[::2]:
         await stream.send_all(HELLO)
     assert await is_served(rig)
-    assert sum(one._h2 is not None for one in rig.app.server.connections) == 501
+    assert sum(one._session is not None for one in rig.app.server.connections) == 501
     await trio.sleep(25)
     assert rig.app.stats.protocol_errors == {"first_frame": 500, "idle": 501}
     assert rig.app.server.connections == {}

@@ -75,7 +75,7 @@ class GrpcConnection:
         self._stats = stats
         self._now = now
         self._wake = wake
-        self._h2: ngh2.Connection | None = None  # a silent client costs no more than its socket
+        self._session: ngh2.Connection | None = None  # A silent client costs only its socket.
         self._calls: dict[int, GrpcCall] = {}  # by stream id, as are the next three
         self._responding: dict[int, GrpcCall] = {}  # wait for `output`, or for the client's window
         self._wanting: dict[int, GrpcCall] = {}  # wait for our window
@@ -94,18 +94,18 @@ class GrpcConnection:
 
     def receive(self, data: bytes) -> None:
         """Handle bytes from the client. Bad ones set `error`, here or in the next `output`."""
-        h2 = self._h2 = self._h2 or start_http2(self._limits.streams_max)
+        session = self._session = self._session or start_http2(self._limits.streams_max)
         now = self._heard = self._now()
         drained = max(self._waste - (now - self._wasted_at) * WASTE_A_SECOND, 0)
         self._waste = max(min(self._waste, drained), -WASTE_BURST) + len(data)
         self._wasted_at = now
         try:
-            h2.receive_data(data)
+            session.receive_data(data)
         except ngh2.NGH2Error as error:
             self._close_after(explain_error(error))
             return
         self._undigested += len(data)
-        self._handle_events(h2)
+        self._handle_events(session)
         if self._undigested > UNDIGESTED_MAX:
             self._close_after(TooLarge(f"{self._undigested} bytes of one frame or header block"))
         self._waste = min(self._waste, WASTE_BURST + PAUSE_S_MAX * WASTE_A_SECOND)
@@ -118,8 +118,8 @@ class GrpcConnection:
         """How long to wait before the next read."""
         return (self._waste - WASTE_BURST) / WASTE_A_SECOND
 
-    def _handle_events(self, h2: ngh2.Connection) -> None:
-        for event in h2.events():
+    def _handle_events(self, session: ngh2.Connection) -> None:
+        for event in session.events():
             self._undigested = 0
             if type(event) is ngh2.DataReceived:
                 self._take_data(event.stream_id, event.data)
@@ -293,15 +293,15 @@ class GrpcConnection:
         """Queue bytes of a response, and its trailers if they need not follow a PING."""
         if call.is_lost:
             return
-        h2 = self._live
+        session = self._live
         stream_id = call.stream_id
         try:
             if not call.has_headers:
                 call.has_headers = True
-                h2.send_response(stream_id, call.headers)
-            h2.send_data(stream_id, data)
+                session.send_response(stream_id, call.headers)
+            session.send_data(stream_id, data)
             if call.trailers is not None and call.on_lost is None and not self._is_client_leaving:
-                h2.send_trailers(stream_id, call.trailers)
+                session.send_trailers(stream_id, call.trailers)
                 call.has_trailers = True
         except ngh2.NGH2Error:  # a later frame of the same read has closed it
             self._lose(call)
@@ -329,24 +329,24 @@ class GrpcConnection:
 
     def output(self) -> tuple[bytes, int]:
         """Take the bytes to send, and the number to give to `sent` afterwards."""
-        h2 = self._h2
-        if h2 is None:
+        session = self._session
+        if session is None:
             return b"", 0
-        data = h2.data_to_send()
-        self._handle_events(h2)
+        data = session.data_to_send()
+        self._handle_events(session)
         taken = 0
-        has_blocked_calls = h2.queued_body_size() > 0
+        has_blocked_calls = session.queued_body_size() > 0
         for call in list(self._responding.values()):
-            unsent = h2.queued_body_size(call.stream_id) if has_blocked_calls else 0
+            unsent = session.queued_body_size(call.stream_id) if has_blocked_calls else 0
             if unsent and (unsent < call.unsent or call.blocked_at is None):
                 call.blocked_at = self._now()
             taken += call.unsent - unsent
             call.unsent = unsent
             if not unsent:
                 self._complete_write(call)
-        if h2.want_write and not self.is_closed:
-            data += h2.data_to_send()
-            self._handle_events(h2)
+        if session.want_write and not self.is_closed:
+            data += session.data_to_send()
+            self._handle_events(session)
         if self._farewell:
             data += self._farewell
             self._farewell = b""
@@ -417,7 +417,7 @@ class GrpcConnection:
         The frame bypasses nghttp2, which would end the connection with its last call. The response
         to a PING would then go unread, and delivered messages would be given back.
         """
-        if self._h2 is not None and not self.is_draining:
+        if self._session is not None and not self.is_draining:
             self._farewell = GoAwayFrame(0, last_stream_id=self._last_stream_id).serialize()
         self.is_draining = True
         self._wake(self)
@@ -439,7 +439,7 @@ class GrpcConnection:
         self._confirming = []
         self._unconfirmed = []
         self._buffer(-self.buffered)
-        self._h2 = None  # Its queued responses must not leave: their messages were given back.
+        self._session = None  # Queued responses must not leave: their messages were given back.
         self._wake(self)
 
     def _close_after(self, error: RemoteProtocolError | None) -> None:
@@ -470,8 +470,8 @@ class GrpcConnection:
 
     @property
     def _live(self) -> ngh2.Connection:
-        assert self._h2 is not None
-        return self._h2
+        assert self._session is not None
+        return self._session
 
     def _buffer(self, change: int) -> None:
         self.buffered += change

@@ -25,15 +25,15 @@ CONFIG: Final = ngh2.Configuration(
 
 def start_http2(streams_max: int) -> ngh2.Connection:
     """Return a new connection, with its first frames queued."""
-    http = ngh2.Connection(ngh2.Role.SERVER, CONFIG)
-    http.initiate_connection(
+    session = ngh2.Connection(ngh2.Role.SERVER, CONFIG)
+    session.initiate_connection(
         {
             ngh2.Setting.MAX_CONCURRENT_STREAMS: streams_max,
             ngh2.Setting.MAX_HEADER_LIST_SIZE: HEADER_BYTES_MAX,
         }
     )
-    http.set_local_window_size(CONNECTION_WINDOW)
-    return http
+    session.set_local_window_size(CONNECTION_WINDOW)
+    return session
 
 
 def explain_error(error: ngh2.NGH2Error) -> RemoteProtocolError:
