@@ -162,7 +162,8 @@ class TelemetryCalls:
 
     def _finish_stream(self, stream: TelemetryStream) -> None:
         self.end(stream.call)
-        if not stream.is_looking_up:  # else it counts until that has ended
+        # A running lookup finishes the call itself, so that the call counts until then.
+        if not stream.is_looking_up and stream.call.trailers is None:
             stream.call.finish(OK)
 
     def stop(self) -> None:

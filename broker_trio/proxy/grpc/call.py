@@ -42,8 +42,10 @@ class CallCarrier(Protocol):
 class GrpcCall:
     """A call counts against the limits until its handler has finished it, even if it `is_lost`.
 
-    `on_lost` is called once if the client resets the call or its connection ends. If it is still
-    set when the call is finished, it stays due until the client has provably read the response.
+    `on_lost` is called once if the client resets the call or its connection ends. For a stream it
+    is also called after the client's last message, and after an unreadable message has finished
+    the call. If `on_lost` is still set when a handler finishes the call, it stays due until the
+    client has provably read the response.
     """
 
     __slots__ = (
@@ -91,8 +93,9 @@ class GrpcCall:
         return int(found[1]) * UNITS_S[found[2]] if found else default_s
 
     def send(self, message: Proto) -> None:
-        """Send one message of a stream that goes on."""
-        self.connection.write(self, framed(message))
+        """Send one message of a stream, unless the stream is finished."""
+        if self.trailers is None:
+            self.connection.write(self, framed(message))
 
     def finish(self, outcome: str, *messages: Proto) -> None:
         """Send the last messages. `outcome` is the label `code` of the metrics."""

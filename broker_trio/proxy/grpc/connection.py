@@ -213,9 +213,11 @@ class GrpcConnection:
             is_compressed = received[0] != 0
             if is_compressed:
                 _fail_compressed(call)
+                _tell_lost(call)  # An earlier message of a stream has started its handler.
             elif size - PREFIX > call.bytes_max:
                 text = f"a request of {size - PREFIX} bytes, limit {call.bytes_max}"
                 call.fail(RESOURCE_EXHAUSTED, text)
+                _tell_lost(call)
             elif size <= len(received):
                 self._start(call, size)
             else:

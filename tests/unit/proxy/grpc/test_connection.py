@@ -205,3 +205,11 @@ def test_bad_frame_closes_the_connection_and_loses_its_calls(peers, data, kind):
     call = peers.call()
     peers.exchange(data)
     assert (type(peers.server.error), peers.server.is_done, call.is_lost) == (kind, True, True)
+
+
+def test_message_for_a_finished_call_is_dropped(peers):
+    call = peers.call()
+    call.finish("20000")
+    peers.exchange()
+    call.send(pb.Message())
+    assert (peers.exchange(), peers.stats.calls_count) == ([], 0)
