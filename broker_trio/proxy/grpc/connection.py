@@ -27,6 +27,7 @@ from broker_trio.proxy.grpc.call import (
     Headers,
 )
 from broker_trio.proxy.grpc.http2 import (
+    CONNECTION_WINDOW,
     HEADER_BYTES_MAX,
     STREAM_WINDOW,
     explain_error,
@@ -81,7 +82,8 @@ class GrpcConnection:
         self._wanting: dict[int, GrpcCall] = {}  # wait for our window
         self._window_used: dict[int, int] = {}
         self._granted = self._working = self._last_stream_id = 0
-        self._undigested = 0  # bytes since the last event
+        self._undigested = 0  # bytes since the last event or DATA
+        self._window_seen = CONNECTION_WINDOW  # at the last read without an event
         self._is_client_leaving = False  # it has sent GOAWAY
         self._opened = self._heard = self._wasted_at = now()
         self._waste = 0.0  # bytes that served no call; below 0, credit
@@ -106,12 +108,24 @@ class GrpcConnection:
             return
         self._undigested += len(data)
         self._handle_events(session)
-        if self._undigested > UNDIGESTED_MAX:
-            self._close_after(TooLarge(f"{self._undigested} bytes of one frame or header block"))
+        if self._undigested:
+            self._limit_undigested(session)
         self._waste = min(self._waste, WASTE_BURST + PAUSE_S_MAX * WASTE_A_SECOND)
         if self._wanting:
             self._grant()
         self._wake(self)
+
+    def _limit_undigested(self, session: ngh2.Connection) -> None:
+        """Close the connection after too many bytes that were neither an event nor DATA.
+
+        A client sends DATA until it learns that its stream was refused. nghttp2 drops those frames
+        without an event, so only the connection's window shows them.
+        """
+        if session.local_window_size != self._window_seen:
+            self._window_seen = session.local_window_size
+            self._undigested = 0
+        elif self._undigested > UNDIGESTED_MAX:
+            self._close_after(TooLarge(f"{self._undigested} bytes of one frame or header block"))
 
     @property
     def pause_s(self) -> float:

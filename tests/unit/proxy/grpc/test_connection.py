@@ -213,3 +213,20 @@ def test_message_for_a_finished_call_is_dropped(peers):
     peers.exchange()
     call.send(pb.Message())
     assert (peers.exchange(), peers.stats.calls_count) == ([], 0)
+
+
+def test_data_of_refused_streams_does_not_end_the_open_calls(peers):
+    call = peers.call()
+    peers.server.drain()
+    refused = [peers.begin_call(), peers.begin_call()]
+    peers.server.receive(peers.client.data_to_send())
+    for stream_id in refused * 4:
+        peers.server.receive(frames.DataFrame(stream_id, bytes(16_000)).serialize())
+    assert (peers.server.error, call.is_lost) == (None, False)
+
+
+def test_endless_frames_without_an_event_close_the_connection(peers):
+    peers.call()
+    for _ in range(6):
+        peers.exchange(frames.PriorityFrame(1).serialize() * 1_000)
+    assert type(peers.server.error) is TooLarge
