@@ -348,6 +348,13 @@ class GrpcConnection:
         session = self._session
         if session is None:
             return b"", 0
+        try:
+            return self._take_output(session)
+        except ngh2.NGH2Error as error:  # The caller writes to all other connections too.
+            self._close_after(explain_error(error))
+            return b"", 0
+
+    def _take_output(self, session: ngh2.Connection) -> tuple[bytes, int]:
         data = session.data_to_send()
         self._handle_events(session)
         taken = 0

@@ -2,6 +2,7 @@
 
 from unittest.mock import Mock
 
+import ngh2
 import pytest
 from h2 import events
 from h2.config import H2Configuration
@@ -230,3 +231,13 @@ def test_endless_frames_without_an_event_close_the_connection(peers):
     for _ in range(6):
         peers.exchange(frames.PriorityFrame(1).serialize() * 1_000)
     assert type(peers.server.error) is TooLarge
+
+
+@pytest.mark.parametrize("method", ["data_to_send", "send_trailers"])
+def test_failure_of_the_library_while_writing_ends_only_its_connection(peers, method):
+    give_back = deliver(peers.call())
+    peers.server._session = session = Mock(wraps=peers.server._session)
+    getattr(session, method).side_effect = ngh2.InternalError("broken")
+    assert peers.server.output() == (b"", 0)
+    assert "broken" in str(peers.server.error)
+    assert (give_back.call_count, peers.stats.calls_count, peers.stats.buffered_bytes) == (1, 0, 0)
