@@ -9,7 +9,7 @@ from importlib.util import find_spec
 from typing import Final
 
 PROXY_PACKAGES: Final = ("ngh2", "h2", "protobuf", "cryptography")
-"""Those of the extra. The last one only makes the certificate of a proxy that has none."""
+"""The packages to install for a proxy. `cryptography` only makes its self-signed certificate."""
 
 
 def has_client_packages() -> bool:

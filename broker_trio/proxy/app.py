@@ -167,7 +167,7 @@ class ProxyApp:
         log.info("proxy.stopped", address=self.address)
 
     def _on_connect(self, address: str) -> None:
-        """A master knows nothing of what an earlier connection has told it."""
+        """Report clients and lite topics again, which a reconnected master may have lost."""
         self._clients.name_soon()
         self._lite_sets.check_soon(address)
 
@@ -175,7 +175,10 @@ class ProxyApp:
         return self._service.telemetry.on_request(address, command)
 
     def problems(self) -> list[str]:
-        """Why it is not ready. Without nameservers it stays so, and serves from its last routes."""
+        """Return the reasons why the proxy is not ready.
+
+        A proxy that loses its nameservers stays ready, and serves from its last routes.
+        """
         found = [
             "" if self._is_serving else "the gRPC listener is not open",
             "" if self._masters.has_heard else "no nameserver has responded yet",

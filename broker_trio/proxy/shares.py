@@ -26,7 +26,7 @@ class TenantShares:
         return self._held.get(tenant, 0) < HELD_PER_FREE * (limit - self.total)
 
     def add(self, tenant: str, change: int) -> None:
-        """A negative `change` gives back."""
+        """Add to what the tenant holds. A negative `change` gives that amount back."""
         self.total += change
         held = self._held.pop(tenant, 0) + change
         if held:

@@ -74,7 +74,7 @@ OF_BROKERS: Final[Mapping[int, StatusCode]] = {
 
 
 class CallRefused(BrokerTrioError):
-    """A call gets this status and text, after `delay_s`."""
+    """Raised by a handler to respond with this status and text, after `delay_s`."""
 
     def __init__(self, code: StatusCode, text: str, delay_s: float = 0.0) -> None:
         super().__init__(f"{code.name}: {text}")
@@ -84,7 +84,7 @@ class CallRefused(BrokerTrioError):
 
 
 def refusal_of(broker: str, response: Command, own: Mapping[int, StatusCode] = {}) -> CallRefused:
-    """The status for a broker's refusal. `own` has the codes that mean more for this request."""
+    """Translate a broker's refusal. `own` overrides the usual status of some response codes."""
     if REFUSAL in response.ext:
         text = f"{broker} does not accept this proxy: compare auth.inner_file and [tls] of both"
         return CallRefused(StatusCode.INTERNAL_SERVER_ERROR, text)

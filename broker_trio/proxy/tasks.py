@@ -20,7 +20,7 @@ Work = tuple[Callable[..., Awaitable[object]], tuple[Any, ...]]
 class TaskPool:
     """Runs work in tasks that are used again.
 
-    `busy` counts the work that has not ended. An exception of any ends the nursery.
+    `busy` counts the work that has not ended. An exception in any work ends the nursery.
     """
 
     def __init__(self) -> None:
@@ -32,7 +32,7 @@ class TaskPool:
         self._nursery = nursery
 
     def run(self, function: Callable[[*Args], Awaitable[object]], *args: *Args) -> None:
-        """As `Nursery.start_soon`."""
+        """Run `function(*args)` soon, in an idle task or else in a new one."""
         self.busy += 1
         if self._idle:
             waiter, inbox = self._idle.pop()

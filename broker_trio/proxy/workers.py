@@ -28,13 +28,13 @@ REPORT_S: Final = 0.5
 SILENT_S: Final = 10.0
 AGAIN_S: Final = 1.0
 WORKER_CPU: Final = "brokertrio_proxy_worker_cpu_seconds_total"
-OF_SYSTEMD: Final = ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID")  # for the first one only
+OF_SYSTEMD: Final = ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID")  # for the first worker only
 
 log = structlog.get_logger("proxy")
 
 
 class ProxyReport(msgspec.Struct, frozen=True):
-    """One line of a worker."""
+    """The readiness and the metrics that a child worker writes as one line of JSON."""
 
     problems: list[str]
     samples: list[Sample]
@@ -43,7 +43,7 @@ class ProxyReport(msgspec.Struct, frozen=True):
 
 @final
 class ProxyWorkers:
-    """Implements `OtherWorkers`. `command` starts one, which inherits `descriptor`."""
+    """Runs the child workers. `command` starts one, which inherits the socket `descriptor`."""
 
     def __init__(
         self, count: int, command: Sequence[str], descriptor: int, environ: Mapping[str, str]
@@ -74,7 +74,7 @@ class ProxyWorkers:
             yield from report.samples
 
     async def run(self, stopping: trio.Event) -> None:
-        """Returns when all have ended after `stopping`. Cancelling kills them."""
+        """Run the workers until `stopping` is set and all have exited. Cancelling kills them."""
         async with trio.open_nursery() as nursery:
             for number in self._numbers:
                 nursery.start_soon(self._keep, number, stopping)
@@ -117,7 +117,7 @@ async def report_to_first(app: ProxyApp, stopping: trio.Event) -> None:
     """In a further worker: write its lines, and set `stopping` at the end of its stdin."""
 
     async def write() -> None:
-        with suppress(trio.BrokenResourceError):  # the first has died, and stdin ends too
+        with suppress(trio.BrokenResourceError):  # The first worker has died; stdin ends too.
             async with trio.lowlevel.FdStream(os.dup(sys.stdout.fileno())) as stdout:
                 while True:
                     report = ProxyReport(app.problems(), list(app.counted()), process_use().cpu_s)

@@ -56,22 +56,22 @@ class CallSender:
 
     @property
     def is_checked(self) -> bool:
-        """False if `require` would let it do anything."""
+        """Whether the sender's rights need checking. If not, `require` always passes."""
         return self.known is not None or self.problem is not None
 
     @property
     def is_early(self) -> bool:
-        """Whether its call came before the accounts did."""
+        """Whether the call arrived before the proxy had loaded the accounts."""
         return self.problem is NO_ACCOUNTS
 
     def tenant_at(self, peer_address: str) -> str:
-        """Whose share of the proxy's limits its calls use."""
+        """Return the tenant whose share of the proxy's limits this sender uses."""
         if self.known is not None and self.known.claimed and self.user:
             return f"account {self.user}"
         return f"address {host_of(peer_address)}" if self.may() else UNAUTHENTICATED
 
     def may(self, *needs: Need) -> bool:
-        """Whether it has the rights now. Nothing is counted or logged."""
+        """Whether the sender has these rights now. Nothing is counted or logged."""
         if self.problem is not None:
             return False
         known = self.known
@@ -84,7 +84,7 @@ class CallSender:
 
 @final
 class CallAccess:
-    """The checks of one worker."""
+    """Authenticates and authorises the calls of one worker."""
 
     def __init__(self, access: AccessControl, tls: TlsNetwork) -> None:
         self._access = access

@@ -26,7 +26,7 @@ from broker_trio.wire.pop.handles import PoppedMessage
 RESPONSE_BYTES: Final = 16 << 20  # unpacked bodies; the messages behind them are given back
 LARGE_BODY_BYTES: Final = 1 << 20  # gRPC's default limit is 4 MiB, and slow links reach less
 FREE_LOSSES_MAX: Final = 3  # Further losses of one message count as failed attempts.
-LOSSES_KEPT_MAX: Final = 10_000  # This worker remembers the losses of so many messages.
+LOSSES_KEPT_MAX: Final = 10_000  # Messages whose losses one worker remembers.
 
 
 class FilledResponses(NamedTuple):

@@ -206,14 +206,20 @@ def _read_refused_acks(broker: str, response: Command) -> dict[int, CallRefused]
 
 
 def _choose_revive_qid(handle: ReceiptHandle) -> int:
-    """A lite topic is ordered in any group, and masters must make changes of its leases durable."""
+    """Return the revive queue id for a request about this handle.
+
+    A lite topic is ordered in any group, and masters must make changes of its leases durable.
+    """
     return 0 if handle.lite_topic is None else ORDERED_REVIVE_QID
 
 
 def _make_change(
     names: GroupAndTopic, handle: ReceiptHandle, invisible_ms: int, *, suspend: bool
 ) -> ChangeInvisibleTimeRequestHeader:
-    """A push consumer changes the time to report a failure. A simple consumer wants more time."""
+    """Build the request that changes how long a message stays invisible.
+
+    A push consumer changes the time to report a failure. A simple consumer wants more time.
+    """
     has_failed = handle.is_push and not suspend
     return ChangeInvisibleTimeRequestHeader(
         consumer_group=names.group,

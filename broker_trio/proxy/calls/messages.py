@@ -36,7 +36,7 @@ _has_control: Final = re.compile(r"[\x00-\x1f\x7f-\x9f]").search
 
 
 class BrokerMessage(msgspec.Struct, frozen=True, gc=False):
-    """A message as a send names it. `type` follows from its fields, and is one of `TYPES`."""
+    """A message in a broker's terms. `type` follows from its fields, and is one of `TYPES`."""
 
     id: str
     type: str
@@ -58,7 +58,7 @@ class BodyToStore(NamedTuple):
 def to_broker(
     message: Proto, topic: str, born_host: str, client_id: str, body_bytes_max: int
 ) -> BrokerMessage:
-    """Check a client's message. Raises `CallRefused`."""
+    """Check a client's message, and convert it for a broker. Raises `CallRefused`."""
     system = message.system_properties
     message_id = system.message_id
     body = message.body
@@ -108,7 +108,10 @@ def _check_size(properties: str) -> None:
 
 
 def _convert_gzip(body: bytes, bytes_max: int) -> BodyToStore:
-    """Only C++ says GZIP, and means zlib. Real gzip is unpacked: remoting clients cannot do it."""
+    """Convert a body that is marked as GZIP into one that remoting clients can read.
+
+    Only the C++ client sets that mark, and it means zlib. Real gzip is unpacked.
+    """
     if not body.startswith(GZIP_MAGIC):
         return BodyToStore(body, SysFlag.COMPRESSED)
     unpacked = _gunzip(body, bytes_max)
@@ -181,7 +184,7 @@ def read_lite_topic(name: str) -> str:
 
 
 def _add_type(pairs: dict[str, str], system: Proto, topic: str) -> str:
-    """Add the properties of the message's type, and return that."""
+    """Add the properties of the message's type, and return the type."""
     kinds = []
     declared = system.message_type
     if declared == TYPE_NUMBERS[LITE_TYPE] or system.lite_topic:

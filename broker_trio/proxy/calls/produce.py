@@ -82,7 +82,7 @@ class ProduceCalls:
         self._windows = defaultdict[str, SendWindow](SendWindow)  # The key is the broker's name.
 
     def _authorize(self, sender: CallSender, resource: Proto) -> str:
-        """The name of a topic that the sender may publish to. Raises `CallRefused`."""
+        """Return the topic's name if the sender may publish to it. Raises `CallRefused`."""
         topic = read_topic(resource)
         if sender.is_checked:
             self._context.access.require(sender, on_topic(PUB, topic))
@@ -245,7 +245,7 @@ class ProduceCalls:
             self._context.stats.messages_in += 1
 
     def _choose_queue(self, topic: str, facts: KnownTopic, message: BrokerMessage) -> BrokerQueue:
-        """The queue of the message's key. Without one, the next at a broker that responds."""
+        """Choose the queue by the message's key, or else in turn among brokers that respond."""
         if topic == CANARY_TOPIC and message.queue_key in facts.brokers:
             return BrokerQueue(message.queue_key, 0)  # gRPC has no other way to name a broker.
         queues = facts.write_queues

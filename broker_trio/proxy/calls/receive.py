@@ -51,7 +51,7 @@ from broker_trio.wire.pop.headers import (
 )
 
 INVISIBLE_MS_MIN: Final = 1_000
-HELD_MS: Final = 60_000  # of a push consumer's message, until the proxy has named that consumer
+HELD_MS: Final = 60_000  # a push consumer's lease, until the proxy has reported that consumer
 POLL_S_MAX: Final = 600.0
 REQUEST_S: Final = 3.0  # a client's deadline is its poll time plus this
 BEFORE_DEADLINE_S: Final = 0.5
@@ -139,7 +139,7 @@ class ReceiveCalls:
         self._delivery.respond(call, names, config, popped, invisible_ms, is_push=is_push)
 
     async def _choose_brokers(self, request: Proto, topic: str, deadline: float) -> list[str]:
-        """The broker that a push consumer names. For others all, each time from another on."""
+        """Return the broker that a push consumer names, or else all brokers in rotating order."""
         facts = self._context.facts
         if request.auto_renew:
             name = request.message_queue.broker.name[:BROKER_NAME_CHARS_MAX]
@@ -157,7 +157,7 @@ class ReceiveCalls:
         return attempt_id[:ATTEMPT_ID_CHARS_MAX]
 
     async def _pop_until_found(self, receive: OpenReceive) -> list[PoppedMessage]:
-        """The first messages that any broker has. None if the time is up, or the call is lost."""
+        """Return the first messages of any broker, or [] if the time is up or the call is lost."""
         call = receive.call
         header = receive.header
         brokers = receive.brokers
@@ -211,7 +211,10 @@ class ReceiveCalls:
     async def _pop_lite(
         self, broker: str, header: PopLiteMessageRequestHeader
     ) -> list[PoppedMessage]:
-        """A master that lacks the client's set gets it first, if this worker has all of it."""
+        """Pop from the client's lite topics.
+
+        A master that lacks the client's set gets it first, if this worker has the whole set.
+        """
         code = RequestCode.POP_LITE_MESSAGE
         lite_sets = self._context.lite_sets
         lite_set = self._find_complete_set(header)

@@ -18,7 +18,7 @@ from broker_trio.proxy.status import CallRefused, StatusCode
 from broker_trio.wire.access.rights import to_find_route
 from broker_trio.wire.pop.headers import ANY_QUEUE
 
-ECHOED_BYTES_MAX: Final = 2 << 10  # each queue repeats them
+ECHOED_BYTES_MAX: Final = 2 << 10  # of the client's endpoints, which each queue repeats
 
 
 @final
@@ -40,7 +40,7 @@ class RouteCalls:
         succeed(call, response)
 
     async def query_assignment(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
-        """Every consumer gets all queues: the leases at the broker keep them apart."""
+        """Assign all queues to every consumer. The broker's leases keep consumers apart."""
         context = self._context
         deadline = deadline_of(call)
         names = context.authorize_consumer(sender, request.group, request.topic)

@@ -104,7 +104,7 @@ class MessagingService:
         self._paths[HEALTH_PATH] = HEALTH_METHOD
 
     def stop(self) -> None:
-        """End the calls that would go on for long."""
+        """End the waiting receives and the Telemetry streams, so that the proxy can stop."""
         self._receives.arrivals.stop()
         self.telemetry.stop()
 

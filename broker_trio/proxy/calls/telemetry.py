@@ -71,7 +71,7 @@ class TelemetryStream:
         self.call = call
         self.sender = sender
         self.settings: Proto = None
-        self.needs: list[Need] = []  # those of its settings that the account has met
+        self.needs: list[Need] = []  # rights that the settings need and the account has
         self.client: KnownClient | None = None
         self.lite_key: LiteClientKey | None = None
         self.group_key: GroupAndTopic | None = None
@@ -83,7 +83,7 @@ class TelemetryStream:
         self.sweeps = 0
 
     def note_need(self, need: Need) -> bool:
-        """Whether the sender has this right. If so, the stream ends once it has lost it."""
+        """Whether the sender has this right. If so, losing the right will end the stream."""
         has_right = self.sender.may(need)
         if has_right:
             self.needs.append(need)
@@ -92,7 +92,7 @@ class TelemetryStream:
 
 @final
 class TelemetryCalls:
-    """The streams of one worker."""
+    """Serves the Telemetry streams, heartbeats and goodbyes of one worker's clients."""
 
     def __init__(self, context: CallContext) -> None:
         self._context = context

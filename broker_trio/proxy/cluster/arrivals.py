@@ -64,7 +64,10 @@ class MessageArrivals:
     async def wait(
         self, call: GrpcCall, brokers: Sequence[str], target: PopTarget, until: float
     ) -> list[str]:
-        """The broker to pop at; none at `until`, at a stop, or when the call is lost."""
+        """Wait for a message, and return the brokers to pop at.
+
+        The list is empty at `until`, when the proxy stops, or when the call is lost.
+        """
         waiting = WaitingReceive(until)
         sources = [WatchedSource(name, target) for name in brokers]
         for source in sources:
@@ -108,7 +111,7 @@ class MessageArrivals:
         del self._waiting[source]
 
     async def _poll_master(self, broker_name: str, target: PopTarget, poll_s: float) -> bool:
-        """Whether a pop is worth it. It is after a refusal too: the pop passes that on."""
+        """Wait at a master, and return whether to pop. After a refusal the pop reports it."""
         header = NotificationRequestHeader(
             consumer_group=target.group,
             topic=target.topic,

@@ -1,4 +1,4 @@
-"""Keeps the clients of one worker, and names them to every master.
+"""Keeps the clients of one worker, and *names* them to every master: it sends their list.
 
 A master holds a push consumer's messages for as long as some proxy names that consumer, and sends
 the checks of a topic's transactions to a proxy that names a producer of it. A client is known by
@@ -54,7 +54,11 @@ class ClientKey(NamedTuple):
 
 @final
 class KnownClient:
-    """A consumer has a `group`. A producer has `topics` while it has a stream for their checks."""
+    """What a worker knows of one client.
+
+    A consumer has a `group`. A producer has `topics` while it has a Telemetry stream, which
+    carries the checks of their transactions.
+    """
 
     def __init__(self, client_id: str, call: GrpcCall) -> None:
         self.id = client_id
@@ -143,7 +147,7 @@ class ClientRoll:
             self.name_soon()
 
     def end_stream(self, client: KnownClient) -> None:
-        """A client may have opened its next stream before the last one has ended."""
+        """Note the end of a Telemetry stream. The client may have opened its next one already."""
         client.streams -= 1
         if not client.streams:
             client.is_cut = True

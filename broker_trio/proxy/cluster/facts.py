@@ -31,8 +31,8 @@ from broker_trio.wire.java_properties import parse_config
 TYPES: Final = ("NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", LITE_TYPE)
 BODY_BYTES: Final = 4 << 20  # until a broker has said its own limit
 BODY_BYTES_MAX: Final = 15 << 20  # a larger frame would end the connection that all clients share
-ABSENT_S: Final = 300.0  # a broker that no nameserver knows stays in a route for so long
-ASIDE_S: Final = 1.0  # for a request that a load can do without
+ABSENT_S: Final = 300.0  # time for which a broker that no nameserver knows stays in a route
+ASIDE_S: Final = 1.0  # timeout of a request whose response is optional
 
 
 class GroupAndTopic(NamedTuple):
@@ -134,7 +134,7 @@ class ClusterFacts:
             self.body_bytes_max = min(max(one.body_bytes_max for one in known), BODY_BYTES_MAX)
 
     async def first_limit(self) -> None:
-        """Wait briefly for that limit, unless it is known. Raises `CallRefused`."""
+        """Wait briefly for the limit on bodies, unless it is known. Raises `CallRefused`."""
         if not self._has_limit:
             for name in self._masters.names()[:1]:
                 await self._brokers.get(name, trio.current_time() + ASIDE_S)
@@ -209,7 +209,10 @@ class ClusterFacts:
         return {data.broker_name: data for data in route.queue_datas}
 
     async def _may_have(self, name: str, topic: str) -> bool:
-        """A broker that restarts leaves the route. Ordered sends must not move meanwhile."""
+        """Return whether a broker that has left the topic's route may still have the topic.
+
+        A broker that restarts leaves the route, and ordered sends must not move meanwhile.
+        """
         code = RequestCode.GET_TOPIC_CONFIG
         deadline = trio.current_time() + ASIDE_S
         with suppress(MasterAway):

@@ -34,8 +34,8 @@ from broker_trio.wire.pop.headers import ANY_QUEUE, NotificationRequestHeader
 ENTRIES_MAX: Final = 500_000  # sets and their lite topics; one tenant may have 80 % of them
 OTHER_BROKER_S: Final = 1.0  # how long a call waits for a broker that it can do without
 REPEAT_S: Final = 3.0
-OVERLAP_S: Final = 2.0  # a client may have built its whole set before a change that is so recent
-ACTIVE_S: Final = 45.0  # a client that has not called for so long may be dead
+OVERLAP_S: Final = 2.0  # a client's whole set may lack the changes of this period before it
+ACTIVE_S: Final = 45.0  # time without a call after which a client may be dead
 FORGOTTEN_S: Final = 180.0  # as at a master
 SWEEP_S: Final = 10.0
 CHECKS_AT_ONCE: Final = 32
@@ -66,7 +66,7 @@ class ClientLiteSet:
         self.names: set[str] = set()
         self.is_complete = False  # whether this worker has had the client's whole set
         self.lost: set[str] = set()
-        """Those that another member has taken. Node's client ignores that, and still names them."""
+        """Lite topics that another member has taken. Node's client still lists them in its set."""
         self.recent: dict[str, RecentChange] = {}  # the oldest first
         self.outdated_at: set[str] = set()  # the brokers that have missed a change
         self.used_at = trio.current_time()
@@ -284,7 +284,7 @@ class ClientLiteSets:
         return True
 
     def check_soon(self, address: str) -> None:
-        """The master at this address is new, or has a new connection: it may lack the sets."""
+        """Schedule a check of a new or reconnected master, which may lack the sets."""
         if self._sets:
             self._connected.add(address)
             self._wake.set()
@@ -305,7 +305,10 @@ class ClientLiteSets:
                 self._connected.clear()
 
     async def _check_master(self, broker: str) -> None:
-        """A client's receives may go through another proxy, which does not know its set."""
+        """Send a master the sets of active clients that it lacks.
+
+        A client's receives may go through another proxy, which does not know its set.
+        """
         oldest = trio.current_time() - ACTIVE_S
         active = [one for one in self._sets.values() if one.is_complete and one.used_at >= oldest]
         deadline = trio.current_time() + ACTIVE_S
@@ -321,7 +324,7 @@ class ClientLiteSets:
                 nursery.start_soon(check_some)
 
     async def _repeat_if_unknown(self, lite_set: ClientLiteSet, broker: str) -> None:
-        """Ask first, because a set that the master still has may be newer than ours."""
+        """Send a set only if the master has none, because the master's may be newer than ours."""
         topic = self._facts.topics.peek(lite_set.parent)
         if topic is not None and broker not in topic.readable:
             return

@@ -158,7 +158,10 @@ class BrokerMasters:
                 await doubt.wait()
 
     def _see(self, nameserver: str, brokers: dict[str, BrokerData]) -> None:
-        """Follow a change in this nameserver's list; what it repeats counts only after a fault."""
+        """Take new masters from a nameserver's list.
+
+        An entry that has not changed since the last poll replaces only an address that has failed.
+        """
         before = self._views.get(nameserver, {})
         view = {name: data.master for name, data in brokers.items() if data.master}
         self._views[nameserver] = view
@@ -170,7 +173,7 @@ class BrokerMasters:
                 self._addresses[name] = address
                 self._faults.succeeded(address)
                 self._remoting.drop_silent(old, self.now() - SILENT_S)
-                if old in self._connecting:  # a host without power lets that take its full time
+                if old in self._connecting:  # Connecting to a dead host would take its full time.
                     self._connecting[old].set()
                 self.on_new_master(address)
                 self._moved.set()
@@ -333,7 +336,10 @@ class BrokerMasters:
             raise MasterAway(broker_names[0], self._causes.get(broker_names[0], "it has no master"))
 
     async def _is_deposed(self, broker_name: str, address: str, response: Command) -> bool:
-        """A slave refuses with codes that a master also has for other causes."""
+        """Return whether a refusal means that this broker is no longer the master.
+
+        A slave refuses with codes that a master also uses for other causes.
+        """
         was_stored = "queueOffset" in response.ext
         if response.code not in MAYBE_AWAY or was_stored or REFUSAL in response.ext:
             return response.code in AWAY

@@ -13,7 +13,7 @@ from broker_trio.proxy.status import CallRefused, StatusCode
 
 OWN_SENDS: Final = 8
 SHARED_SENDS: Final = 128
-RESPONSE_S: Final = 0.5  # A send that has waited needs so much time before its deadline.
+RESPONSE_S: Final = 0.5  # Time before a send's deadline that is kept for the broker's response.
 
 
 @final

@@ -18,13 +18,13 @@ INTERNAL: Final = 13
 RESPONSE: Final[Headers] = ((b":status", b"200"), (b"content-type", b"application/grpc"))
 NO_ERROR: Final[Headers] = ((b"grpc-status", b"0"),)
 MEDIA_TYPES: Final = (b"application/grpc", b"application/grpc+proto")
-TIMEOUT_S: Final = 10.0  # of a call that names none
+TIMEOUT_S: Final = 10.0  # for a call without the header grpc-timeout
 UNITS_S: Final = {b"H": 3_600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 _TIMEOUT: Final = re.compile(rb"([0-9]{1,10})([HMSmun])")
 
 
 class CallCarrier(Protocol):
-    """The connection of a call. `sign_in_failures` counts those in a row."""
+    """The connection of a call. `sign_in_failures` counts its wrong signatures in a row."""
 
     peer_address: str
     is_tls: bool
@@ -40,7 +40,10 @@ class CallCarrier(Protocol):
 
 @final
 class GrpcCall:
-    """A call counts against the limits until its handler has finished it, even if it `is_lost`.
+    """One gRPC call, through which its handler responds.
+
+    A call is *lost* when no response can reach the client any more. Even then the call counts
+    against the limits until its handler has finished it.
 
     `on_lost` is called once if the client resets the call or its connection ends. For a stream it
     is also called after the client's last message, and after an unreadable message has finished
@@ -69,7 +72,7 @@ class GrpcCall:
         self.bytes_max = 0
         self.is_stream = self.is_timed = False
         self.is_started = self.is_lost = False
-        self.has_headers = self.has_trailers = False  # whether HTTP/2 has been given them
+        self.has_headers = self.has_trailers = False  # whether `write` has passed them to nghttp2
         self.on_lost: Callable[[], None] | None = None
         self.received = bytearray()
         self.unsent = 0  # bytes of its response that HTTP/2 has queued
@@ -122,6 +125,6 @@ class GrpcService(Protocol):
 
 
 def framed(message: Proto) -> bytes:
-    """The message behind its flags and its length."""
+    """Serialise a message, with gRPC's prefix of flags and length."""
     data: bytes = message.SerializeToString()
     return len(data).to_bytes(5) + data

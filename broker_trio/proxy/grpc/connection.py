@@ -3,8 +3,9 @@
     receive ─▶ nghttp2 ─▶ a complete message ─▶ service ─▶ finish ─▶ nghttp2 ─▶ output
 
 Memory is bounded by flow control: a stream may send 64 KiB, and gets the window for a larger
-message when its turn comes. Time is bounded by `pause_s`: bytes that serve no call, such as PINGs
-and resets, are answered, but beyond a burst they are read slowly.
+message when its turn comes. CPU time is bounded by `pause_s`. Bytes that serve no call, such as
+PINGs and resets, are *waste*: they are answered, but beyond `WASTE_BURST` they are read slowly.
+Each call brings a *credit*, a number of bytes that do not count as waste.
 """
 
 from collections.abc import Callable
@@ -39,8 +40,8 @@ from broker_trio.proxy.status import CallRefused, StatusCode
 
 UNSUPPORTED_MEDIA_TYPE: Final[Headers] = ((b":status", b"415"),)
 ONLY_UNCOMPRESSED: Final[Headers] = (*RESPONSE, (b"grpc-accept-encoding", b"identity"))
-PREFIX: Final = 5  # a message's flags and length
-GRANTED_MAX: Final = 32 << 20  # windows of large messages that are open at a time
+PREFIX: Final = 5  # bytes of the flags and the length before each message
+GRANTED_MAX: Final = 32 << 20  # bytes of the large requests that have a window at one time
 WINDOW_PER_BYTE: Final = 2  # nghttp2 gives back what padding has used only at half a window
 UNDIGESTED_MAX: Final = 4 * HEADER_BYTES_MAX  # nghttp2 would read a CONTINUATION of 16 MiB
 WASTE_BURST: Final = 32 << 10
@@ -84,13 +85,13 @@ class GrpcConnection:
         self._granted = self._working = self._last_stream_id = 0
         self._undigested = 0  # bytes since the last event or DATA
         self._window_seen = CONNECTION_WINDOW  # at the last read without an event
-        self._is_client_leaving = False  # it has sent GOAWAY
+        self._is_client_leaving = False  # The client has sent GOAWAY.
         self._opened = self._heard = self._wasted_at = now()
         self._waste = 0.0  # bytes that served no call; below 0, credit
-        self._pinged: float | None = None
+        self._pinged: float | None = None  # when the unacknowledged PING was queued
         self._confirming: list[Callable[[], None]] = []  # `on_lost` of responses before that PING
         self._unconfirmed: list[Callable[[], None]] = []  # and of those behind it
-        self._farewell = b""
+        self._farewell = b""  # our GOAWAY frame, until `output` takes it
 
     # -- reading ----------------------------------------------------------------------------------
 
@@ -185,7 +186,8 @@ class GrpcConnection:
     def _open(self, stream_id: int, metadata: dict[bytes, bytes]) -> None:
         stats = self._stats
         limits = self._limits
-        if self.is_draining or len(self._calls) >= limits.streams_max:  # reset ones are working
+        # Unlike nghttp2's count, this one includes reset calls whose handlers still run.
+        if self.is_draining or len(self._calls) >= limits.streams_max:
             with suppress(ngh2.NGH2Error):
                 self._live.reset_stream(stream_id, ngh2.ErrorCode.REFUSED_STREAM)
             return
@@ -278,6 +280,7 @@ class GrpcConnection:
         self._service.refuse(call, refusal)
 
     def _grant(self) -> None:
+        """Open the windows of waiting large requests, oldest first, up to `GRANTED_MAX`."""
         for call in list(self._wanting.values()):
             size = PREFIX + int.from_bytes(call.received[1:PREFIX])
             if self._granted and self._granted + size > GRANTED_MAX:
@@ -285,7 +288,7 @@ class GrpcConnection:
             del self._wanting[call.stream_id]
             call.granted = size
             self._granted += size
-            with suppress(ngh2.NGH2Error):  # the library has closed it
+            with suppress(ngh2.NGH2Error):  # nghttp2 has closed the stream.
                 self._live.set_local_window_size(size * WINDOW_PER_BYTE, stream_id=call.stream_id)
             self._wake(self)
 
@@ -319,7 +322,7 @@ class GrpcConnection:
             if call.trailers is not None and call.on_lost is None and not self._is_client_leaving:
                 session.send_trailers(stream_id, call.trailers)
                 call.has_trailers = True
-        except ngh2.NGH2Error:  # a later frame of the same read has closed it
+        except ngh2.NGH2Error:  # A later frame of the same read has closed the stream.
             self._lose(call)
             return
         call.unsent += len(data)
@@ -397,7 +400,7 @@ class GrpcConnection:
         self._release(call)
 
     def _ping(self) -> None:
-        """A client answers a PING only when it has read all that came before it."""
+        """Ask the client to confirm that it has read all earlier output, one PING at a time."""
         if self._pinged is None:
             self._pinged = self._now()
             self._confirming = self._unconfirmed
@@ -407,12 +410,14 @@ class GrpcConnection:
             self._wake(self)
 
     def sent(self, queued: int) -> None:
+        """Stop counting the responses of an `output`, because the socket has taken them."""
         if not self.is_closed:
             self._buffer(-queued)
 
     # -- ending -----------------------------------------------------------------------------------
 
     def _lose(self, call: GrpcCall) -> None:
+        """Drop the buffers of a call that can get no response any more, and tell its handler."""
         if call.is_lost:
             return
         call.is_lost = True
@@ -427,6 +432,7 @@ class GrpcConnection:
         _tell_lost(call)
 
     def _release(self, call: GrpcCall) -> None:
+        """Stop counting a finished call against the limits."""
         del self._calls[call.stream_id]
         self._work(call, 0)
         self._stats.call_shares.add(call.tenant, -1)
@@ -501,6 +507,7 @@ class GrpcConnection:
         self._stats.buffered_bytes += change
 
     def _work(self, call: GrpcCall, size: int) -> None:
+        """Set the bytes that the call holds of `grpc.working_bytes_max`."""
         change = size - call.working
         call.working = size
         self._working += change

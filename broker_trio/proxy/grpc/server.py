@@ -51,7 +51,8 @@ class GrpcSocket:
         self.nursery = nursery
         self.scope = nursery.cancel_scope
         self.is_closing = False
-        self.sending: tuple[float, trio.Event] | None = None  # since when a send waits, its end
+        # While a write waits for the client: when the wait began, and the event of its end.
+        self.sending: tuple[float, trio.Event] | None = None
 
 
 @final
@@ -77,7 +78,7 @@ class GrpcServer:
         self._accepting = trio.CancelScope()
 
     async def serve(self, listener: Listener) -> None:
-        """Returns after `stop`, when the last connection has ended."""
+        """Serve connections until `stop` was called and the last connection has ended."""
         async with trio.open_nursery() as sweeping:
             sweeping.start_soon(self._sweep)
             sweeping.start_soon(self._scheduler.run, name="requests")
@@ -153,7 +154,7 @@ class GrpcServer:
                 problem = "it sends many frames that serve no call, such as PINGs or resets"
                 self._warn("connection.throttled", connection.peer_address, problem=problem)
                 await trio.sleep(pause_s)
-            if socket.sending is not None:  # each request would add to what it does not take
+            if socket.sending is not None:  # More requests would only add unread responses.
                 await socket.sending[1].wait()
             is_open = await self._reads.feed(socket.stream, READ_BYTES, take)
         await turns.wait_until_decoded()  # The last read may confirm delivered messages.

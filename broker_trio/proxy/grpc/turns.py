@@ -1,7 +1,7 @@
 """Decodes what a gRPC connection has read in the turns that the scheduler gives it.
 
 Handling requests is most of a proxy's work, so this is where its clients compete. A connection is
-not read while much of it waits here, and so TCP slows the clients that need more than their share.
+not read while a full read waits here, so TCP slows the clients that need more than their share.
 """
 
 from collections.abc import Callable
@@ -18,7 +18,7 @@ CALL_WORK: Final = 12
 
 @final
 class GrpcTurns:
-    """The `TurnTaker` of one connection. `receive` passes bytes to it."""
+    """Queues the bytes of one connection, and passes them to `receive` in its turns."""
 
     def __init__(
         self,
