@@ -17,7 +17,7 @@ class AttemptLock:
 
     def __init__(self) -> None:
         self._lock = anyio.Lock()
-        self._deadlines: dict[object, float] = {}  # It has an entry for each waiter.
+        self._deadlines: dict[object, float] = {}  # The deadline of each waiter.
         self._successor: object = None
 
     @property

@@ -44,7 +44,7 @@ CALLS_MAX: Final = 65_536  # calls that wait for a response on one connection
 UNSENT_MAX: Final = 1 << 20  # bytes queued for one connection before callers wait
 STALE_MAX: Final = 256  # deadlines of ended calls that are kept, beyond one for each waiting call
 WAKE_LEAST: Final = 32  # callers whose next requests are worth a write of their own
-OPAQUES: Final = 1 << 31  # the numbers of requests begin again at 0 after so many
+OPAQUES: Final = 1 << 31  # An opaque is a request's id. At this value it wraps to 0.
 PROBE: Final = 26_000  # a request that does nothing: any response to it shows that CBOR was read
 # Never reword it: released servers mark this refusal only by its text, and clients compare that.
 TLS_ONLY: Final = "this port speaks TLS only: useTLS=true, or rocketmqs:// in broker-trio"
@@ -255,7 +255,7 @@ class _Link:
 
 @dataclass(slots=True)
 class _StartedCall:
-    """Takes the place of a waiting task."""
+    """A request of `start_call`. Waking it calls `on_end` instead of resuming a task."""
 
     link: _Link
     opaque: int
@@ -404,7 +404,10 @@ class RemotingClient:
         return True
 
     async def _probe(self, address: str) -> Serialize:
-        """Asks twice, because a crash or a reset closes a connection just as Apache does."""
+        """Find out and remember whether the peer reads CBOR.
+
+        This asks twice, because a crash or a reset closes a connection just as Apache does.
+        """
         reads_cbor = await self._answers_cbor(address) or await self._answers_cbor(address)
         known = Serialize.CBOR if reads_cbor else Serialize.JSON
         if len(self._speaks) >= CONNECTIONS_MAX:
@@ -516,7 +519,10 @@ class RemotingClient:
         return link.broken
 
     async def _take_frames(self, link: _Link) -> None:
-        """If this raises, `link.fail` wakes the callers, and those with a response still get it."""
+        """Pass received responses to their callers, and answer the peer's requests.
+
+        If this raises, `link.fail` wakes the callers, and those with a response still get it.
+        """
         answered: list[int] = []
         together, size = cut_responses(link.frames.data, link.frames.at)
         link.frames.skip(size)

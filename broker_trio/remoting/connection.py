@@ -49,11 +49,11 @@ from broker_trio.wire.frames.serialize import encode_parts
 
 log = structlog.get_logger("remoting")
 REMARK_CHARS_MAX: Final = 1_024  # A remark may repeat text of the peer.
-CHUNK_BYTES: Final = 1 << 20  # A peer must accept so many bytes within `write_stall_s`.
+CHUNK_BYTES: Final = 1 << 20  # Bytes that a peer must accept within `write_stall_s`.
 QUEUED_BYTES_MAX: Final = 24 << 20  # The inboxes of all connections together.
 QUEUED_BYTES_MIN: Final = 16 << 10  # What each inbox may hold even beyond that limit.
 BACKLOG_MESSAGE_WORK: Final = 0.5
-DELAYED_MAX: Final = 256  # With so many delayed refusals, no further request is read.
+DELAYED_MAX: Final = 256  # Delayed refusals of one connection at which its reading pauses.
 END_S_MAX: Final = 5.0  # Once the peer has left, a connection ends after this time without a turn.
 OPAQUE_MAX: Final = 0x7FFFFFFF
 PEER_LEFT: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
@@ -74,7 +74,7 @@ class _CallToPeer:
     """A request of this server that waits for the peer's response."""
 
     ended: trio.Event = field(default_factory=trio.Event)
-    response: Command | None = None  # It stays None if the peer disconnects.
+    response: Command | None = None  # None if the peer disconnects.
 
 
 @final
@@ -95,7 +95,7 @@ class Connection:
         self.id = session_id
         self.peer_address = peer_address
         self.is_tls = False
-        self.is_balanced = False  # It came through a load balancer.
+        self.is_balanced = False  # Whether the peer connected through a load balancer.
         self.user = ""
         self.scope = trio.CancelScope()
         self.share = FairShare()
@@ -113,7 +113,7 @@ class Connection:
         self._now = trio.lowlevel.current_clock().current_time  # `trio.current_time` is slower.
         self.opened = self._now()
         self.last_active = self.opened
-        self.frame_began: float | None = None  # The unfinished frame began then.
+        self.frame_began: float | None = None  # When the unfinished frame began.
         self.send_began: float | None = None
         self.buffered = 0  # The bytes of an unfinished frame.
         self.unsent = 0  # The bytes of the outbox, and of what is being sent.
@@ -558,7 +558,7 @@ def encode_response(command: Command, response: Response) -> EncodedResponse:
     )
     try:
         return EncodedResponse(reply.code, encode_parts(reply, response.body))
-    except LocalProtocolError as error:  # It is too large for a frame, or its text is no UTF-8.
+    except LocalProtocolError as error:  # The response is too large, or its text is no UTF-8.
         reply.code = ResponseCode.SYSTEM_ERROR
         reply.remark = repr(str(error))
         reply.ext = {}

@@ -45,8 +45,8 @@ class Response(msgspec.Struct, gc=False):
     ext: Ext | None = None
     body: bytes | list[bytes] = b""
     frame: Callable[[Command], list[bytes]] | None = None
-    delay_s: float = 0.0  # The connection waits so long before it sends the response.
-    backlog_count: int = 0  # It carries so many messages from far behind the end of their queue.
+    delay_s: float = 0.0  # Time that the connection waits before it sends the response.
+    backlog_count: int = 0  # Messages in the body that lie far behind the end of their queue.
 
 
 class Session(Protocol):
@@ -111,8 +111,8 @@ class Request(msgspec.Struct, eq=False):
     command: Command
     received: float
     _deliver: "Callable[[Request, Response], None] | None"
-    caller: Caller | None = None  # It is None while accounts are disabled.
-    parked: bool = False  # It counts against the connection's limit of waiting requests.
+    caller: Caller | None = None  # None while accounts are disabled.
+    parked: bool = False  # Whether the request waits, and counts against `parked_max`.
     _notes: ChangeNotes | None = None
 
     @property
@@ -312,9 +312,9 @@ class Dispatcher(RoundSteps):
         self.slow_codes = frozenset(
             code for code, route in self.routes.items() if route.processor == "admin"
         )
-        """Their handlers may walk a whole table, so other connections get a turn after each."""
+        """Codes whose handlers may walk a whole table. Other connections get a turn after each."""
         self.send_codes: frozenset[int] = frozenset()
-        """Such requests wait in their connections while the server is congested."""
+        """Codes of the requests that wait in their connections while the server is congested."""
         self.takes_bursts = False
         self.batch: dict[int, Burst] = {}
         """The bursts of this round that `store_batch` has yet to store, by connection."""

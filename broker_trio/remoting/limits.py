@@ -42,7 +42,7 @@ class RemotingLimits(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     stop_grace_s: Seconds = 5.0  # time from the stop signal until open connections are closed
 
     def within(self, descriptors: int) -> "RemotingLimits":
-        """These limits for a process that may open so many files (-1: any number).
+        """Lower the limits to fit a process that may open `descriptors` files (-1: any number).
 
         A broker exits if it cannot open a file of its store, so connections must leave some.
         """

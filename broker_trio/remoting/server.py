@@ -219,7 +219,7 @@ def _close_if_idle(connection: Connection) -> None:
 
 
 def overdue(connection: Connection, now: float, limits: RemotingLimits) -> str | None:
-    """Return the deadline that it passed, if any: first_frame, slow_frame, stalled or idle."""
+    """Name the connection's missed deadline, if any: first_frame, slow_frame, stalled or idle."""
     if connection.send_began is not None and now - connection.send_began > limits.write_stall_s:
         return "stalled"
     if connection.frame_began is not None:

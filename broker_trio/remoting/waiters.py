@@ -17,10 +17,10 @@ class Waiter(Protocol):
     """Lets one task wait until another one wakes it. It may be used again afterwards."""
 
     def wait(self) -> Awaitable[object]:
-        """Await the result at once. It can be cancelled as any other wait."""
+        """Wait for `wake`. Await the result at once; it can be cancelled as any other wait."""
 
     def wake(self) -> None:
-        """Does nothing unless the task waits now."""
+        """Resume the waiting task. If no task waits now, do nothing."""
 
 
 class RunningLoop(NamedTuple):
@@ -34,7 +34,7 @@ class RunningLoop(NamedTuple):
 
 
 def running_loop() -> RunningLoop:
-    """Imports only the library that runs, so that no program loads both."""
+    """Return the running loop's clock and waiters, and import only that loop's library."""
     if anyio.get_cancelled_exc_class().__module__.startswith("asyncio"):
         return _asyncio_loop()
     import trio  # noqa: PLC0415

@@ -141,7 +141,7 @@ class HttpConnection:
                 await self._refuse(error.error_status_hint)
 
     async def _serve_request(self) -> bool:
-        """Returns whether another request may follow."""
+        """Serve one request, and return whether another may follow."""
         self._is_head = False
         if not self._h11.trailing_data[0]:
             self._allow(self._limits.idle_s)
@@ -205,7 +205,7 @@ class HttpConnection:
             tasks.cancel_scope.cancel()
 
     async def _end_if_client_leaves(self) -> None:
-        """Nobody needs a response that is still being made. One that is under way is finished.
+        """Cancel the handler if the client leaves before its response has begun.
 
         Further requests wait in the kernel, but for one read of them.
         """

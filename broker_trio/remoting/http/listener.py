@@ -69,7 +69,7 @@ class HttpServer:
         await trio.serve_listeners(self._admit, list(listeners))
 
     async def _admit(self, stream: trio.abc.Stream) -> None:
-        """Trio closes the stream afterwards."""
+        """Serve a new connection if the limits allow it. Trio closes the stream afterwards."""
         address: str = getattr(stream, "peer_address", "unknown")
         host = host_of(address)
         slots = self._slots

@@ -137,7 +137,10 @@ class TlsNetwork:
         }
 
     def first_to_expire(self) -> dict[str, Certificate]:
-        """By role, "server" and "ca". CAs that did not sign our certificate do not count."""
+        """Return the certificate that expires first for each role, "server" and "ca".
+
+        CAs that did not sign our certificate do not count.
+        """
         if self._identity is None:
             return {}
         chain = self._identity.chain
@@ -150,7 +153,7 @@ class TlsNetwork:
         }
 
     def expiries(self) -> dict[str, int]:
-        """When those certificates expire, in seconds since 1970."""
+        """When the certificates of `first_to_expire` expire, in seconds since 1970."""
         return {role: each.expires_s for role, each in self.first_to_expire().items()}
 
     async def watch(self, clock: Clock) -> None:

@@ -30,7 +30,7 @@ from broker_trio.wire.sends.burst import FRAME_MAX, HEADER_MAX, are_alike, read_
 REQUEST_WORK: Final = 4  # A send in a burst is one unit of work.
 SLOW_REQUEST_WORK: Final = 16
 LOOK_AHEAD_AFTER_S: Final = 0.25
-FRAMES_PER_WORK: Final = 32  # Passing over that many frames costs about as much as one send.
+FRAMES_PER_WORK: Final = 32  # Frames that can be skipped for the cost of one send.
 END_TRANSACTION: Final = int(RequestCode.END_TRANSACTION)
 PREPARED: Final = int(SysFlag.TRANSACTION_PREPARED)
 
@@ -57,11 +57,11 @@ class RequestIntake:
         self._stats = stats
         self.inbox = RequestInbox()
         self.frames = self._make_frame_buffer()
-        self._stalled_send: Command | None = None  # It is decoded, and comes before `frames`.
+        self._stalled_send: Command | None = None  # Decoded already; comes before `frames`.
         self.frames_seen = 0
         self._has_sent = False
         self.is_read_far_ahead = False
-        self._lookahead: Lookahead | None = None  # It exists while requests wait for long.
+        self._lookahead: Lookahead | None = None  # None unless requests have waited long.
         self._may_ignore_responses = False  # Some of its sends were one-way, or may have been.
         self.is_dropped = False  # No further request is handled.
         # The frames of a burst pass no other check of their size.

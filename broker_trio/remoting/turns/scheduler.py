@@ -28,13 +28,13 @@ ROUND_WORK_MIN: Final = 32
 ROUND_S: Final = 0.004
 TURN_WORK_MIN: Final = 16  # Shorter turns would cost more system calls for their responses.
 BACKLOG_WORK: Final = 128
-ALONE_AFTER_S: Final = 0.05  # Without other requests for so long, backlogs get whole rounds.
-CREDIT: Final = 64.0  # A level is at most so far below the mark, or above it.
-DRAINED_PRICE: Final = 0.25  # A turn that leaves no request waiting raises the level only so much.
+ALONE_AFTER_S: Final = 0.05  # Time without other requests after which backlogs get whole rounds.
+CREDIT: Final = 64.0  # The greatest distance of a level from the mark, in either direction.
+DRAINED_PRICE: Final = 0.25  # The fraction of a turn's work that counts if no request is left.
 RELAY_WEIGHT: Final = 32
 BYTES_PER_WORK: Final = 4 << 10
 STALL_S: Final = 0.005
-ROUND_OVERHEAD_WORK: Final = 24  # A round's writes, fsyncs and wake-ups cost about so much.
+ROUND_OVERHEAD_WORK: Final = 24  # The rough cost of a round's writes, fsyncs and wake-ups.
 TIME_PER_ROUND_TIME: Final = 3  # Confirming and delivering take twice as long as the round itself.
 
 
@@ -57,7 +57,7 @@ class FairShare:
 
     def __init__(self) -> None:
         self.work = 0.0  # The connection adds the work of each turn.
-        self.reads_backlog = False  # The connection says so of its last turn.
+        self.reads_backlog = False  # Whether the connection's last turn read a backlog.
         self.last_work: float = TURN_WORK_MIN
         self.weight = 1
         self.level = -CREDIT
@@ -116,7 +116,7 @@ class FairScheduler:
         self._running = trio.Lock()
         self._is_round_coming = False
         self.saturated_s = 0.0
-        """It grows by a second each second at the server's limit, and less below it."""
+        """Seconds of saturation: one for each second at the server's limit, and less below it."""
 
     def wake(self, taker: TurnTaker, size: int) -> None:
         """Queue a connection that has `size` bytes of requests, unless it is queued."""
@@ -221,7 +221,7 @@ class FairScheduler:
         return round_work
 
     def _serve_backlog_readers(self, live_work: float, *, may_send: bool) -> None:
-        """Give them whole rounds only while nobody else would have to wait for those."""
+        """Serve the readers of backlogs. They get whole rounds only while nobody else waits."""
         began = self._now()
         if began - self._round_ended >= ALONE_AFTER_S:
             work_max = 2.0 * ROUND_WORK
