@@ -13,7 +13,7 @@ attributes:
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
-  accounts: {description: The list of accounts as JSON., type: str, required: true}
+  accounts: {description: "The accounts as a JSON list, in the form in which an inventory lists them.", type: str, required: true}
   exact: {description: Delete accounts that are not listed., type: bool, default: false}
 """
 

@@ -8,8 +8,6 @@ description:
   - Consumer and delay offsets are copied first, then the commit log as far as it is confirmed and on disk, then topics
     and groups. So no offset points beyond the copy, and no delayed message is wrongly taken for delivered.
   - Consume queues and the key index are left out, since they are derived from the commit log. So is the store id.
-  - I(state=verified) compares a directory with its manifest and changes nothing. I(state=described) only decodes I(manifest).
-  - I(state=latest) finds the broker's newest backup below I(folder), and I(state=linked) creates I(folder) with pieces of it.
   - It runs I(program) or, if that is older than 0.11.0, a later release beside it or in Ansible's Python.
 author: [broker_trio]
 attributes:
@@ -18,21 +16,46 @@ attributes:
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, default: []}
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
-  broker_name: {description: Name of the broker., type: str, default: ''}
+  broker_name: {description: Name of the broker whose backup is taken or looked for., type: str, default: ''}
   replica: {description: NAME/ID of the replica that is copied., type: str, default: ''}
-  address: {description: Its address as host:port., type: str, default: ''}
-  pair: {description: Whether it has a pair., type: bool, default: false}
-  data: {description: Its data directory., type: path, default: ''}
-  settings: {description: Its configuration file, kept for people., type: path, default: ''}
-  folder: {description: Where the backup is., type: path, required: true}
+  address: {description: Address of that replica as host:port., type: str, default: ''}
+  pair: {description: Whether that replica belongs to a master/slave pair., type: bool, default: false}
+  data: {description: Data directory of that replica., type: path, default: ''}
+  settings: {description: Configuration file of that replica. The backup keeps a copy for people to read., type: path, default: ''}
+  folder: {description: "Directory of the backup. With I(state=latest), the directory that holds all backups.", type: path, required: true}
   cluster: {description: The cluster's name., type: str, default: ''}
-  piece_bytes: {description: Size of each file of the copied log., type: int, default: 33554432}
-  base: {description: "The previous backup, as I(state=latest) returns it; empty copies everything.", type: dict, default: {}}
-  base_is_here: {description: "False leaves out the pieces of I(base), for I(state=linked) to add.", type: bool, default: true}
-  pieces: {description: The pieces to link., type: list, elements: str, default: []}
-  accept_loss: {description: Whether a piece of the log may differ from its hash., type: bool, default: false}
+  piece_bytes:
+    description: Size of each piece, that is, of each file into which the copied commit log is cut.
+    type: int
+    default: 33554432
+  base:
+    description:
+      - The previous backup, as I(state=latest) returns it. Its pieces are hard-linked instead of copied. Empty copies
+        everything.
+    type: dict
+    default: {}
+  base_is_here:
+    description:
+      - Whether I(base) is on this host. If not, its pieces are left out, and I(state=linked) adds them where I(base)
+        is.
+    type: bool
+    default: true
+  pieces: {description: "With I(state=linked), the names of the pieces to link.", type: list, elements: str, default: []}
+  accept_loss:
+    description: With I(state=verified), check the pieces only by size, so that a backup with damaged messages passes.
+    type: bool
+    default: false
   manifest: {description: "For I(state=described), the manifest's file in base64.", type: str, default: ''}
-  state: {description: The desired state., type: str, choices: [taken, verified, described, latest, linked], default: taken}
+  state:
+    description:
+      - C(taken) copies the store to I(folder).
+      - C(verified) compares the files in I(folder) with their manifest, and changes nothing.
+      - C(described) only decodes I(manifest).
+      - C(latest) finds the broker's newest backup below I(folder).
+      - C(linked) creates I(folder), and hard-links I(pieces) of I(base) into it.
+    type: str
+    choices: [taken, verified, described, latest, linked]
+    default: taken
 """
 
 EXAMPLES = r"""

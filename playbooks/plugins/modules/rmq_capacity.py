@@ -18,17 +18,17 @@ attributes:
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
-  pair: {description: Broker names with commas between them., type: str}
-  proxy: {description: Names of proxies with commas between them; C(none) measures only the pairs., type: str}
+  pair: {description: "Broker names of the pairs to measure, separated by commas.", type: str}
+  proxy: {description: "Names of the gRPC proxies to measure, separated by commas. C(none) measures only the pairs.", type: str}
   rate: {description: The messages a second to size the proxies for., type: str}
-  p99_ms: {description: The latency limit of a send., type: str}
+  p99_ms: {description: A rate passes only if 99 % of its sends take at most this many milliseconds., type: str}
   size: {description: The size of a message's body., type: str}
-  step_seconds: {description: How long each rate is held., type: str}
-  max_seconds: {description: The time for each pair and each proxy., type: str}
-  max_bytes: {description: What each pair may store., type: str}
+  step_seconds: {description: Seconds for which each rate is held., type: str}
+  max_seconds: {description: The most seconds to spend on each pair and on each proxy., type: str}
+  max_bytes: {description: The most bytes that the load may store on each pair., type: str}
   even_with_clients: {description: Measure although the cluster has other clients., type: bool, default: false}
-  patience: {description: Seconds to wait without progress., type: int, default: 900}
-  resume: {description: Set by the action that shows the progress., type: dict}
+  patience: {description: Seconds without any progress after which the module fails., type: int, default: 900}
+  resume: {description: Internal; the action plugin that shows the progress passes its state between calls in it., type: dict}
 """
 
 EXAMPLES = r"""

@@ -15,7 +15,7 @@ attributes:
 options:
   packages: {description: Names of the packages to install., type: list, elements: str, required: true}
   folder: {description: A directory of .deb files on this host; empty uses the host's sources., type: path, default: ''}
-  install: {description: False only reads the installed versions., type: bool, default: true}
+  install: {description: Whether to install the packages. False only reports the installed versions., type: bool, default: true}
   lock_timeout: {description: Seconds to wait for apt's lock., type: int, default: 1200}
 """
 

@@ -17,14 +17,24 @@ options:
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   pair: {description: Name of the pair., type: str, required: true}
   to: {description: NAME/ID of the new master; empty means the current slave., type: str, default: ''}
-  addresses: {description: host:port of both members., type: list, elements: str, required: true}
-  hosts: {description: The host of each NAME/ID for messages., type: dict, default: {}}
+  addresses: {description: Addresses of both replicas as host:port., type: list, elements: str, required: true}
+  hosts: {description: The host name of each replica by its NAME/ID. Used only in the output., type: dict, default: {}}
   accept_loss: {description: Promote although messages may be lost., type: bool, default: false}
-  reason: {description: Why a loss is accepted., type: str, default: ''}
-  timeout: {description: Seconds to wait for each answer., type: int, default: 1}
+  reason: {description: Why the loss is accepted. Required with I(accept_loss)., type: str, default: ''}
+  timeout: {description: Seconds to wait for each response of a server., type: int, default: 1}
   wait: {description: Seconds to wait for the change to take effect., type: int, default: 30}
-  step: {description: Set by the action on the controller., type: str, choices: [status, promote]}
-  fence: {description: Set by that action; NAME/ID of the old master., type: str, default: ''}
+  step:
+    description:
+      - Internal; the action plugin on the controller sets it.
+      - C(status) reads the status of the pair.
+      - C(promote) fences the replica in I(fence), and promotes I(to).
+    type: str
+    choices: [status, promote]
+  fence:
+    description:
+      - Internal; the action plugin sets it to the NAME/ID of the old master, which is barred from being master.
+    type: str
+    default: ''
 """
 
 EXAMPLES = r"""
@@ -49,7 +59,7 @@ fenced:
   returned: always
   type: str
 verdict:
-  description: done, already or planned.
+  description: C(done), C(already) if nothing had to change, or C(planned) in check mode.
   returned: always
   type: str
 plan:

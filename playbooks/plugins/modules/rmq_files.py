@@ -19,17 +19,17 @@ options:
     description: System user with a group of the same name, created first.
     type: dict
     suboptions:
-      name: {description: Name of both., type: str, required: true}
-      home: {description: Its home, which is not created., type: path, required: true}
+      name: {description: Name of the user and of its group., type: str, required: true}
+      home: {description: "The user's home directory, which is not created.", type: path, required: true}
   folders:
-    description: Directories, parents first.
+    description: Directories to create. List a parent before its children.
     type: list
     elements: dict
     default: []
     suboptions:
       path: {description: The directory., type: path, required: true}
-      owner: {description: User., type: str, default: root}
-      group: {description: Group., type: str, default: root}
+      owner: {description: The user that owns the directory., type: str, default: root}
+      group: {description: The group that owns the directory., type: str, default: root}
       mode: {description: Permissions in octal., type: str, default: '0755'}
   files:
     description: Files with their content.
@@ -38,9 +38,9 @@ options:
     default: []
     suboptions:
       path: {description: The file., type: path, required: true}
-      content: {description: Its text., type: str, required: true}
-      owner: {description: User., type: str, default: root}
-      group: {description: Group., type: str, default: root}
+      content: {description: The text that the file must have., type: str, required: true}
+      owner: {description: The user that owns the file., type: str, default: root}
+      group: {description: The group that owns the file., type: str, default: root}
       mode: {description: Permissions in octal., type: str, default: '0644'}
       validate:
         description:
@@ -49,16 +49,24 @@ options:
         type: str
         default: ''
   apply:
-    description: Commands that apply the files.
+    description: Commands that make changed files take effect, such as a reload of the firewall.
     type: list
     elements: dict
     default: []
     suboptions:
       name: {description: Name of the stamp file that stores the files' hashes., type: str, required: true}
-      files: {description: The files., type: list, elements: path, required: true}
-      run: {description: Commands., type: list, elements: str, required: true}
-      hashes: {description: sha256 of files that check mode has not written., type: dict, default: {}}
-      holds: {description: Command that succeeds while the change is in effect., type: str, default: ''}
+      files: {description: The files whose change makes the commands run., type: list, elements: path, required: true}
+      run: {description: "The commands to run, in order and without a shell.", type: list, elements: str, required: true}
+      hashes:
+        description: The sha256 by path of files that an earlier task would have written, but did not in check mode.
+        type: dict
+        default: {}
+      holds:
+        description:
+          - A command that succeeds while the change is in effect. If it fails, I(run) runs although no file has
+            changed.
+        type: str
+        default: ''
       notes: {description: Directory of the stamp files., type: path, default: /etc/broker-trio/.applied}
 """
 

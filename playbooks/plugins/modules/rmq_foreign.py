@@ -9,7 +9,7 @@ description:
   - A backup lies beside its file, with the same owner and mode. Its name contains a hash of the content.
 author: [broker_trio]
 attributes:
-  check_mode: {support: full, description: Refuses in the same way, and names the backups that it would make.}
+  check_mode: {support: full, description: "Refuses in the same way, and names the backups that it would make."}
   diff_mode: {support: none, description: The files may contain secrets.}
 options:
   package: {description: The Debian package that the files belong to., type: str, required: true}

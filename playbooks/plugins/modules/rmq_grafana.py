@@ -19,7 +19,7 @@ options:
   source_name: {description: The name of the data source., type: str, required: true}
   source_url: {description: The URL at which Grafana reaches Prometheus., type: str, required: true}
   scrape_interval: {description: Prometheus' scrape interval., type: str, default: 5s}
-  dashboards: {description: The files of the dashboards., type: list, elements: path, default: []}
+  dashboards: {description: The JSON files of the dashboards to upload., type: list, elements: path, default: []}
 """
 
 EXAMPLES = r"""

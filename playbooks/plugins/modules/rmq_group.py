@@ -3,10 +3,10 @@
 
 DOCUMENTATION = r"""
 module: rmq_group
-short_description: Consumer groups as inventory data
+short_description: Create, change or delete a consumer group
 description:
   - Compares the group on each broker with the options, and changes only what differs.
-  - Fails with exit code 3 where a group with unread messages would be deleted or disabled, and with their number, unless
+  - Refuses to delete or disable a group with unread messages, with exit code 3 and their number, unless
     I(even_with_messages) is true. Check mode counts them, too.
   - A paused group counts as enabled, and stays paused.
 author: [broker_trio]
@@ -20,19 +20,30 @@ options:
   retries: {description: Retries before a message is a dead letter., type: int, default: 16}
   ordered: {description: Whether its members consume in order., type: bool, default: false}
   coming:
-    description: Brokers that the same run adds; check mode, which added none, includes them.
+    description:
+      - Names of the brokers that the same run adds. Check mode has not added them, and plans as if they existed.
     type: list
     elements: str
     default: []
-  enabled: {description: Whether it may consume., type: bool, default: true}
-  lite_parent: {description: The topic whose lite topics it consumes. Without it a binding is left alone., type: str}
+  enabled: {description: Whether the group may consume., type: bool, default: true}
+  lite_parent:
+    description: The topic whose lite topics the group consumes. If omitted, the group keeps the parent that it has.
+    type: str
   lite_mode:
-    description: Whether a lite topic's subscribers share it, the last one has it, or the group gets all. It needs I(lite_parent).
+    description:
+      - Which members get the messages of a lite topic. Needs I(lite_parent).
+      - C(shared) divides them among the members that subscribe to it.
+      - C(exclusive) gives them to the member that subscribed last.
+      - C(wildcard) gives the group all lite topics of the parent, without subscriptions.
     type: str
     choices: [shared, exclusive, wildcard]
     default: shared
   even_with_messages: {description: Delete or disable it in spite of unread messages., type: bool, default: false}
-  state: {description: The desired state., type: str, choices: [present, absent], default: present}
+  state:
+    description: C(present) creates the group or changes its settings. C(absent) deletes it.
+    type: str
+    choices: [present, absent]
+    default: present
 """
 
 EXAMPLES = r"""

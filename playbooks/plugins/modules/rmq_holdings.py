@@ -17,7 +17,11 @@ options:
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   broker_name: {description: Name of the broker., type: str, required: true}
   abandon: {description: Topics whose messages may be lost., type: list, elements: str, default: []}
-  wait: {description: Seconds to wait until the broker is empty; it does not fail afterwards., type: int, default: 0}
+  wait:
+    description:
+      - The most seconds to wait until no needed message is left. Then the module returns C(reasons), and does not fail.
+    type: int
+    default: 0
 """
 
 EXAMPLES = r"""

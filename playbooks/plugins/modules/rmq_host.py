@@ -12,15 +12,35 @@ attributes:
   diff_mode: {support: none, description: Changes nothing.}
 options:
   root: {description: Where releases are installed., type: path, default: /opt/broker-trio}
-  paths: {description: Directories whose file systems are read., type: list, elements: path, default: []}
-  ports: {description: TCP ports that the host's servers need., type: list, elements: int, default: []}
+  paths:
+    description: Data directories to inspect for their file system, free space, owner and store.
+    type: list
+    elements: path
+    default: []
+  ports:
+    description: TCP ports that the host's servers need. Those that other programs listen on are reported.
+    type: list
+    elements: int
+    default: []
   address: {description: An address that this host must have; empty skips the check., type: str, default: ''}
-  peers: {description: Names and IP addresses of other hosts, to be resolved here., type: list, elements: str, default: []}
+  peers: {description: "Names and IP addresses of other hosts, to be resolved on this one.", type: list, elements: str, default: []}
   python: {description: Path of an interpreter whose version is read., type: str, default: ''}
-  user: {description: The user that may own I(paths)., type: str, default: broker-trio}
+  user:
+    description:
+      - The user that the servers run as. A directory of I(paths) with another user's files is reported as C(occupied).
+    type: str
+    default: broker-trio
   samples: {description: "Prometheus' data directory, for the facts that begin with C(samples).", type: str, default: /}
-  protected: {description: "Files that a run would replace, by their Debian package.", type: dict, default: {}}
-  controller_time: {description: Seconds since 1970 on the controller., type: float, default: 0}
+  protected:
+    description:
+      - Files that a run would replace, by their Debian package. Those that somebody else wrote are reported as
+        C(foreign).
+    type: dict
+    default: {}
+  controller_time:
+    description: The controller's time in seconds since 1970, with which preflight compares this host's clock.
+    type: float
+    default: 0
 """
 
 EXAMPLES = r"""

@@ -13,8 +13,14 @@ attributes:
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
-  known: {description: The digests to wait for by address and kind., type: dict, required: true}
-  at_least: {description: Seconds to always wait first for processes that have no port to query., type: int, default: 0}
+  known:
+    description: The digests that each server must report, by its address and then by the kind of secret or certificate.
+    type: dict
+    required: true
+  at_least:
+    description: Seconds to wait before the first query, so that processes which cannot be queried read their files too.
+    type: int
+    default: 0
   timeout: {description: Seconds to wait at most., type: int, default: 90}
 """
 

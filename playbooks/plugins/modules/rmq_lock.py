@@ -3,7 +3,7 @@
 
 DOCUMENTATION = r"""
 module: rmq_lock
-short_description: Hold the lock of this run on a host until the run ends
+short_description: Lock a host against other playbook runs until this run ends
 description:
   - If another run holds it, this one exits with code 3 before its next task, and names the holder.
   - A process on the controller renews the lock, and frees it when C(ansible-playbook) has ended in any way.

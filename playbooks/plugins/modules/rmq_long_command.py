@@ -12,8 +12,8 @@ attributes:
   diff_mode: {support: none, description: Changes nothing.}
 options:
   argv: {description: The command and its arguments., type: list, elements: path, required: true}
-  patience: {description: Seconds to wait without progress., type: int, default: 900}
-  resume: {description: Set by the action that shows the progress., type: dict}
+  patience: {description: Seconds without any progress after which the module fails., type: int, default: 900}
+  resume: {description: Internal; the action plugin that shows the progress passes its state between calls in it., type: dict}
 """
 
 EXAMPLES = r"""

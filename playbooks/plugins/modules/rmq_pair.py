@@ -3,7 +3,7 @@
 
 DOCUMENTATION = r"""
 module: rmq_pair
-short_description: switchover, promote, fence, rejoin, degrade, restore and adopt
+short_description: Change the master or the replication state of a master/slave pair
 description:
   - Runs the installed command, which reads the status, plans, runs its safety checks and acts; it can be run again at any time.
   - In check mode the plan is made and nothing done.
@@ -15,17 +15,44 @@ options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   verb:
-    description: The command.
+    description:
+      - The command to run.
+      - C(switchover) swaps the roles of master and slave in a healthy pair. Nothing is lost.
+      - C(promote) makes a replica the master when the old master is down.
+      - C(fence) bars a replica from being master.
+      - C(rejoin) lifts that fence.
+      - C(degrade) lets a master acknowledge sends with one copy while its slave is down.
+      - C(restore) undoes C(degrade), so that the slave counts as in sync again. It restores no backup.
+      - C(adopt) copies the epoch records, which name each pair's master, to nameservers that have none.
     type: str
     required: true
     choices: [switchover, promote, fence, rejoin, degrade, restore, adopt]
-  replicas: {description: NAME/ID in the command's order., type: list, elements: str, default: []}
-  one_copy: {description: Of promote, acknowledge alone until a slave is restored., type: bool, default: false}
-  accept_loss: {description: Of promote, go on although messages may be lost., type: bool, default: false}
-  fenced_host: {description: Of promote, this host is off and stays off., type: str, default: ''}
-  reason: {description: Why a risk is accepted., type: str, default: ''}
-  addresses: {description: host:port of replicas that are not registered., type: list, elements: str, default: []}
-  timeout: {description: Seconds to wait for each answer., type: int, default: 5}
+  replicas:
+    description:
+      - The replicas to act on, each as NAME/ID, such as C(broker-a/2).
+      - C(switchover) takes the present master and then its slave, C(adopt) takes none, and the others take one.
+    type: list
+    elements: str
+    default: []
+  one_copy:
+    description: With I(verb=promote), let the new master acknowledge sends with one copy until a slave is in sync.
+    type: bool
+    default: false
+  accept_loss: {description: "With I(verb=promote), promote even if acknowledged messages may be lost.", type: bool, default: false}
+  fenced_host:
+    description:
+      - With I(verb=promote), declare that this host is off and stays off, so that its lease is not waited for.
+      - Together with I(accept_loss), its store is declared lost.
+    type: str
+    default: ''
+  reason:
+    description:
+      - Why a risk is accepted. Required with I(accept_loss) or I(fenced_host), and for C(adopt) while a replica is
+        unreachable.
+    type: str
+    default: ''
+  addresses: {description: Addresses as host:port of replicas that the nameservers do not list., type: list, elements: str, default: []}
+  timeout: {description: Seconds to wait for each response of a server., type: int, default: 5}
   wait: {description: Seconds to wait for the change to take effect., type: int, default: 30}
 """
 
@@ -39,7 +66,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 verdict:
-  description: done, already, planned or refused.
+  description: C(done), C(already) if nothing had to change, C(planned) in check mode, or C(refused) by a safety check.
   returned: always
   type: str
 plan:

@@ -17,7 +17,7 @@ options:
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   pair: {description: Name of the pair., type: str, required: true}
   addresses: {description: host:port of both replicas., type: list, elements: str, required: true}
-  seconds: {description: Length of the pause; 0 ends it., type: int, required: true}
+  seconds: {description: Seconds for which automatic failover is paused; 0 resumes it., type: int, required: true}
 """
 
 EXAMPLES = r"""

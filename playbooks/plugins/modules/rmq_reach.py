@@ -9,20 +9,24 @@ description:
   - Otherwise it ends the listener of an earlier call, and starts one on I(listen) that lives for I(seconds) at most.
 author: [broker_trio]
 attributes:
-  check_mode: {support: full, description: Works in the same way, for nothing remains.}
+  check_mode: {support: full, description: "Works as a real run does, because nothing stays changed."}
   diff_mode: {support: none, description: Changes nothing.}
 options:
   targets:
     description:
-      - Each has C(host), C(address), C(port) and C(remedy).
-      - A refused connection counts as blocked only if the target C(listens).
+      - The ports to connect to. Each has C(address) and C(port), and for the error message C(host) and C(remedy).
+      - A refused connection counts as blocked only if the target's C(listens) is true.
     type: list
     elements: dict
     default: []
   timeout: {description: Seconds to wait for a connection., type: float, default: 10}
   address: {description: The address to listen on., type: str, default: ''}
-  listen: {description: The ports to listen on., type: list, elements: int, default: []}
-  seconds: {description: How long a listener lives that nobody ends., type: float, default: 300}
+  listen:
+    description: Ports to listen on, so that other hosts can test them before a server runs here.
+    type: list
+    elements: int
+    default: []
+  seconds: {description: "Seconds after which the listener exits, unless a later call has stopped it.", type: float, default: 300}
 """
 
 EXAMPLES = r"""

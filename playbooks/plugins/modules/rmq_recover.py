@@ -5,24 +5,33 @@ DOCUMENTATION = r"""
 module: rmq_recover
 short_description: Restore a store or the accounts from the bucket, or take over a broker's backups
 description:
-  - I(step=store) downloads a backup into a data directory without a store, unless it is there already.
-  - I(step=settings) sets the backup's accounts and key-value settings.
-  - I(step=claim) begins a new lineage of backups, unless this host's pair writes the newest one.
+  - Runs one step of a recovery from the S3 bucket whose settings this host has.
 author: [broker_trio]
 attributes:
   check_mode: {support: partial, description: "Reports a change, and asks nothing."}
   diff_mode: {support: none, description: The command's result is returned.}
 options:
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
-  step: {description: What to do., type: str, choices: [store, settings, claim], required: true}
+  step:
+    description:
+      - C(store) downloads I(backup) into a data directory without a store, unless it is there already.
+      - C(settings) gives the cluster the accounts and key-value settings of I(backup).
+      - C(claim) lets this host's pair write the broker's backups from now on, as a new series (a lineage), unless it
+        does already.
+    type: str
+    choices: [store, settings, claim]
+    required: true
   backup: {description: The backup's name in the bucket., type: str, default: ''}
-  data: {description: The data directory., type: path, default: ''}
+  data: {description: "With I(step=store), the data directory to restore into.", type: path, default: ''}
   owner: {description: Owner of the restored store., type: str, default: root}
-  accept_loss: {description: Whether missing or damaged pieces of the log are given up., type: bool, default: false}
-  config: {description: The configuration file of the broker that claims., type: path, default: ''}
-  force: {description: Whether to claim although another site still takes backups., type: bool, default: false}
-  patience: {description: Seconds to wait without progress., type: int, default: 600}
-  resume: {description: Set by the action that shows the progress., type: dict}
+  accept_loss:
+    description: With I(step=store), restore a damaged backup, and lose the messages in its missing or damaged parts.
+    type: bool
+    default: false
+  config: {description: "With I(step=claim), the configuration file of the broker.", type: path, default: ''}
+  force: {description: "With I(step=claim), claim even if another site is still taking backups.", type: bool, default: false}
+  patience: {description: Seconds without any progress after which the module fails., type: int, default: 600}
+  resume: {description: Internal; the action plugin that shows the progress passes its state between calls in it., type: dict}
 """
 
 EXAMPLES = r"""

@@ -8,18 +8,26 @@ description:
   - Checks every hash, creates an environment without pip, unpacks the wheels into it and runs the
     command once. If a wheel needs more than unpacking, the bundle's own pip installs all of them.
   - The environment works with every Python of the bundle, so it survives an upgrade of the host's python3.
-  - I(state=current) switches the link C(current) to the release, and C(previous) to the one before.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Reports what would be installed or linked.}
   diff_mode: {support: full, description: Shows the release before and after.}
 options:
   release: {description: Name of the release's directory., type: str, required: true}
-  digest: {description: Digest of the bundle; empty takes the end of the release's name., type: str, default: ''}
-  bundle: {description: The bundle's tar file on this host., type: path}
+  digest:
+    description: The digest that the bundle must have. If empty, the part of I(release) after its last hyphen is used.
+    type: str
+    default: ''
+  bundle: {description: "The tar file of wheels that C(broker-trio bundle) has built, on this host.", type: path}
   root: {description: Where releases are installed., type: path, default: /opt/broker-trio}
   python: {description: The interpreter that runs the release; by default Ansible's., type: path}
-  state: {description: The desired state., type: str, choices: [installed, current], default: installed}
+  state:
+    description:
+      - C(installed) installs I(bundle) below I(root), without switching to it.
+      - C(current) switches the link C(current) to the release, and the link C(previous) to the one before.
+    type: str
+    choices: [installed, current]
+    default: installed
 """
 
 EXAMPLES = r"""

@@ -6,7 +6,6 @@ module: rmq_restore
 short_description: Write a backup into an empty data directory
 description:
   - Refuses a directory that has a store. To its pair the restored store is a new one, without the old identity and epoch.
-  - I(state=allowed) only checks whether the backup may be restored, and I(state=inspected) only reports what is there.
   - An interrupted run is resumed. A backup that is restored already is left unchanged.
 author: [broker_trio]
 attributes:
@@ -14,14 +13,29 @@ attributes:
   diff_mode: {support: none, description: A new store.}
 options:
   program: {description: "The broker-trio command to run, as in rmq_backup.", type: str, default: /opt/broker-trio/current/bin/broker-trio}
-  folder: {description: The complete backup; with I(state=allowed) it may be elsewhere., type: path, default: ''}
-  digest: {description: "sha256 of its manifest, which a restored store records.", type: str, default: ''}
-  data: {description: The data directory., type: path, required: true}
+  folder:
+    description:
+      - Directory of the backup on this host. With I(state=allowed) or in check mode, I(digest) can stand in for it.
+    type: path
+    default: ''
+  digest:
+    description:
+      - The sha256 of the backup's manifest. Without I(folder), it shows whether this backup is restored already.
+    type: str
+    default: ''
+  data: {description: The data directory to restore into., type: path, required: true}
   owner: {description: Owner of the restored store., type: str, default: root}
-  accept_loss: {description: Whether a piece of the log may differ from its hash., type: bool, default: false}
-  state: {description: The desired state., type: str, choices: [restored, allowed, inspected], default: restored}
-  patience: {description: Seconds to wait without progress., type: int, default: 600}
-  resume: {description: Set by the action that shows the progress., type: dict}
+  accept_loss: {description: "Restore a damaged backup, and lose the messages in its damaged parts.", type: bool, default: false}
+  state:
+    description:
+      - C(restored) writes the backup into I(data).
+      - C(allowed) only checks whether the backup may be restored there, and fails if not.
+      - C(inspected) only reports whether I(data) has a store, and from which backup it was restored.
+    type: str
+    choices: [restored, allowed, inspected]
+    default: restored
+  patience: {description: Seconds without any progress after which the module fails., type: int, default: 600}
+  resume: {description: Internal; the action plugin that shows the progress passes its state between calls in it., type: dict}
 """
 
 EXAMPLES = r"""

@@ -5,15 +5,22 @@ DOCUMENTATION = r"""
 module: rmq_rotate
 short_description: One step of the rotation of the cluster secret or of pairs' keys
 description:
-  - I(step=accept) adds the new secret behind the one that signs, I(step=use) puts it first, I(step=drop) removes the old one.
+  - Changes the secret files of one host. Finish each step on all hosts before the next one.
   - No step undoes a later one, so an interrupted rotation is run again from its start. Old secrets never leave the host.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Reports whether a file would change.}
   diff_mode: {support: none, description: The files are secret.}
 options:
-  secrets: {description: The new secret of each file., type: dict, required: true}
-  step: {description: The step., type: str, choices: [accept, use, drop], required: true}
+  secrets: {description: The new secret by the path of its file., type: dict, required: true}
+  step:
+    description:
+      - C(accept) adds the new secret, so that servers accept both and still sign with the old one.
+      - C(use) puts the new secret first, so that servers sign with it.
+      - C(drop) removes the old secret.
+    type: str
+    choices: [accept, use, drop]
+    required: true
 """
 
 EXAMPLES = r"""

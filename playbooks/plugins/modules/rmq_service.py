@@ -6,18 +6,27 @@ module: rmq_service
 short_description: Start or restart a unit, and find out whether it runs with outdated files
 description:
   - Each unit records its release and the hashes of its files when it starts. If they differ from those on disk, it is C(stale).
-  - So the next run notices one that was interrupted between a change and the restart.
-  - I(state=started) never restarts a running unit; I(state=restarted) does, and waits until it is ready.
+  - So if a run is interrupted between a change and the restart, the next run still sees that a restart is due.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Reports what would be started.}
   diff_mode: {support: none, description: The state of a unit is one word.}
 options:
-  unit: {description: Name of the unit., type: str, required: true}
-  stamp: {description: File that the unit writes at its start., type: path, required: true}
-  files: {description: Files that the unit depends on., type: list, elements: path, default: []}
-  hashes: {description: sha256 of files that check mode has not written., type: dict, default: {}}
-  applied: {description: Those of the files that the server has applied while it runs., type: list, elements: path, default: []}
+  unit: {description: Name of the systemd unit., type: str, required: true}
+  stamp:
+    description: The file in which the unit records its release and the hashes of its files when it starts.
+    type: path
+    required: true
+  files: {description: Files whose change needs a restart of the unit., type: list, elements: path, default: []}
+  hashes:
+    description: The sha256 by path of files that an earlier task would have written, but did not in check mode.
+    type: dict
+    default: {}
+  applied:
+    description: Those of I(files) that the running server has reloaded, so that they need no restart.
+    type: list
+    elements: path
+    default: []
   release: {description: Release that should run., type: str, required: true}
   program: {description: The broker-trio command that explains a failed start., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   http: {description: The server's HTTP address; it reports the progress of a long start., type: str, default: ''}
@@ -25,9 +34,16 @@ options:
     description: Where releases are installed; if set, a restart switches C(current) to I(release) first.
     type: str
     default: ''
-  state: {description: The desired state., type: str, choices: [started, restarted, stopped], default: started}
-  patience: {description: Seconds to wait without progress., type: int, default: 600}
-  resume: {description: Set by the action that shows the progress., type: dict}
+  state:
+    description:
+      - C(started) enables and starts the unit. It never restarts a running one, even if that is stale.
+      - C(restarted) restarts the unit, and waits until it is ready.
+      - C(stopped) stops the unit, and does not disable it.
+    type: str
+    choices: [started, restarted, stopped]
+    default: started
+  patience: {description: Seconds without any progress after which the module fails., type: int, default: 600}
+  resume: {description: Internal; the action plugin that shows the progress passes its state between calls in it., type: dict}
 """
 
 EXAMPLES = r"""

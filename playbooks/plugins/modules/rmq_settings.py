@@ -9,27 +9,55 @@ description:
     If the file would delete unread messages, it fails with I(guard), beyond I(max_unread), or if a change made at run time is undone.
     Otherwise it warns. It also fails if the broker would refuse the file.
   - A broker that is stopped, does not respond, or is older than 0.11.0 is not compared. A start applies its file.
-  - I(state=reloaded) comes after the file is written.
 author: [broker_trio]
 attributes:
-  check_mode: {support: full, description: Compares, and reloads nothing.}
+  check_mode: {support: full, description: "Compares, and reloads nothing."}
   diff_mode: {support: full, description: The values in force and those of the file.}
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   address: {description: The replica's host:port., type: str, required: true}
-  state: {description: The step., type: str, choices: [compared, reloaded], required: true}
-  unit: {description: To compare; the broker's unit., type: str, default: ''}
-  path: {description: To compare; the broker's present file., type: path, default: ''}
-  content: {description: To compare; the text of the file., type: str, default: ''}
-  delete_unread: {description: To compare; never fail for unread messages., type: bool, default: false}
-  guard: {description: To compare; fail for any unread messages that were not accepted., type: bool, default: false}
-  max_unread: {description: To compare; accept this number of unread messages. 0 gives no number., type: int}
-  allowed_unread:
-    description: To reload; what the comparison has returned. 0 allows no loss. Without it, any loss is allowed.
+  state:
+    description:
+      - C(compared) reports what I(content) would change in the running broker, and checks whether that deletes unread
+        messages.
+      - C(reloaded) has the broker apply its file without a restart. Use it after the file is written.
+    type: str
+    choices: [compared, reloaded]
+    required: true
+  unit: {description: "With I(state=compared), the broker's systemd unit, which shows whether it runs.", type: str, default: ''}
+  path: {description: "With I(state=compared), the settings file that the broker has now.", type: path, default: ''}
+  content: {description: "With I(state=compared), the text of the new settings file.", type: str, default: ''}
+  delete_unread:
+    description: With I(state=compared), accept that the new settings delete any number of unread messages.
+    type: bool
+    default: false
+  guard:
+    description:
+      - With I(state=compared), fail instead of warning if unread messages would be deleted, unless I(max_unread) or
+        I(delete_unread) accepts that.
+    type: bool
+    default: false
+  max_unread:
+    description:
+      - With I(state=compared), accept the deletion of up to this many unread messages, and fail beyond it. 0 counts as
+        not set.
     type: int
-  must_compare: {description: To compare; fail if a running broker does not respond., type: bool, default: false}
-  changes: {description: To reload; what the comparison has returned., type: list, elements: dict, default: []}
+  allowed_unread:
+    description:
+      - With I(state=reloaded), the most unread messages that may be deleted, as the comparison has returned it.
+      - 0 allows no loss. If omitted, any loss is allowed.
+    type: int
+  must_compare:
+    description: With I(state=compared), fail instead of warning if a running broker does not respond.
+    type: bool
+    default: false
+  changes:
+    description:
+      - With I(state=reloaded), the changes that the comparison has returned. Check mode shows them as its diff.
+    type: list
+    elements: dict
+    default: []
 """
 
 EXAMPLES = r"""

@@ -16,11 +16,21 @@ options:
   url: {description: "The Alertmanager's URL, which may include a user and a password.", type: str, required: true}
   name: {description: What warnings call this Alertmanager., type: str, required: true}
   use_proxy: {description: Whether the proxy variables of the environment apply., type: bool, default: false}
-  comment: {description: Names the work., type: str, required: true}
+  comment:
+    description: The comment of the silences. It names the planned work, and a later call finds them by it.
+    type: str
+    required: true
   leftovers: {description: Comments of other work whose silences are removed too., type: list, elements: str, default: []}
-  silences: {description: "For each silence, its labels with lists of their values.", type: list, elements: dict, default: []}
+  silences:
+    description: The silences to create. Each maps the names of labels to lists of the values that it matches.
+    type: list
+    elements: dict
+    default: []
   seconds: {description: Length of the silences; 0 removes them., type: int, required: true}
-  wait: {description: Seconds to wait before a removal until the silenced alerts have resolved., type: int, default: 90}
+  wait:
+    description: The most seconds to wait for the silenced alerts to resolve before their silences are removed.
+    type: int
+    default: 90
 """
 
 EXAMPLES = r"""

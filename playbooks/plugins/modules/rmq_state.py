@@ -6,8 +6,6 @@ module: rmq_state
 short_description: Wait until a server is ready, or can be stopped safely
 description:
   - Reads only. Queries the server's C(/readyz), every nameserver and, for a replica, C(pair status).
-  - I(expect=serving) means that it is ready, registered at every nameserver, and that the slave of its pair is in sync.
-  - I(expect=removable) means that the slave of its pair is in sync or, for one of several nameservers, that another is ready.
   - Waits for as long as a recovery or a slave's copy progresses, and shows that progress.
 author: [broker_trio]
 attributes:
@@ -18,22 +16,36 @@ attributes:
 options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
-  kind: {description: The kind of server., type: str, choices: [nameserver, broker], default: broker}
-  address: {description: Its address as host:port., type: str, default: ''}
-  http: {description: Its HTTP address as host:port; empty skips this check., type: str, default: ''}
+  kind: {description: Whether the server is a nameserver or a broker., type: str, choices: [nameserver, broker], default: broker}
+  address: {description: The server's address as host:port., type: str, default: ''}
+  http: {description: The server's HTTP address as host:port; empty skips the check of C(/readyz)., type: str, default: ''}
   broker_name: {description: Name of the broker., type: str, default: ''}
-  pair: {description: Whether it has a pair., type: bool, default: false}
-  expect: {description: The condition to wait for., type: str, choices: [serving, removable, anything], default: serving}
+  pair: {description: Whether the broker belongs to a master/slave pair., type: bool, default: false}
+  expect:
+    description:
+      - C(serving) waits until the server is ready. A broker must also be registered at the nameservers, with its pair's
+        slave in sync.
+      - C(removable) waits until the pair's slave is in sync or, for one of several nameservers, until another one is
+        ready.
+      - C(anything) reports the present state without waiting.
+    type: str
+    choices: [serving, removable, anything]
+    default: serving
   members:
     description: Several servers checked together; each is a dict of I(kind), I(address), I(http), I(broker_name), I(pair).
     type: list
     elements: dict
     default: []
-  all_nameservers: {description: False is content with a majority of the nameservers., type: bool, default: true}
+  all_nameservers:
+    description:
+      - Whether every nameserver must show the broker. If false, those that respond are enough, provided that they are a
+        majority.
+    type: bool
+    default: true
   timeout: {description: Seconds to wait in all; it replaces I(patience)., type: int}
   advice: {description: What to add to the error after the timeout., type: str, default: ''}
-  patience: {description: Seconds to wait without progress., type: int, default: 90}
-  resume: {description: Set by the action that shows the progress., type: dict}
+  patience: {description: Seconds without any progress after which the module fails., type: int, default: 90}
+  resume: {description: Internal; the action plugin that shows the progress passes its state between calls in it., type: dict}
 """
 
 EXAMPLES = r"""
@@ -60,11 +72,11 @@ role:
   returned: always
   type: str
 roles:
-  description: The same of each of I(members), by address.
+  description: The role of each of I(members), by address.
   returned: always
   type: dict
 waited:
-  description: Seconds until it held.
+  description: Seconds that the module has waited.
   returned: always
   type: float
 """

@@ -7,25 +7,42 @@ short_description: Logs, redacted settings, metrics and facts of a host as one t
 description:
   - Changes nothing but the tar file. It continues if something cannot be read, and lists that in index.txt.
   - Replaces the values of keys that are named like secrets, and the content of each credential wherever it appears.
-  - I(state=joined) joins the hosts' tar files on the controller.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Writes nothing.}
   diff_mode: {support: none, description: A new file.}
 options:
   dest: {description: The tar file to write., type: path, required: true}
-  name: {description: Directory inside of it., type: str, required: true}
+  name: {description: Name of the top directory inside the tar file., type: str, required: true}
   units: {description: Units whose journals are collected., type: list, elements: str, default: []}
-  http_addresses: {description: HTTP addresses of servers as host:port., type: list, elements: str, default: []}
+  http_addresses:
+    description: HTTP addresses as host:port of the servers whose C(/metrics) and C(/readyz) are collected.
+    type: list
+    elements: str
+    default: []
   canary_address: {description: HTTP address of the host's canary as host:port., type: str, default: ''}
   scrape_secret: {description: "Secret of the account prometheus, for the canary's pages.", type: str, default: ''}
-  stores: {description: Data directories., type: list, elements: path, default: []}
-  commands: {description: Further commands, whose output is collected., type: list, elements: list, default: []}
-  since: {description: Start of the journals, as --since of journalctl., type: str, default: '-24h'}
-  lines: {description: Most lines of each journal., type: int, default: 20000}
-  parts: {description: With joined, the hosts' tar files., type: list, elements: path, default: []}
-  notes: {description: With joined, texts by file name., type: dict, default: {}}
-  state: {description: The desired state., type: str, choices: [collected, joined], default: collected}
+  stores:
+    description: Data directories whose events and lists of files are collected. No message is read.
+    type: list
+    elements: path
+    default: []
+  commands:
+    description: Further commands whose output is collected, each as a list of arguments.
+    type: list
+    elements: list
+    default: []
+  since: {description: "The time from which journals are collected, in the form of C(journalctl --since).", type: str, default: '-24h'}
+  lines: {description: The most lines to collect from each journal., type: int, default: 20000}
+  parts: {description: "With I(state=joined), the hosts' tar files.", type: list, elements: path, default: []}
+  notes: {description: "With I(state=joined), further texts to add, by file name.", type: dict, default: {}}
+  state:
+    description:
+      - C(collected) writes the tar file of this host. C(joined) merges I(parts) and I(notes) into one, on the
+        controller.
+    type: str
+    choices: [collected, joined]
+    default: collected
 """
 
 EXAMPLES = r"""

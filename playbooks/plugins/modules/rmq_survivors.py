@@ -15,7 +15,13 @@ options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   instances: {description: All brokers of the inventory; each has C(name) and C(address)., type: list, elements: dict, required: true}
-  stored: {description: Addresses of the replicas whose hosts respond and have a store., type: list, elements: str, default: []}
+  stored:
+    description:
+      - Addresses of the replicas whose hosts respond and have a store. If one of them is down, its peer is not
+        promoted, because that store may hold more.
+    type: list
+    elements: str
+    default: []
   reason: {description: Why a loss is accepted., type: str, required: true}
 """
 

@@ -3,11 +3,11 @@
 
 DOCUMENTATION = r"""
 module: rmq_topic
-short_description: Topics as inventory data
+short_description: Create, change or delete a topic
 description:
   - Compares the topic on each broker with the options, and changes only what differs.
-  - Fails with exit code 3 where consumers could not read some messages any more (a deletion, fewer queues, no permission
-    to read), and with their number, unless I(even_with_messages) is true. Check mode counts them, too.
+  - Refuses a change that makes messages unreadable (a deletion, fewer queues, no permission to read), with exit code 3
+    and their number, unless I(even_with_messages) is true. Check mode counts them, too.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Reports what would change.}
@@ -17,17 +17,26 @@ options:
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   name: {description: Name of the topic., type: str, required: true}
   queues: {description: Read and write queues per broker., type: int, default: 8}
-  perm: {description: Permission of clients., type: str, choices: [r, w, rw], default: rw}
+  perm:
+    description: Whether clients may only consume (C(r)), only send (C(w)), or do both (C(rw)).
+    type: str
+    choices: [r, w, rw]
+    default: rw
   coming:
-    description: Brokers that the same run adds; check mode, which added none, includes them.
+    description:
+      - Names of the brokers that the same run adds. Check mode has not added them, and plans as if they existed.
     type: list
     elements: str
     default: []
   write_queues:
-    description: Queues that producers use, where these are fewer than I(queues) until consumers have read the others.
+    description:
+      - Queues per broker that producers use; by default I(queues). To shrink a topic, lower this first, and I(queues)
+        once the other queues are read.
     type: int
   retention_hours:
-    description: Hours for which its messages are kept at least; 0 removes that promise. Without it, the topic keeps what it has.
+    description:
+      - Hours for which the topic's messages are kept at least; 0 removes its own retention. If omitted, the retention
+        stays as it is.
     type: int
   excluded:
     description: Brokers on which it is not created, because they are reserved or have another retention.
@@ -36,16 +45,22 @@ options:
     default: []
   lite: {description: Make it a parent of lite topics. False leaves its type alone., type: bool, default: false}
   lite_expiration_minutes:
-    description: The time after its last send at which a lite topic is deleted, read or not; -1 for never. It needs I(lite).
+    description: Minutes after its last send at which a lite topic is deleted, read or not; -1 for never. Needs I(lite).
     type: int
     default: -1
-  even_with_messages: {description: Accept that messages cannot be read any more., type: bool, default: false}
-  max_unread: {description: Accept that for at most this number of unread messages. It needs 0.12.0., type: int}
+  even_with_messages: {description: Make the change even if messages become unreadable., type: bool, default: false}
+  max_unread:
+    description: Make the change only if it loses at most this many unread messages. Needs release 0.12.0 on the hosts.
+    type: int
   guard:
     description: Fail, and not only warn, if lite topics would expire sooner while the topic has unread messages.
     type: bool
     default: false
-  state: {description: The desired state., type: str, choices: [present, absent], default: present}
+  state:
+    description: C(present) creates the topic or changes its settings. C(absent) deletes it with its messages.
+    type: str
+    choices: [present, absent]
+    default: present
 """
 
 EXAMPLES = r"""

@@ -12,7 +12,13 @@ attributes:
   check_mode: {support: full, description: Lists updates from the package lists that the host has.}
   diff_mode: {support: none, description: The result lists the packages.}
 options:
-  state: {description: The desired state., type: str, choices: [downloaded, installed], required: true}
+  state:
+    description:
+      - C(downloaded) refreshes the package lists, and downloads the updates without installing them.
+      - C(installed) installs the updates, without forcing a refresh of the lists.
+    type: str
+    choices: [downloaded, installed]
+    required: true
   how:
     description: With apt, C(upgrade) never removes a package and C(dist-upgrade) may. For dnf they are the same.
     type: str

@@ -6,7 +6,7 @@ module: rmq_write_perm
 short_description: Drain or open a broker for writes at every nameserver
 description:
   - Changes only nameservers that show another permission.
-  - C(drained) then waits until the broker got no message for I(quiet_for) seconds: producers notice when they next ask for routes.
+  - Producers notice a drain only when they next ask for routes, so the module then waits until messages stop arriving.
   - A broker that registers a change of its topics is open again. Run the module again before you stop the broker.
 author: [broker_trio]
 attributes:
@@ -16,9 +16,17 @@ options:
   nameservers: {description: Addresses of all nameservers as host:port., type: list, elements: str, required: true}
   program: {description: The broker-trio command to run., type: str, default: /opt/broker-trio/current/bin/broker-trio}
   broker_name: {description: Name of the broker., type: str, required: true}
-  state: {description: The desired state., type: str, choices: [open, drained], default: open}
-  quiet_for: {description: Seconds without a new message; 0 does not wait., type: int, default: 5}
-  timeout: {description: Seconds to wait for that at most., type: int, default: 90}
+  state:
+    description:
+      - C(drained) takes the broker out of producers' routes, while consumers still read from it. C(open) puts it back.
+    type: str
+    choices: [open, drained]
+    default: open
+  quiet_for:
+    description: With I(state=drained), wait until the broker has got no message for this many seconds; 0 does not wait.
+    type: int
+    default: 5
+  timeout: {description: Seconds after which the module fails if the drained broker still gets messages., type: int, default: 90}
 """
 
 EXAMPLES = r"""

@@ -40,6 +40,8 @@ def same(reported: dict[str, Any], real: dict[str, Any], where: str) -> list[str
             if page.get(key) != option.get(key) and (page.get(key) or option.get(key))
         ]
         wrong += [] if page.get("description") else [f"{where}{name} has no description"]
+        # In `{description: a, b}` YAML ends the text at the comma, and makes `b` an empty key.
+        wrong += [f"{where}{name} is cut before {key!r}" for key in page if page[key] is None]
         inner = page.get("suboptions", {}), option.get("options", {})
         wrong += same(*inner, f"{where}{name}.")
     return wrong
