@@ -2,7 +2,7 @@
 
     core        the role, the tables and the services (core.py)
     requests    send, pull, pop, queries, administration
-    pipeline    the steps of a loop iteration, which call all of these
+    pipeline    the steps that each iteration of the event loop takes, which call all of these
 
 Each row uses those above it. A part gets the parts that it needs, never the whole `BrokerParts`.
 """
@@ -152,6 +152,7 @@ class BrokerParts(BrokerCore):
         )
 
     def _for_balances(self, clock: Clock) -> tuple[RequestService, ...]:
+        """Create the parts that count each group's messages by state, such as waiting or dead."""
         self.dismissals = Dismissals(self.store, self.admission, self.topics, clock)
         self.balances = Balances(
             store=self.store,

@@ -141,6 +141,7 @@ def _require_sign_in(page: PageHandler) -> PageHandler:
         is_form = visit.request.method == "POST"
         if is_form and not compare_digest(visit.raw("token").encode(), session.token.encode()):
             raise Forbidden("this form has expired", "go back, reload the page and send it again")
+        # `console.pages` limits how many pages ask the cluster at once.
         async with console.pages, console.open(session) as connected:
             if await visit.enter(connected):
                 return await page(visit)
@@ -163,7 +164,8 @@ def _render_failure(visit: Visit, error: BaseException) -> Response:
         log.error("console.page_failed", path=visit.request.scope["path"], exc_info=error)
         failure = Failure("the console has a defect", "its log has the traceback")
         return visit.render("failure", 500, failure=failure, status=500)
-    if not visit.cluster_name and isinstance(failure, NobodyReached):  # the advice is for a shell
+    if not visit.cluster_name and isinstance(failure, NobodyReached):
+        # The usual advice is about a command's options, which a visitor cannot change.
         failure.advice = next_command("broker-trio doctor", visit.target)
     if NO_TLS in failure.message:  # its advice is for a client's URL
         text = failure.message.replace(NO_TLS, "it speaks no TLS, which the console demands")

@@ -6,7 +6,10 @@ from typing import Final
 from broker_trio.model.codes import ResponseCode
 
 NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
-"""An `OSError` with one of these numbers is a full disk, which stops no process."""
+"""An `OSError` with one of these numbers is a full disk: writes are refused until there is room.
+
+Space is reserved before a message is written, so a full disk normally causes no `StoreFailed`.
+"""
 
 
 class BrokerTrioError(Exception):

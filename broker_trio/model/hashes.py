@@ -1,4 +1,4 @@
-"""Computes Java's string hash, which consume queues, tag filters and the key index store.
+"""Computes Java's string hash, by which RocketMQ's files and filters identify tags and keys.
 
     h(s) = s[0]*31^(n-1) + s[1]*31^(n-2) + … + s[n-1]     over UTF-16 units, in signed 32 bits
 
@@ -59,7 +59,7 @@ _kept_hash: Final = lru_cache(TAGS_CACHED_MAX)(java_hash)
 
 
 def tags_code(tags: str) -> int:
-    """The tags code of a consume-queue unit: the hash of the property TAGS; 0 without one.
+    """The hash of the property TAGS, as an entry of a consume queue stores it; 0 without tags.
 
     As in RocketMQ the whole property is hashed as one text, even if it has several tags.
     """
@@ -69,6 +69,7 @@ def tags_code(tags: str) -> int:
 def jump_hash(key: str, queues: int) -> int:
     """The index of the queue that Apache's proxy chooses for a message group or a lite topic.
 
+    Both are keys whose messages must stay in order, and so in one queue.
     This is Guava's jump consistent hash, applied to the key's Java hash.
     """
     state = java_hash(key)

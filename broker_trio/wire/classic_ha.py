@@ -3,8 +3,9 @@
     slave  ─▶ master   | i64 end of its log |             repeated; only the newest counts
     master ─▶ slave    | i64 offset | i32 size | size bytes of the log |        size 0: a heartbeat
 
-The protocol has no handshake, no identity and no checksum: the caller checks the bytes against the
-log itself. A chunk's bytes are handed on as they come, so that its claimed size costs no memory.
+The protocol has no handshake, no identity and no checksum. So our slave checks each record that it
+receives, and first fetches the end of its own log again to compare it (broker/apache/start.py).
+A chunk's bytes are handed on as they come, so that its claimed size costs no memory.
 
 The first error is final: after broken framing nothing says where the next frame begins.
 """

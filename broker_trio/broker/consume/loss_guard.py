@@ -11,7 +11,9 @@ again in that queue.
 
 A *reader* is a client id, so that one member does not vouch for another. A connection shows its id
 only with a heartbeat. Until then, in a group without stored offsets, its host stands in for the id.
-Otherwise each restart of the broker would move a broadcasting consumer all the way back again.
+That is for broadcasting consumers, which store no offsets here. After a restart of the broker, one
+may pull before its first heartbeat. It would not be recognised as having passed the loss, and would
+be moved back to the loss point again.
 """
 
 from collections import OrderedDict
@@ -171,7 +173,8 @@ class LossGuard:
     def _applies_to(self, session: Session, header: ConsumerHeader) -> bool:
         """Return whether a request must be checked against the loss points.
 
-        Tools choose their offsets freely, and a slave has already limited what it forwards.
+        Tools choose their offsets freely. A commit that a slave forwards to its master was already
+        checked by that slave.
         """
         self._drop_outdated()
         is_exempt = header.consumer_group in TOOL_GROUPS or session.id == FORWARDED_SESSION_ID

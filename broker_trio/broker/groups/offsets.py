@@ -102,7 +102,7 @@ class ConsumerOffsets:
         return NONE if queues is None else queues.get(queue_id, NONE)
 
     def query_chosen(self, group: str, topic: str, queue_id: int) -> int:
-        """Like `query`, but -1 for a tentative offset too."""
+        """The committed offset, or -1 if there is none or the broker has set it tentatively."""
         if self.tallies.is_tentative(f"{topic}@{group}", queue_id):
             return NONE
         return self.query(group, topic, queue_id)

@@ -1,8 +1,9 @@
 """Decides how many chunks of the log may be in flight to the slave at once. No I/O.
 
-A chunk costs both replicas an fsync and several wake-ups, however small it is, so writes that wait
-for an ack share that work. But while a chunk only travels, waiting for it just adds a round trip.
-The times of the acks tell the two apart:
+A chunk costs both replicas an fsync and several wake-ups, however small it is. If the master waits
+for an ack before it sends more, the writes of that time go into one chunk and share that cost. That
+pays while the slave is busy. While a chunk only travels, the wait just adds a round trip. The times
+of the acks tell the two cases apart:
 
     chunk ├─ round trip: the fastest ack so far ─┼─ queueing for CPU or disk ─┤ the recent median
 
@@ -26,7 +27,7 @@ class _SentChunk(NamedTuple):
 
 @final
 class ChunkWindow:
-    """The window of one connection. It times writes, and has no part in confirming them."""
+    """The window of one connection. It decides when writes are sent, and confirms none."""
 
     def __init__(self) -> None:
         self.size = 1

@@ -1,5 +1,7 @@
 """Remembers how far each kind of backup has copied the commit log, as the backups report it.
 
+The kinds are backups to a directory and backups to a bucket.
+
 Only an operator's request to free space respects these offsets. Retention ignores them, so a
 stalled backup cannot fill the disk. The table is not replicated: each replica keeps the reports
 that it received.
@@ -15,7 +17,7 @@ from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store import snapshot
 
 PATH: Final = catalogue.BACKUP_ENDS.path
-PERSIST_S: Final = 600.0  # After a crash an earlier end counts, which only keeps more.
+PERSIST_S: Final = 600.0  # A crash leaves an older offset, which only keeps more of the log.
 SWITCHED_OFF_MS: Final = 35 * 86_400_000  # Even a monthly backup has reported by then.
 
 
@@ -43,6 +45,7 @@ class BackupEnds:
 
     def load(self) -> None:
         """Read the file. If it is damaged, the broker still starts."""
+        # With `log_is_empty`, `load` treats a damaged file as missing instead of raising.
         self._by_kind = self.file.load(_decode_ends, self._encode, log_is_empty=True) or {}
 
     def _encode(self) -> bytes:

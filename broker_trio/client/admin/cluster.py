@@ -1,4 +1,4 @@
-"""Gives commands and drills a cluster's admin client, nameservers and typed requests."""
+"""Bundles what commands and drills need to talk to a cluster."""
 
 from dataclasses import dataclass
 
@@ -9,7 +9,7 @@ from broker_trio.client.routes.nameservers import Nameservers
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """The argument of a command's coroutine."""
+    """Access to one cluster: `calls` sends a request to any server, `nameservers` finds routes."""
 
     calls: Calls
     nameservers: Nameservers

@@ -30,7 +30,7 @@ class PausePlan(NamedTuple):
 
     group: str
     paused: bool
-    tree: dict[str, Any]
+    tree: dict[str, Any]  # the plan as JSON
     text: str
     was_paused: bool
 

@@ -1,15 +1,18 @@
 """Defines the records in a drill's directory, from which its reports are made.
 
+A drill injects a fault into a running cluster. Meanwhile one process sends numbered messages, and
+reads them back at the end. Its record of both is the *ledger*.
+
     run.json        DrillRun      plan, options, and the state before
-    marks.jsonl     DrillMark     the acts of the conductor and of the pair, with their times
+    marks.jsonl     DrillMark     the drill's steps and the pair's own actions, with their times
     samples.jsonl   StatusSample  the state of each replica and nameserver, and each read of the
                                   drill's topic
     alerts.jsonl    Alert         firing alerts, where a Prometheus was given
     flood.jsonl     FloodSample   the progress of the flood of `overload`; not before 0.12.0
-    written.cbor, read.cbor       the ledger
+    written.cbor, read.cbor       the ledger: what was sent, and what was read back
 
-Times are `at_ms`, milliseconds since 1970 on the clock of the ledger's host, so that they can be
-compared with its records.
+Times are `at_ms`, milliseconds since 1970 on the clock of the host that sends the messages, so that
+they can be compared with the ledger.
 """
 
 from collections.abc import Iterable, Sequence
@@ -54,8 +57,8 @@ class DrillRun(msgspec.Struct, frozen=True, kw_only=True):
     replicas: dict[str, str]  # NAME/ID to address, at the beginning
     master: str  # NAME/ID
     slave: str
-    proxies: list[str] = []  # addresses, if the ledger sends through them
-    pair_address: str = ""  # the floating or balancer address, if the ledger sends through it
+    proxies: list[str] = []  # addresses, if the drill sends through them
+    pair_address: str = ""  # the floating or balancer address, if the drill sends through it
     mode: str = ""  # sync or async
     flush: str = ""
     versions: dict[str, str] = {}
@@ -109,7 +112,7 @@ class StatusSample(msgspec.Struct, frozen=True, kw_only=True):
     epochs: list[tuple[int, int]] = []  # of a replica: (counter, start), when it last changed
     obstacle: str = ""  # what keeps an automatic replica from its next action
     shows: str = ""  # of a nameserver: the master's address
-    forgot: bool = False
+    forgot: bool = False  # of a nameserver: it has lost its records of who is each pair's master
 
 
 class Alert(msgspec.Struct, frozen=True, kw_only=True):

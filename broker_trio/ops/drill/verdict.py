@@ -4,6 +4,9 @@
     marks, samples ─▶ T0 … T8              ├─▶ DrillOutcome: verdict, reasons, RTO, RPO, moments
     drill ─▶ its demands                   ┘
 
+The ledger records the numbered messages that were sent and read back. T0 to T8 are the moments from
+the fault until the pair is in sync again, which timeline.py lists.
+
 A broken promise fails the drill. Missing proof leaves it inconclusive: no fault was recorded, the
 cluster was not well before, the drill was aborted, or not all queues were read.
 """
@@ -94,7 +97,7 @@ class DrillOutcome:
 
     @property
     def shown_moments(self) -> list[Moment]:
-        """The moments that happened. T1 and T5 appear once for each outage, or not at all."""
+        """The moments that happened, with a first failure and a recovery for each outage."""
         moments = list(self.moments)
         recovery = moments.pop(MomentNumber.RECOVERED)
         failure = moments.pop(MomentNumber.FIRST_FAILURE)

@@ -1,4 +1,9 @@
-"""Chooses the topic's settings on each broker of a replay, and reads what the topic has there."""
+"""Prepares the topic into which `topic replay` sends messages from backups.
+
+A missing topic is created with the settings that the backups have, and an existing one must be able
+to take the messages. Messages that it already has are not sent again. A *survey* sums up what one
+broker's backups hold of the topic.
+"""
 
 from typing import NamedTuple
 

@@ -64,7 +64,7 @@ class SourceSurvey(msgspec.Struct, kw_only=True):
     backup_time_ms: int
     log_begins_ms: int = 0  # Is set if the range reaches back to where the backups begin.
     missing_bytes: int = 0  # Of the log between two backups.
-    found: int = 0
+    found: int = 0  # Messages of the topic in the time range.
     repeated: int = 0  # Further records of a message that was found.
     lost: int = 0  # Records that the broker had given up as damaged.
     first_ms: int = 0

@@ -10,7 +10,7 @@ from broker_trio.ops.text import text_or_base64
 if TYPE_CHECKING:
     from broker_trio.model.message import MessageExt
 
-LATEST_MS: Final = (1 << 63) - 1
+LATEST_MS: Final = (1 << 63) - 1  # the end of a time range that has no upper limit
 PREVIEW_CHARS: Final = 120
 
 
@@ -38,7 +38,10 @@ def message_tree(found: "MessageExt") -> dict[str, Any]:
 
 
 def lite_tree(found: "MessageExt") -> dict[str, Any]:
-    """Its lite topic and its offset there, which a copy lacks; empty for other messages."""
+    """The message's lite topic (a named stream within its topic) and its offset there, or {}.
+
+    The offset is None for a copy of such a message, such as a dead letter.
+    """
     lite_topic = found.properties.get(PROPERTY_LITE_TOPIC)
     if not lite_topic:
         return {}

@@ -1,7 +1,8 @@
-"""Bodies that list the connections of consumers (203) and producers (204, 328).
+"""Response bodies that list connected consumers (request code 203) and producers (204, 328).
 
 `language` is a LanguageCode's name; Java refuses other names, so an unknown one is left out.
-`version` is the client's version ordinal. Times in ms since 1970.
+`version` is the position of the client's release in RocketMQ's list of versions. Times are in ms
+since 1970.
 """
 
 import msgspec

@@ -3,7 +3,11 @@
     name 0x01 value 0x02 name 0x01 value 0x02 …      (the last 0x02 may be missing)
 
 Plain properties are well-formed, have an alphanumeric UNIQ_KEY, no WAIT but "true", and no name
-that the broker must act on (`noticed`). Single sends, bursts and batches all use this one rule.
+that the broker must act on (`noticed`). Such sends take the fast path, on which properties are not
+parsed into a dict. The rule is the same for a single send, a batch (one request with many messages)
+and a burst (single sends that follow each other on a connection).
+
+`@compiled` replaces a function with its C version, if that is built.
 """
 
 import re

@@ -1,10 +1,10 @@
 """Records a drill: sends numbered messages, and samples the state of replicas and nameservers.
 
     writer ────────────▶ written.cbor     numbered sends, from before the fault to after the healing
-    one task a replica ─▶ samples.jsonl   state, epoch, ends, four times a second
-                    └─▶ marks.jsonl     the actions that it takes by itself
-    one that reads ────▶ samples.jsonl    a message of the drill's topic each time, or why not
-    one a nameserver ──▶ samples.jsonl    the master that it shows, whether it forgot
+    each replica ────┬─▶ samples.jsonl    state, epoch and log ends, four times a second
+                     └─▶ marks.jsonl      the actions that it takes by itself
+    a probing reader ──▶ samples.jsonl    a message of the drill's topic each time, or why not
+    each nameserver ───▶ samples.jsonl    the master that it shows; whether it lost its records
     prometheus, if any ▶ alerts.jsonl     what begins and ends to fire
     then: reader ──────▶ read.cbor        every queue to its end
 
@@ -110,7 +110,7 @@ class Observer:
         self._writer: LedgerWriter | None = None
 
     async def watch_repair(self) -> None:
-        """Reply to the steps `verify` and `repair`, if the drill has them."""
+        """If the drill corrupts a message, verify the stores first, and check the repair later."""
         if any(step.do == "corrupt" for step in self.run.steps):
             await prove_repair(self.mq.admin, self.run, self.marks)
 
@@ -243,6 +243,8 @@ class Observer:
 
     def _sample_of(self, who: str, status: MemberStatus) -> StatusSample:
         at_ms = self.clock.wall_ms()
+        # The replica's state on disk. `promised` is the highest epoch that it has accepted, and
+        # `settled` the epoch record in force, whose members are the replicas in sync.
         kept = status.kept
         figures: dict[str, Any] = {
             "end": status.log_end,

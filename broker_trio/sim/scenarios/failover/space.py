@@ -1,4 +1,9 @@
-"""Fills the disks of an automatic pair with other files, while a group has read nothing."""
+"""Fills the disks of an automatic pair with other files, while a group has read nothing.
+
+I19 and I22 are invariants of docs/internals/promises-proved.md. Letters such as "DCBA" name the
+durability modes in which a case runs (sim/cluster/pair.py). With `plant`, a test puts a bug into
+the brokers; the default, `sound`, puts none.
+"""
 
 import errno
 from contextlib import closing

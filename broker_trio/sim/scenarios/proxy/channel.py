@@ -47,7 +47,7 @@ class ClientStream:
         self.response = response
         self.unsent = bytearray()
         self.received = bytearray()
-        self.ends = False  # behind `unsent`
+        self.ends = False  # whether the request ends once `unsent` is sent
         self.messages = deque[Proto]()
         self.trailers: dict[bytes, bytes] | None = None
         self.broken: CallBroken | None = None

@@ -26,7 +26,10 @@ _HEAD_BYTES: Final = {24: 2, 25: 3, 26: 5}  # by the lowest five bits of the fir
 def encode_in_parts(
     value: msgspec.Struct, serialize: Serialize, *, bare_keys: bool = False, part: int = PART
 ) -> Generator[None, None, bytes]:
-    """The body of `value`; `part`: entries of a table or list that are encoded in one task step."""
+    """Encode `value`, and yield after every `part` entries of a table or list.
+
+    With `bare_keys`, integer keys in JSON have no quotes, as Apache's broker writes them.
+    """
     members = {
         name: getattr(value, attribute) for name, attribute in convert.members_to_write(type(value))
     }
@@ -55,7 +58,7 @@ def _parts(
     """The encoded member, in pieces."""
     if not isinstance(member, dict | list) or len(member) <= size:
         return [encode(member)]
-    yield  # the caller's copy of the table took its time already
+    yield  # The caller has just copied the large table, so let other tasks run first.
     container: Callable[[list[Any]], Any] = list
     entries = member
     if isinstance(member, dict):
@@ -89,7 +92,11 @@ def _cbor_joined(count: int, texts: list[bytes]) -> list[bytes]:
 
 
 def _cbor_head(major: int, count: int) -> bytes:
-    """The CBOR head of a map or array of `count` entries."""
+    """The CBOR head of a map or array of `count` entries.
+
+    A count below 24 is part of the first byte. Otherwise that byte has 24, 25 or 26, and the count
+    follows in 1, 2 or 4 bytes.
+    """
     for step, (limit, form) in enumerate(_HEADS):
         if count < limit:
             return pack(

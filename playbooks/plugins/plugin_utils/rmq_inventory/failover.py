@@ -32,7 +32,10 @@ def pairs_of(hostvars: HostVars, groups: Groups) -> Pairs:
 def pairs_to_pause(
     hostvars: HostVars, groups: Groups, host: str, worked_on: Sequence[str], only: str = ""
 ) -> dict[str, list[str]]:
-    """The replicas' addresses of a host's automatic pairs, if both of their hosts are worked on."""
+    """The replicas' addresses of this host's pairs whose automatic failover must be paused.
+
+    That is so only if both hosts of a pair are worked on. Otherwise the other one should take over.
+    """
     return {
         name: [each["address"] for each in both]
         for name, both in pairs_of(hostvars, groups).items()
@@ -85,7 +88,7 @@ def floating_problems(hostvars: HostVars, groups: Groups) -> list[str]:
 
 
 def floating_obstacles(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
-    """Why hosts could not take their floating addresses, by their `floating_probed`."""
+    """Why hosts could not take their floating addresses, as the probe in preflight.yml found."""
     problems = []
     for host in hosts:
         for probe in hostvars[host].get("floating_probed", {}).get("results", []):
