@@ -1,4 +1,4 @@
-"""Counts the gate's decisions, notes the would-be denials, and logs the refusals.
+"""Counts the results of access checks, notes the would-be denials, and logs the refusals.
 
 A *would-be denial* is a request that the mode `enforcing` refuses. It is noted under `permissive`
 too, so that `account gaps` can list the missing rights before they are enforced.

@@ -1,4 +1,8 @@
-"""Puts the canary together: a task for each path, and the HTTP listener for its metrics."""
+"""Puts the canary together: a task for each path, and the HTTP listener for its metrics.
+
+The canary is a monitoring client. A *path* is one way by which clients reach the cluster, such as a
+master's address or a proxy.
+"""
 
 import hashlib
 import hmac

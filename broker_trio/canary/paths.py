@@ -1,4 +1,4 @@
-"""Decides from the routes which paths the canary probes. It does no I/O.
+"""Decides from the routes which ways into the cluster (*paths*) the canary probes. No I/O.
 
 A drained broker is not probed, as producers leave it too. A broker that leaves the routes without a
 drain has failed, so its paths stay.

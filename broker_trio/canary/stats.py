@@ -1,4 +1,7 @@
-"""Counts the probes of one path, and logs when their result or its cause changes."""
+"""Counts the canary's probes of one way into the cluster, and logs when their result changes.
+
+A new cause of failure counts as a change too.
+"""
 
 from collections.abc import Iterator
 from typing import Final, Literal, final, get_args

@@ -1,4 +1,4 @@
-"""Implements the Disk seam on a real directory, without blocking the event loop.
+"""Implements the interface `Disk` on a real directory, without blocking the event loop.
 
     call                     where it runs      waits for the device?
     write_at, write_parts    the loop           no: page cache (the callers bound dirty bytes)

@@ -1,4 +1,4 @@
-"""Implements the Network seam on TCP: byte streams between `host:port` addresses.
+"""Implements the interface `Network` on TCP: byte streams between `host:port` addresses.
 
 An address is text everywhere above this directory: `10.0.0.7:10911`, `broker-1:10911`,
 `[::1]:10911`.

@@ -1,5 +1,8 @@
 """Turns the body of a batch into its records, units and index rows, each as one buffer.
 
+A *record* is a message in the commit log, a *unit* its entry in the consume queue, and a *row* one
+of its keys in the key index.
+
     items of a batch ─▶ pack_batch ─▶ records ─▶ commit log
                                       units, rows ─▶ PackedBatch ─▶ consume queue, key index
 

@@ -1,4 +1,7 @@
-"""Writes the head of a successful response by filling its values into the pattern of a sample."""
+"""Writes the head of a successful response by filling its values into the pattern of a sample.
+
+The general encoder writes the sample once. Filling it in is faster than encoding each header.
+"""
 
 from collections.abc import Callable, Sequence
 from operator import itemgetter

@@ -1,4 +1,4 @@
-"""Defines the bodies of our requests that change live settings and free disk space."""
+"""Defines the bodies of our requests that change settings at run time and free disk space."""
 
 from collections.abc import Collection
 from typing import Final

@@ -1,5 +1,8 @@
 """Computes the balances of a group from its queues and the copies of its failed messages.
 
+A *balance* counts the stored messages of a topic by their state in the group, such as waiting, in
+flight, dead or done. Lag, metrics and `group why` are computed from it.
+
 A retry or a dead letter counts in the balance of the topic that it came from. The retry topic has a
 balance of its own too, which shows its lag and its skips.
 

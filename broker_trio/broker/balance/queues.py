@@ -1,4 +1,4 @@
-"""Computes a group's balance in one queue. No I/O.
+"""Counts one queue's messages by their state in a consumer group: its *balance*. No I/O.
 
     pull   … skipped, filtered, done │ in flight │ deleted by retention │ waiting │
                                   offset       pulled                 first      end

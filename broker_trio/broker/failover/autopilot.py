@@ -1,5 +1,7 @@
 """Takes the actions that an operator would take, when the rules of automatic failover allow them.
 
+The *survey* polls the other replica and the nameservers for their statuses.
+
     survey, probes, slave watch, memory ─▶ Situation ─▶ rules.intent ─▶ replica.propose
 
 One task decides, after each response of the survey and each change of the replica. It may

@@ -1,5 +1,8 @@
 """Queues the requests of each connection, within limits of count and bytes. Does no I/O.
 
+The requests wait here while this replica may not handle them, as during a switchover. They leave in
+batches called *rounds*.
+
 A round takes one request of each connection in turn, so a heavy sender delays no other. Neither can
 it fill the queue alone: a connection may hold only `HELD_PER_FREE` times what is still free.
 """

@@ -1,4 +1,7 @@
-"""Forwards rounds of requests to the master, one round at a time, which keeps their order."""
+"""Forwards clients' requests from a replica to its master, in batches called *rounds*.
+
+Only one round is under way at a time, which keeps the requests in order.
+"""
 
 from enum import Enum, auto
 from typing import Final, final

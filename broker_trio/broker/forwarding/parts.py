@@ -1,4 +1,4 @@
-"""Creates the forwarders of one replica, with their links and their receivers."""
+"""Creates the parts with which a replica forwards requests to its master, or receives them."""
 
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -1,4 +1,6 @@
-"""Receives at the master the requests that the other replica forwards (26006, 26007).
+"""Receives at the master the batches (*rounds*) of requests that the other replica forwards.
+
+Their request codes are 26006 and 26007.
 
 A round is handled as a whole or refused as a whole, so that no send overtakes a refused one. Its
 sender names the clients' addresses, and must therefore prove that it has the pair's key.

@@ -1,4 +1,6 @@
-"""Decides when the generation of deleted offsets is no longer needed.
+"""Decides when a master may forget that a group's offsets in a topic were deleted.
+
+A deletion is remembered as a new *generation*: a counter by which older offsets are recognised.
 
     deleted ─▶ the slave has saved that ─▶ `KEPT` later deletions ─▶ forgotten
 

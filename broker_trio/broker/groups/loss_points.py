@@ -1,4 +1,4 @@
-"""Saves the loss points, and which readers have continued at a valid offset since each loss.
+"""Saves where each queue ended when the log lost its end, and which consumers have resumed.
 
     before   0 ... 9 │ 10 ... 29          a consumer is at 30, and the commit log loses its end
     after    0 ... 9 │ 10 ......... 69    other messages have got the offsets from 10 on

@@ -1,4 +1,7 @@
-"""Lists the groups whose first offsets are not confirmed yet (broker/confirming.py)."""
+"""Lists the groups whose first offsets in a topic (their *starts*) are not durable yet.
+
+broker/confirming.py waits for them, and makes them as durable as a send.
+"""
 
 from typing import final
 

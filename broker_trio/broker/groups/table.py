@@ -1,5 +1,8 @@
 """Holds what is saved and replicated about groups, by the key `topic@group`.
 
+A *tally* records which messages of a queue the group has received, filtered out or skipped. A
+*generation* changes with the resets, clones and deletions of a key.
+
 Offsets, tallies and generations share one file, so that they are consistent with each other after a
 restart. Code that changes an entry calls `touch`, which marks it for the file and for each slave.
 """

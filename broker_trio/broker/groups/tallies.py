@@ -1,4 +1,4 @@
-"""Keeps the tallies of all groups, as the table of offsets and the reads of consumers report them.
+"""Records which messages each group has received, filtered out or skipped: its *tallies*.
 
     a pull or a pop ─▶ `QueueReads`, in memory ── the offset passes ──▶ `QueueTally`
     a first offset, a reset, deleted messages ───────────────────────▶ `QueueTally`

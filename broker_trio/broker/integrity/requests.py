@@ -1,4 +1,4 @@
-"""Answers the requests that report the damage in this store, and that start a pass over it."""
+"""Answers the requests of `verify`, which report this store's damage or start a check of it."""
 
 from typing import Any, final
 

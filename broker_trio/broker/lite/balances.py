@@ -1,4 +1,7 @@
-"""Computes a lite group's balance in a parent, from the index's totals. No I/O.
+"""Counts a group's messages in lite topics by state, such as waiting or done. No I/O.
+
+A *name* is one lite topic. It is *in work* while the group is consuming it, and its *cursor* is the
+group's offset there. The counts come from running totals in the store's index.
 
 The totals know the cursors in the index. Only the names in work are visited, whose cursors in the
 lease table are newer. A group consumes the names in which it has a cursor, and the messages of all

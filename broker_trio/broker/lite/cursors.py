@@ -1,5 +1,8 @@
 """Moves a group's cursor in a lite topic between the store's index and the lease table.
 
+The *cursor* is the group's offset there. The *lease table* is in memory, and tracks the messages
+that are delivered and not yet acknowledged.
+
     idle: a row of the index ── a pop, a reset ──▶ in work: an ordered queue of the lease table
               ▲                                       │ has no lease
               └── applied: the queue is dropped ◀── a record of the cursor

@@ -1,5 +1,7 @@
 """Answers POP_LITE_MESSAGE, and the notifications of lite consumers.
 
+A *name* is one lite topic, and a client's *ready list* has those with a message for it.
+
 A lite pop is an ordered pop whose queues are the first names of its client's ready list. One batch
 may have messages of many names, and one record of the lease journal covers them all.
 """

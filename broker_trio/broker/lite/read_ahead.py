@@ -1,4 +1,4 @@
-"""Prefetches the next lite topics of a ready list, when a pop has to read from disk.
+"""Prefetches the lite topics that a client will pop next, when a pop has to read from disk.
 
 By itself, a pop reads only the queue at which it has stopped. That is enough for a few long queues.
 With a backlog in many short lite topics, each response would carry only one of them.

@@ -1,4 +1,4 @@
-"""Moves a group's cursors in lite topics, for a subscriber's start option or for an operator."""
+"""Moves a group's offsets (*cursors*) in lite topics, for a new subscriber or an operator."""
 
 from typing import Final, final
 

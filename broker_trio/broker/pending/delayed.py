@@ -1,4 +1,6 @@
-"""Reports the messages in the delay levels, retries among them, to the register.
+"""Reports the messages that wait in the delay levels, retries among them, as pending work.
+
+Retention and the deletion of topics learn of them this way, through register.py.
 
 A level is a queue with one offset, so all messages from that offset on are pending. Only their
 records name their topics. Unlike a timer, such a message is never copied to the end of the commit

@@ -1,5 +1,7 @@
 """Joins all kinds of pending work, for whatever deletes or counts messages.
 
+*Pending work* is the acknowledged messages that no consumer can see yet.
+
     delay levels, retries ─┐                  ┌─▶ retention: keeps their records
     timers ────────────────┼─▶ PendingWork ───┼─▶ the deletion of a topic: cancels them
     open transactions ─────┘                  ├─▶ COUNT_PENDING: the safety checks of commands

@@ -1,5 +1,8 @@
 """Builds the lease table from the records in the commit log, at a start and on a slave.
 
+That table has the popped messages that are not acknowledged yet (*leases*), and each queue's first
+offset that was never delivered (its *cursor*).
+
 The last record names the first one that is needed. If one between them is gone or unreadable, the
 others might move a cursor past a message that nobody acknowledged. So then none counts, and each
 group goes on at its committed offset, which repeats messages and skips none.

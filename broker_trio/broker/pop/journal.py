@@ -1,5 +1,8 @@
 """Keeps the lease table and the commit log in step, and reports the leases as pending work.
 
+That table has the popped messages that are not acknowledged yet. Its records in the log let it
+survive a restart or a failover.
+
     master   every 100 ms: a record of the changes ─▶ once it is confirmed: the table of offsets
              when the records outweigh the table: a snapshot, in slices
     slave    follows the records

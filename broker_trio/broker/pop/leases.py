@@ -1,4 +1,4 @@
-"""Keeps the cursor and the leases of one group in one queue.
+"""Tracks which messages of one queue a group has popped and not yet acknowledged: its *leases*.
 
     offset   0 1 2 3 4 5 6 7 8 9
     lease        x     x x     │      2, 5 and 6 were delivered and are not acknowledged

@@ -1,5 +1,7 @@
 """Answers PROXY_CLIENTS, by which a proxy names its clients, and keeps their leases alive.
 
+A *lease* hides a popped message from other consumers while a client, its *holder*, works on it.
+
     named within 30 s ─▶ its leases last, for 3 h at most
     no longer named, or its proxy's connection closed ─▶ 10 s more, to appear at another proxy
 

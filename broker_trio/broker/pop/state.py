@@ -1,5 +1,8 @@
 """Joins the lease table, its journal and the waiting pops, and ends leases on time.
 
+A *lease* hides a popped message from other consumers until it is acknowledged or its time ends. A
+*holder* is a proxy's client, whose leases are extended while it is connected.
+
 A holder's lease may last for hours, and a crash may have lost its ack. So after a crash or a
 failover, but not after a clean stop or a switchover, the master shortens these leases:
 

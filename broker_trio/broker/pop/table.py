@@ -1,5 +1,8 @@
 """Keeps the cursors and leases of all groups, and notes what the next record must say. No I/O.
 
+A *lease* hides a popped message from other consumers. A queue's *cursor* is the first offset that
+was never delivered. Changes of both are saved as records of the commit log.
+
     pop ─▶ in flight ── ack ─▶ gone
               │ change ─▶ waiting ─┐
               └─ its time passes ──┴─▶ ready ─▶ the next pop, or a dead letter

@@ -1,4 +1,6 @@
-"""Appends the sends of all connections and topics of a round together, as one batch.
+"""Appends the sends that have arrived together, on any connections and topics, as one batch.
+
+This is the fast path of sends. A *burst* is a series of single sends that were read in one go.
 
     bursts ─▶ signed and allowed? ─▶ all ordinary and admitted? ─▶ one append, and one waiter
                     │                     └─ no ─▶ each half of the bursts again

@@ -1,5 +1,8 @@
 """Defines `Diversion`, by which a send is stored in a system topic instead of its own.
 
+Timers and the half messages of transactions wait in such topics. A *burst* is a series of single
+sends that are handled together.
+
     Scanner ─ diverted_to ─▶ Send.diversions[system topic] ─▶ Diversion.append ─▶ commit log
 
 `Send` checks, admits, counts and answers such a message like any other. A diversion stores only

@@ -1,4 +1,7 @@
-"""Reads and writes the values of live settings as text, and puts them into a configuration."""
+"""Reads and writes the values of live settings as text, and puts them into a configuration.
+
+*Live settings* are those that change without a restart: retention, disk limits and quotas.
+"""
 
 import json
 import re

@@ -1,5 +1,8 @@
 """`broker-trio ledger check`: judges ledgers without a cluster; the exit code is the verdict.
 
+A *ledger* is a file in which `ledger write` or `ledger read` has recorded the numbered messages
+that it sent or read back. Comparing them shows lost, duplicated and reordered messages.
+
     0 pass    1 fail: a promise was broken    5 inconclusive: the evidence does not prove it
 
 People get a table of promises, the gaps in time, and the next step; --json prints the whole report

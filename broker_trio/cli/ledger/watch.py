@@ -1,4 +1,4 @@
-"""Shows the progress of a ledger's writer or reader on stderr, and a line for each outage.
+"""Shows the progress of `ledger write` or `ledger read` on stderr, and a line for each outage.
 
     00:12  2,417 attempts  2,389 acknowledged  20 failed  8 unknown   longest gap 4.21 s
     no acknowledgement for 1.0 s: 10.0.0.7:10911 refused: SERVICE_NOT_AVAILABLE: …

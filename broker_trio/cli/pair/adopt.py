@@ -1,6 +1,8 @@
 """`pair adopt` gives the known records to nameservers that have no record file (failover rule 15).
 
-A new cluster needs it once, and so does one in which no majority still has its file. For each
+An *epoch record* names a pair's master and the replicas that are in sync.
+
+A new cluster needs the command once, as does one in which no majority still has its file. For each
 broker name it takes the highest epoch record that a replica settled or a nameserver keeps. All
 replicas must respond, unless the operator states why a silent one cannot know more.
 """

@@ -1,4 +1,4 @@
-"""Lays out the balance of a group in a topic as a bar, with a part for each state."""
+"""Lays out a group's messages in a topic as a bar, with a part for each state, such as waiting."""
 
 from typing import Final, NamedTuple
 

@@ -1,4 +1,4 @@
-"""Sends to one master at a fixed rate for one step, and reads the messages as one group.
+"""Sends to one master at a fixed rate, and consumes the messages: one step of `bench capacity`.
 
 The load is that of ordinary services: single sends on several connections, with a consumer that
 waits. Sends are built and signed in advance, as in the drills' flood, so that a message costs this

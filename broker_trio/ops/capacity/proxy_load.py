@@ -1,4 +1,4 @@
-"""Sends, receives and acknowledges through one gRPC proxy at a fixed rate for one step.
+"""Sends, receives and acknowledges through a gRPC proxy at a fixed rate, for `bench capacity`.
 
 It calls as the official clients do: each send and each ack is a call, and a client's calls share
 one connection. As in load.py, a send leaves when it is due, and its latency counts from that time.

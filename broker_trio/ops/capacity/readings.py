@@ -1,4 +1,7 @@
-"""Turns two metrics pages of a server, from before and after a step, into that step's figures."""
+"""Turns two metrics pages of a server, from before and after a step, into that step's figures.
+
+A *step* of `bench capacity` holds one rate of sends for a few seconds.
+"""
 
 import math
 import re

@@ -1,4 +1,4 @@
-"""Turns a plan and its measurements into lines for people and into JSON."""
+"""Turns the plan and the measurements of `bench capacity` into lines for people and into JSON."""
 
 import math
 from collections import Counter

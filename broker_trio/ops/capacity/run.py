@@ -1,4 +1,4 @@
-"""Measures each pair and then each proxy, on a temporary topic.
+"""Runs `bench capacity`: measures each pair and then each proxy, on a temporary topic.
 
 Pairs are measured one at a time, because one process could not saturate several. A step begins only
 if it fits into the remaining time and bytes, and the disks are watched while it runs.

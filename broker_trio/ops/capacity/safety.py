@@ -1,4 +1,4 @@
-"""Finds out whether a cluster may be loaded, how much may be written, and who would notice."""
+"""Finds out whether `bench capacity` may run, how much it may write, and who would notice."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass

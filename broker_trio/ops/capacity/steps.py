@@ -1,4 +1,4 @@
-"""Holds what a step of the load has shown, and chooses the next rate. Does no I/O.
+"""Holds what `bench capacity` has measured at one rate (a *step*), and chooses the next. No I/O.
 
 The rate doubles until a step fails. Then the search bisects between the highest rate that passed
 and the lowest that failed. A failed rate gets a second try unless its sends piled up, because one

@@ -1,4 +1,4 @@
-"""Says what limited a step that failed, from the figures of that step alone. Does no I/O.
+"""Says why `bench capacity` could not hold a rate, from the figures of that step alone. No I/O.
 
 A send is delayed in four places, and each is measured on its own:
 

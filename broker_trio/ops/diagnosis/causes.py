@@ -1,4 +1,4 @@
-"""The result of a diagnosis: causes, each with its evidence and the next command."""
+"""The result of `group why`: why a group gets no messages, with evidence and the next command."""
 
 import shlex
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""The facts about one consumer group, from which its diagnosis follows."""
+"""The facts about one consumer group, from which `group why` finds out why it gets no messages."""
 
 from collections import Counter
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""Finds the causes in the facts about a consumer group, without I/O."""
+"""Finds out from the gathered facts why a group gets no messages, for `group why`. No I/O."""
 
 import math
 import re

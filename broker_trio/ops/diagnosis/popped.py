@@ -1,4 +1,8 @@
-"""Judges the queues that a group pops: no member holds them, so their leases are the evidence."""
+"""Finds out for `group why` what holds up the queues that a group pops.
+
+No member owns such a queue. So the evidence is its *leases*: the messages that are delivered and
+not yet acknowledged.
+"""
 
 from collections.abc import Iterator
 from typing import Final

@@ -1,4 +1,4 @@
-"""Finds the nine moments of a drill in its marks, samples and ledger. Pure.
+"""Finds the nine moments of a drill in its recorded events, server states and sends. Pure.
 
     T0 fault            something was broken        T5 sends recovered  they succeed for good
     T1 first failure    of a send                   T6 fault reverted

@@ -1,4 +1,4 @@
-"""Lists the packages and steps that make the Debian trees of the hosts.
+"""Lists the packages and steps that make the root file system (*base*) of `lab`'s test hosts.
 
 Hosts have no way out of the lab, so that every package they will need is in the base from the
 start. Services of the packages are installed and disabled, as in an image that is built once for

@@ -1,4 +1,4 @@
-"""Builds the Debian tree of each system once, under a lock, and caches it.
+"""Builds each root file system for the test hosts of `lab` once, under a lock, and caches it.
 
 $XDG_CACHE_HOME/broker-trio/lab/
   lock                              one builder at a time

@@ -1,4 +1,4 @@
-"""Injects faults into the hosts of a lab, and heals them.
+"""Injects faults into the test hosts of `broker-trio lab`, and undoes (*heals*) them.
 
     cut, lose, limit   on the bridge        a broken or slow network, both ways or one way
     stall              control group        a machine that is reachable and does nothing

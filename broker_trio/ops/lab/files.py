@@ -1,4 +1,4 @@
-"""Writes the files of a host before it boots, and those with which the controller reaches it.
+"""Writes the files of a test host of `lab` before it boots, and those for reaching it by ssh.
 
 A host differs from the base only by its name, keys, address, mounts and limits: Ansible finds a
 bare Debian.

@@ -1,5 +1,7 @@
 """Process 1 of a lab: holds its namespaces, so that the whole lab ends with it.
 
+A *lab* is the fleet of test hosts that `broker-trio lab` boots as containers on this machine.
+
 Run by file name with Python's own library alone, in new network, mount and process namespaces:
 
     unshare --net --mount --pid --fork --kill-child

@@ -1,5 +1,7 @@
 """Boots the hosts of a lab, switches them off and on, runs programs in them, and ends the lab.
 
+A *lab* is the fleet of test hosts that `broker-trio lab` boots as containers on this machine.
+
     $XDG_STATE_HOME/broker-trio/labs/NAME/
       plan.json              hosts and disks
       key, key.pub           the controller's ssh key

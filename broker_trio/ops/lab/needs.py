@@ -1,4 +1,4 @@
-"""Lists everything that this machine lacks for a lab, with the packages that provide it.
+"""Lists what this machine lacks to boot the test hosts of `lab`, and the packages that have it.
 
 Nothing is installed here: that is up to the owner of the machine.
 """

@@ -1,4 +1,4 @@
-"""Plans the hosts of a lab: names, groups, addresses, disks and mounts.
+"""Plans the test hosts that `broker-trio lab` boots: names, groups, addresses, disks and mounts.
 
     10.86.0.0/24, in a network namespace of the lab's own, with no way out
       .1    the controller: this machine, as the hosts see it

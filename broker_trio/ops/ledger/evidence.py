@@ -1,4 +1,6 @@
-"""Collects the records of all ledgers of one drill, for the judge.
+"""Collects the records from which `ledger check` and drills find lost or duplicated messages.
+
+Each file (a *ledger*) lists the numbered messages that a process has sent or read back.
 
     file 1 ─ WritingBegun w1 … Ended ┐          writers   w1, w2: attempts with their outcomes
     file 2 ─ WritingBegun w2 …       ├─ add ─▶  readings  r1: queues, and the messages in them

@@ -1,5 +1,7 @@
 """Writes a ledger's records to a file as they happen, and reads them back.
 
+A *ledger* lists the numbered messages that were sent or read back, to prove that none was lost.
+
     add(record) ──▶ one write to the page cache, before anything else happens       kill −9 safe
     keep_flushed ──▶ fdatasync once a second and at the end                         power: 1 s
 

@@ -1,4 +1,4 @@
-"""Judges a drill by its ledgers alone. Pure.
+"""Compares the numbered messages that were sent with those read back, for `ledger check`. Pure.
 
                         read back                   not read back
     acknowledged        fine                        lost

@@ -1,5 +1,7 @@
 """Defines the records in a ledger's file, of programs that wrote messages or read them back.
 
+`ledger check` and drills compare these files to prove that no acknowledged message was lost.
+
     WritingBegun ─ Attempt 1 ─ Attempt 2 ─ SendOutcome 2 ─ SendOutcome 1 ─ … ─ Ended
     Reading ─ FoundMessage ─ Damaged ─ QueueRead ─ FoundMessage ─ … ─ QueueRead ─ Ended
 

@@ -1,4 +1,4 @@
-"""Defines the demands on a judgement, and its report.
+"""Defines the limits and the report of `ledger check`, which looks for lost messages.
 
     Demands   limits beside the promises: messages that may be lost, the longest gap, …
     Report    counts, examples as text, gaps, and the verdict

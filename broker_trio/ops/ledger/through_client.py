@@ -1,4 +1,4 @@
-"""Sends and reads a ledger's messages by the client that applications use.
+"""Sends and reads the numbered messages of `ledger` and of drills, by the ordinary client.
 
     SEND_OK                                    ok
     stored, less durably than promised         unknown    FLUSH_DISK_TIMEOUT, SLAVE_NOT_AVAILABLE, …

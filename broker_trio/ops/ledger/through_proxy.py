@@ -1,4 +1,6 @@
-"""Sends a ledger's messages by gRPC through the proxies, in turns, as the official clients do.
+"""Sends the numbered messages of `ledger` and of drills by gRPC, through each proxy in turn.
+
+It calls the proxies as the official clients do.
 
     status 20000                                     ok         the proxy names no queue
     no proxy accepts a connection, status 4xxxx      fail

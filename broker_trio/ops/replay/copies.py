@@ -1,4 +1,4 @@
-"""Makes the copy of a stored message that a replay sends, and recognises it later. No I/O."""
+"""Copies a message from a backup for `topic replay`, and recognises the copy later. No I/O."""
 
 from hashlib import blake2b
 from typing import Final, NamedTuple

@@ -1,4 +1,4 @@
-"""Gives the groups of a replayed topic their offsets, which its deletion has removed.
+"""Gives groups their offsets back when `topic replay` refills a deleted topic from backups.
 
 Without an offset, a group would start at the queue's end and miss the replayed messages. So before
 anything is sent, each such group gets the queue's first offset. With `--resume-groups`, a stopped

@@ -1,5 +1,7 @@
 """Finds the groups that began to read a deleted topic after its last backup.
 
+`topic replay` refills such a topic from backups, which have no offsets of these groups.
+
 A broker records in its timeline which groups had offsets in a topic that it deletes. Without that
 record, any group that the backups do not show consuming may have been one.
 """

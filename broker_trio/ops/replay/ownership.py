@@ -1,4 +1,7 @@
-"""Checks that backups belong to the running cluster, not to another one of the same name."""
+"""Checks that backups belong to the running cluster, not to another one of the same name.
+
+`topic replay` checks this before it sends their messages to the cluster.
+"""
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import status_of

@@ -1,4 +1,4 @@
-"""Runs the steps of a replay, and reports what became of every message."""
+"""Runs `topic replay`: resends a topic's messages from backups, and accounts for each of them."""
 
 from functools import partial
 from typing import final

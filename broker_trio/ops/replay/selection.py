@@ -1,4 +1,7 @@
-"""Keeps the list of a replay's messages in a temporary file, so that memory does not limit it."""
+"""Lists the messages that `topic replay` is to send from backups.
+
+The list is in a temporary file, so that memory does not limit it.
+"""
 
 import sqlite3
 from collections.abc import Iterator

@@ -1,4 +1,6 @@
-"""Sends copies to the queues of one broker, in the order of each queue and of each lite topic.
+"""Sends messages from backups to one broker, for `topic replay`.
+
+They keep the order of each queue and of each lite topic.
 
 Queues are served side by side, but each has only one batch on its way. So whenever a replay ends,
 each queue has the first of its messages, and the next run can append the others.

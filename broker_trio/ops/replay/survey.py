@@ -1,4 +1,7 @@
-"""Finds the messages of a topic and a time range in one broker's backups."""
+"""Finds the messages of a topic and a time range in one broker's backups.
+
+This *survey* is the first step of `topic replay`, which then sends them to the running cluster.
+"""
 
 from dataclasses import dataclass
 from functools import partial

@@ -1,4 +1,4 @@
-"""Runs a broker on a restored store, where only the drill can use it."""
+"""Runs a private broker on a restored store, from which `backup drill` reads the backup back."""
 
 import json
 import secrets

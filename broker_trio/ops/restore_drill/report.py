@@ -1,4 +1,4 @@
-"""Holds the result of a restore drill, and writes it as text and as metrics."""
+"""Holds the result of `backup drill`, a trial restore, and writes it as text and as metrics."""
 
 from pathlib import Path
 from typing import Final

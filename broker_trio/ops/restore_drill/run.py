@@ -1,4 +1,4 @@
-"""Runs the steps of a restore drill for one broker, and measures them."""
+"""Runs `backup drill` for one broker: restores its backup, reads it back, and times the steps."""
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping

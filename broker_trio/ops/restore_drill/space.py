@@ -1,4 +1,4 @@
-"""Gives the drill a work directory, and keeps it from filling a disk that a broker may share."""
+"""Gives `backup drill` a directory to restore into, and keeps it from filling a broker's disk."""
 
 import shutil
 from collections.abc import Iterator

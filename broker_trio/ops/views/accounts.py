@@ -1,4 +1,7 @@
-"""Collects the servers' reports on accounts and TLS, and merges their would-be denials."""
+"""Collects the servers' reports on accounts and TLS, and merges their would-be denials.
+
+A *would-be denial* is a request that is refused once rights are enforced.
+"""
 
 from collections.abc import Mapping
 from typing import Any

@@ -1,4 +1,4 @@
-"""Defines how the files beside the commit log take part in a pass of the scrubber.
+"""Defines how the files beside the commit log take part in the regular search for damage.
 
 A check reads from the device, repairs what it finds, and reports that to `Findings.note`. It raises
 `OSError` if it has to leave damage, as on a full disk. It may be cancelled at any await.

@@ -1,6 +1,9 @@
 """Finds out which messages lay in a damaged part of the commit log, and plans their placeholders.
 
-It reads the files of the consume queues, so it also works before a store is open. Those may be
+A *placeholder* is a record that stands in for lost ones, so that all offsets stay. A *unit* is a
+message's entry in its consume queue.
+
+This module reads the consume queues as files, so it also works before a store is open. Those may be
 damaged too: bytes that no plausible unit accounts for become an unnamed placeholder.
 """
 

@@ -1,4 +1,7 @@
-"""Applies the dispatched records to the table, loads the names that they need, and commits.
+"""Keeps the index of lite topics in step with the commit log.
+
+A *name* is one lite topic. The *table* holds the recent names in memory, and the *file* all of
+them.
 
     dispatcher ──┬─▶ waiting events ──all their names in memory──▶ table ──every 5 s──▶ file
     scan of the log ┘       └── a name is missing: load it from the file

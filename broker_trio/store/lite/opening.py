@@ -1,4 +1,4 @@
-"""Finds the newest commit of the index that the commit log agrees with.
+"""Finds the newest commit of the index of lite topics that the commit log agrees with.
 
 Each commit has an anchor: a fingerprint of the last record that the index had applied.
 

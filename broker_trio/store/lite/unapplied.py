@@ -1,4 +1,4 @@
-"""Remembers what a master has appended and the index has not applied yet. No I/O.
+"""Remembers what a master has appended and the index of lite topics still lacks. No I/O.
 
 The index applies a record only once it is confirmed, but two things cannot wait for that. A message
 takes its lite offset when it is appended. And a lite topic must be hidden as soon as its expiry is

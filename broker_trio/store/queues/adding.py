@@ -1,4 +1,4 @@
-"""Adds the units of records that continue their consume queues, as nearly all records do."""
+"""Adds the entries (*units*) of records that continue their consume queues, as nearly all do."""
 
 from typing import Final, Protocol, TypeVar
 

@@ -1,4 +1,4 @@
-"""Stores the units of one consume queue in segment files of equal length.
+"""Stores the 20-byte entries (*units*) of one consume queue in segment files of equal length.
 
     consumequeue/<topic>/<queue id>/00000000000000000000   …/00000000000006000000
                                     the first segment      the last segment

@@ -1,5 +1,8 @@
 """Makes the consume queues durable: first their units, then the marks, then the deletions.
 
+*Units* are the entries of a queue, *marks* the saved ends of all queues, and *deletions* say which
+records belong to deleted topics.
+
 A flush writes once for each queue with new units, and fsyncs only the files that were written. The
 marks (marks.py) list all queues, so most flushes leave them out.
 """

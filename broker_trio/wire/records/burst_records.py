@@ -1,4 +1,4 @@
-"""Encodes the commit-log records of a burst in one pass."""
+"""Encodes the commit-log records of many sends that arrived together (a *burst*) in one pass."""
 
 from collections.abc import Sequence
 from itertools import accumulate

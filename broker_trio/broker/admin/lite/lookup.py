@@ -1,4 +1,4 @@
-"""Finds parents and their groups, and a group's progress in a lite topic.
+"""Finds the topics that hold lite topics (parents), their groups, and a group's progress.
 
 The index has a group's offset as of about a second ago. While the group is consuming a lite topic
 (the name is *in work*), the lease table has the newer offset.

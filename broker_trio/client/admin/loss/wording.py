@@ -1,4 +1,4 @@
-"""Puts a `Deletion` into the words that every command and playbook prints."""
+"""Describes which messages a change would delete, in the words of every command and playbook."""
 
 from typing import Final
 

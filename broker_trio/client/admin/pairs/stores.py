@@ -1,4 +1,4 @@
-"""Tells from a pair's view which replicas still have the stores that the pair counts on.
+"""Finds out from a pair's statuses which replicas still have the stores that it counts on.
 
 A replica with a replaced or unmounted disk has the same name and address as before, but another
 store id. The verdict, and the playbooks `status` and `rejoin`, all ask here.

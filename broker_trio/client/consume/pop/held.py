@@ -1,5 +1,7 @@
 """Holds the leases of one member, renews them, and knows how many more messages it wants.
 
+A *lease* hides a popped message from the group's other members until it expires or is settled.
+
 A member pops only as many messages as its tasks are waiting for, because a message buffered here is
 hidden from idle members. Long polls at several brokers can still bring too many, and the surplus is
 given back.

@@ -1,4 +1,4 @@
-"""Decides whether a master ships, or leaves that to its slave.
+"""Decides whether a master uploads backups to the bucket, or leaves that to its slave.
 
 The master steps in when the slave's backup is overdue. On a slow link it is overdue although the
 slave is at work, and a second upload of the same log would take half of a shared uplink. So the

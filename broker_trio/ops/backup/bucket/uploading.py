@@ -1,4 +1,4 @@
-"""Uploads incremental backups to a lineage, so that each costs only what is new.
+"""Uploads incremental backups to a pair's series of backups (its *lineage*) in the bucket.
 
     pieces of the log   [ a list ][ a list ][ named by the manifest ][ new ]
 

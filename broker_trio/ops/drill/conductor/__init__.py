@@ -1,5 +1,8 @@
 """Takes the steps of a drill, the same on a local cluster and on hosts.
 
+This code is the *conductor*. Beside it runs the *ledger*, which sends numbered messages to prove
+that none is lost. *Marks* are named, timestamped events in a file that both share.
+
                  ┌─ faults ─▶ local_cluster.py      signals to the processes of `up`
     sequence.py ─┤        or  playbook.py    requests to the playbook, which has root on the hosts
                  └─ marks.py ◀─▶ watchers.py, beside the ledger

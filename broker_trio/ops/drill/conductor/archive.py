@@ -1,4 +1,6 @@
-"""Packs the conductor as a zip application, which a playbook copies to the ledger's host.
+"""Packs the code that takes a drill's steps (the *conductor*) as a zip application.
+
+A playbook copies it to the host that sends the drill's messages.
 
 The hosts may run an older release than the controller. The archive takes the place of their package
 `broker_trio`, and uses only their Python, Trio and msgspec.

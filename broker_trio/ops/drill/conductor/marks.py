@@ -1,4 +1,8 @@
-"""Appends to and reads a drill's marks.jsonl, which several processes share."""
+"""Appends to and reads a drill's marks.jsonl, which several processes share.
+
+A *mark* is a named, timestamped event, such as `fault` or `healed`. The code that takes the drill's
+steps and the code that watches the cluster signal each other with marks.
+"""
 
 from pathlib import Path
 from typing import final

@@ -1,4 +1,7 @@
-"""Conducts a drill on the ledger's host, and has the playbook inject and undo its faults.
+"""Takes the steps of a drill on a fleet, and has the playbook inject and undo its faults.
+
+This process is the *conductor*. It runs on the same host as the *ledger*, which sends the drill's
+numbered messages.
 
     conductor ─▶ DIRECTORY/.request ─▶ playbooks/drills/tasks/serve.yml ─▶ fault.sh on the hosts
               ◀─ DIRECTORY/.reply   ◀─

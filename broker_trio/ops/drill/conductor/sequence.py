@@ -1,4 +1,6 @@
-"""Conducts a drill: steady state, armed revert, steps, healing.
+"""Takes the steps of a drill: waits for steady sends, injects the faults, and undoes them.
+
+To *heal* is to undo the faults. The *revert* is a timer that does so even if the drill is killed.
 
     steady? ─▶ arm the revert ─▶ T0 steps … heal ─▶ healthy? ─▶ quiet ─▶ disarm
        │ no: nothing is broken        │ any error: heal all the same, aborted

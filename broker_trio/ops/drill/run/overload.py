@@ -1,4 +1,4 @@
-"""Carries out the step `flood` of the drill `overload`, and marks what it observes.
+"""Floods the master with sends for the drill `overload`, and records these events (*marks*).
 
     overloaded, not_overloaded   whether the master reported for long enough that it was saturated
     disturbed                    the pair was not healthy, or a nameserver did not show its master

@@ -1,4 +1,4 @@
-"""Prepares the proxies for a drill's ledger. They do not accept the cluster identity."""
+"""Gives a drill a temporary account for its sends, since proxies refuse the cluster identity."""
 
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager

@@ -1,4 +1,6 @@
-"""Turns what the observer sees into the marks that a conductor waits for.
+"""Tells the code that takes a drill's steps what state the cluster has reached.
+
+It does so with these *marks*, which are named events in a shared file:
 
     ready, unsteady      sends have been steady; one has failed since
     beyond               a server is down that the drill does not break

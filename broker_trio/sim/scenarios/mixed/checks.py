@@ -1,11 +1,14 @@
-"""Compares a cluster without faults with the model.
+"""Checks a simulated cluster, once its faults have ended, against what each group must get.
 
-I46  every acknowledged message is stored, and is handled by each group or is its dead letter
-I47  no group stands still for longer than the documented time
-I48  what the product reports about a group agrees with the model
-I49  a lite group handles the messages of a lite topic in their order
-I53  a change that was confirmed holds
-I54  the replicas of a healthy pair agree
+The *model* (model.py) tracks that independently of the brokers. The numbers are invariants of
+docs/internals/promises-proved.md.
+
+    I46  every acknowledged message is stored, and is handled by each group or is its dead letter
+    I47  no group stands still for longer than the documented time
+    I48  what the product reports about a group agrees with the model
+    I49  a lite group handles the messages of a lite topic in their order
+    I53  a change that was confirmed holds
+    I54  the replicas of a healthy pair agree
 
 A wrong figure (I48) is only noted, so that the run goes on and delivery is judged to its end.
 """

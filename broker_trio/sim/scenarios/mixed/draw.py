@@ -1,4 +1,4 @@
-"""Draws a seed's plan: first which features are on, then random steps that use them.
+"""Draws the plan of the simulation `mixed` from a seed: its features, then random steps.
 
 Each kind of step that `draw_plan` inserts afterwards has its own random generator, so adding a kind
 does not change the steps that a seed had before.

@@ -1,4 +1,4 @@
-"""Runs a plan again and again, to find the few steps for which it fails."""
+"""Repeats a failed run of the simulation `mixed`, to find the few steps that make it fail."""
 
 from functools import partial
 from textwrap import indent

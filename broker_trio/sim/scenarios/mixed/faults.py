@@ -1,4 +1,4 @@
-"""Injects the faults of a mixed run. Each ends in the background, so that they can overlap."""
+"""Injects the faults of the simulation `mixed`. Each ends in the background, so they overlap."""
 
 import errno
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator

@@ -1,4 +1,7 @@
-"""Sends the messages of a mixed run in the background, and tells the model what was promised."""
+"""Sends the messages of the simulation `mixed` in the background.
+
+It reports each send to the *model*, which tracks the messages that each group must get.
+"""
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -1,5 +1,8 @@
 """Compares what the product reports about a group with the model (I48).
 
+The *model* is the simulation's own account of the messages that each group must get. A
+*disturbance* is a fault, or a change of members or offsets, after which messages may come again.
+
 A figure must be within the model's bounds. An estimate may miss them by as many messages as
 disturbances could affect, and without such messages no figure may be one. The range that
 the product gives for an estimate must overlap the model's.

@@ -1,4 +1,4 @@
-"""Takes the steps of a plan, and checks the cluster at the end.
+"""Runs the simulation `mixed`: takes a list of random steps, and checks the cluster at the end.
 
 steps ─▶ all is repaired ─▶ check ─▶ every stopped group starts again ─▶ check
 """

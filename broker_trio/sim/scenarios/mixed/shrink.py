@@ -1,4 +1,4 @@
-"""Shrinks a plan that fails to a short one that fails in the same way."""
+"""Shrinks the steps of a failed simulation (its *plan*) to a few that fail in the same way."""
 
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -1,4 +1,4 @@
-"""Defines the steps of a mixed run, each of which reads as a sentence.
+"""Defines the random steps of the simulation `mixed`, each of which reads as a sentence.
 
 Every step may be taken in every state, and does nothing where it makes no sense. So any part of a
 list of steps is a list of steps too, which shrinking relies on.

@@ -1,4 +1,4 @@
-"""Decides whether a unit is right. No I/O: it yields the reads that it needs.
+"""Checks an entry (*unit*) of a consume queue against the log. It yields the reads it needs.
 
 So the same steps run from memory, with reads that wait, and with reads that block. They read the
 log without its checksums, because damage would not make a unit and a record agree by chance.

@@ -1,4 +1,4 @@
-"""Rebuilds the units around a wrong one from the commit log. No I/O, like `checking.py`.
+"""Rebuilds a consume queue's entries (*units*) around a wrong one from the commit log. No I/O.
 
     queue   … right │ ?  ?  wrong  ? │ right …      at most one file at a time
     log         └──────── scanned ───────┘

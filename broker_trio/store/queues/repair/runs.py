@@ -1,4 +1,4 @@
-"""Collects the units that records should have, and compares them with stored ones. No I/O."""
+"""Derives consume-queue entries (*units*) from records, and compares the stored ones. No I/O."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
