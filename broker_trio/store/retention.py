@@ -440,7 +440,7 @@ class Retention:
         """How much must be deleted to reach the goal of the policy; 0 if none can be reached."""
         policy = self._user.choose_space_policy()
         is_recent = self._clock.monotonic() - self._had_space_at < WAITING_S
-        if policy is SpacePolicy.LEAVING or (policy is SpacePolicy.WAITING and is_recent):
+        if policy is SpacePolicy.WAITING and is_recent:
             return 0
         total = self._gauge.usage.total
         lowest_ratio = self._gauge.lowest_ratio

@@ -53,7 +53,6 @@ class NameNotLoaded(Exception):
     """A send must wait until its lite topic is loaded from the index. Nothing has changed."""
 
     def __init__(self, key: LiteKey) -> None:
-        super().__init__(key)
         self.key = key
 
 
