@@ -25,6 +25,7 @@ pytest.register_assert_rewrite(
     "tests.sim.failover.relayed_pair",
     "tests.sim.groups.balances",
     "tests.unit.broker.produce.bursts",
+    "tests.unit.broker.produce.ways",
     "tests.unit.broker.transactions.shop",
     "tests.unit.cli.up.real_up",
     "tests.unit.client.admin.pairs.carrying_out",

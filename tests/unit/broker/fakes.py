@@ -161,13 +161,13 @@ class Broker:
         host = encode_host("10.0.0.1:10911")
         self.store = Store(disk, clock, random.Random(2), config.store, host)
 
-    async def start(self, nursery: trio.Nursery, *services: str) -> None:
+    async def start(self, nursery: trio.Nursery, *services: str, access=None) -> None:
         """Recover, load the tables, run the named services beside."""
         self.nursery = nursery
         await nursery.start(self.store.run)
         self.parts = BrokerParts(
             self.clock, self.disk, random.Random(3), self.config, "10.0.0.1:10911", self.store,
-            NoNetwork(), tls_expiries=dict, access=None,
+            NoNetwork(), tls_expiries=dict, access=access,
         )  # fmt: skip
         self.parts.load(self.config)
         for name in services:
@@ -256,14 +256,14 @@ class Producer:
 
 
 @asynccontextmanager
-async def running(*services: str, disk: SimDisk | None = None, store=None, **config):
+async def running(*services: str, disk: SimDisk | None = None, store=None, access=None, **config):
     """A started broker with store settings of a hundredth of the usual size."""
     clock = SimClock()
     disk = disk or SimDisk(random.Random(1), clock=clock)
     settings = BrokerConfig(store=store or SMALL, **config)
     broker = Broker(disk, clock, settings)
     async with trio.open_nursery() as nursery:
-        await broker.start(nursery, *services)
+        await broker.start(nursery, *services, access=access)
         yield broker
         nursery.cancel_scope.cancel()
     disk.crash(power=False)  # the process has exited: its lock goes, its files stay

@@ -72,6 +72,7 @@ def compare(reads: Sequence[bytes], queues: int = 4) -> Fed:
         return together, await feed(reads, bursts=False, queues=queues)
 
     together, alone = trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
+    assert alone.bursts == 0
     assert together.log == alone.log
     assert together.responses == alone.responses
     assert together.error == alone.error

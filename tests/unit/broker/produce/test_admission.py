@@ -1,21 +1,27 @@
 """No message gets into the commit log past `Admission.admit`."""
 
 import ast
+from collections import Counter
 from pathlib import Path
 
 import pytest
 import trio
 import trio.testing
+from msgspec.structs import replace
 
 import broker_trio.broker
+from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.counters import TopicStats
-from broker_trio.broker.produce.admission import Admission, SendTarget
+from broker_trio.broker.produce.admission import SMALL_BYTES, Admission, SendTarget
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
+from broker_trio.model.names import CANARY_TOPIC
 from broker_trio.model.topic import TopicConfig
+from broker_trio.store.user import UnreadBy
 from broker_trio.wire.records.batch import BatchItem, encode_batch
-from tests.unit.broker.fakes import Broker, Producer, running, send_fields
-from tests.unit.broker.produce.bursts import frame, learnt
+from tests.unit.access.lone_server import SHOP, LoneServer
+from tests.unit.broker.fakes import SMALL, Broker, running, send_fields
+from tests.unit.broker.produce.ways import Way, message
 
 BROKER = Path(broker_trio.broker.__file__).parent
 ADMISSION = "produce/admission.py"
@@ -87,10 +93,8 @@ class Ways:
 
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
-        self.producer = Producer(broker)
         self.stored = broker.put()
         broker.put(level=1, body=b"due")
-        self.producer.send(learnt())
 
     async def take(self) -> dict[str, int]:
         """The code of each response, by the way."""
@@ -112,16 +116,14 @@ class Ways:
         }
         return {way: response.code for way, response in responses.items()}
 
-    def burst(self) -> None:
-        """Twenty sends in one read."""
-        self.producer.send(b"".join(frame(100 + number) for number in range(20)))
-
 
 async def test_a_limit_in_admit_is_felt_by_every_way_in(
-    autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
+    autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch, way: Way
 ) -> None:
     """Nothing is stored while it refuses; then all of it is, the delayed message included."""
     async with running("schedule") as broker:
+        way.connect(broker)
+        assert way.send(message(), 20) == 20
         ways, log = Ways(broker), broker.store.log
 
         def refuse(*_args: object, **_kwargs: object) -> None:
@@ -131,7 +133,7 @@ async def test_a_limit_in_admit_is_felt_by_every_way_in(
             patch.setattr(Admission, "admit", refuse)
             end = log.max_offset
             assert set((await ways.take()).values()) == {ResponseCode.SYSTEM_BUSY}
-            ways.burst()
+            assert way.send(message(), 20) == 0
             await trio.sleep(5)
             assert log.max_offset == end
             assert broker.parts.schedule.refused
@@ -141,10 +143,15 @@ async def test_a_limit_in_admit_is_felt_by_every_way_in(
 
 
 async def test_a_burst_is_admitted_once(
-    autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch, broker: Broker
+    autojump_clock: trio.testing.MockClock,
+    monkeypatch: pytest.MonkeyPatch,
+    way: Way,
+    broker: Broker,
 ) -> None:
     """For all of its messages."""
-    ways, counts = Ways(broker), []
+    way.connect(broker)
+    way.send(message())
+    counts = []
     admit = Admission.admit
 
     def counted(self, target, count, **how):
@@ -152,8 +159,8 @@ async def test_a_burst_is_admitted_once(
         return admit(self, target, count, **how)
 
     monkeypatch.setattr(Admission, "admit", counted)
-    ways.burst()
-    assert counts == [20]
+    assert way.send(message(), 20) == 20
+    assert counts == ([20] if way.is_burst else [1] * 20)
 
 
 async def test_acknowledged_messages_bypass_limits_and_permissions(
@@ -172,3 +179,100 @@ async def test_acknowledged_messages_bypass_limits_and_permissions(
     with pytest.raises(Refused, match="brokerPermission"):
         admission.admit(ordered, 1, limit)
     admission.admit(None, 1, limit + 1)
+
+
+def count_refusals(broker):
+    return +Counter(broker.parts.stats.refused) + Counter(broker.store.stats.refused)
+
+
+async def test_body_may_have_exactly_the_largest_size(autojump_clock, way):
+    store = replace(SMALL, message_size_max=1_000, unflushed_bytes_max=5_000)
+    async with running(store=store) as broker:
+        way.connect(broker)
+        assert way.send(message(body=bytes(1_000)), 2) == 2
+        for size in (1_001, 3_000):
+            response = await way.refuse(message(body=bytes(size)))
+            assert response.code == ResponseCode.MESSAGE_ILLEGAL
+        way.producer.send(message() + message(body=bytes(1_001)))
+        assert len(broker.messages()) == 3
+        assert count_refusals(broker) == {"too_large": 3}
+
+
+async def test_read_only_broker_refuses_only_ordered_topics(autojump_clock, way, broker):
+    way.connect(broker)
+    broker.parts.topics.put(TopicConfig("ordered", 1, 1, order=True))
+    assert way.send(message("ordered")) == 1
+    assert broker.parts.admission.describe_refusal() == ""
+    broker.parts.settings.broker_permission = 4
+    assert (await way.refuse(message("ordered"))).code == ResponseCode.NO_PERMISSION
+    assert way.send(message()) == 1
+    assert "brokerPermission" in broker.parts.admission.describe_refusal()
+    assert count_refusals(broker) == {"read_only": 1}
+    with pytest.raises(Refused):
+        broker.parts.admission.check_permission()
+    assert count_refusals(broker) == {"read_only": 2}
+
+
+async def test_disk_that_is_full_of_unread_messages_takes_only_retries(autojump_clock, way, broker):
+    way.connect(broker)
+    broker.store.retention.kept_for = UnreadBy("slow", "T")
+    assert "group [slow]" in (await way.refuse(message())).remark
+    assert "group [slow]" in broker.parts.admission.describe_refusal()
+    assert way.send(message("%RETRY%slow"), is_usual=False) == 1
+    assert count_refusals(broker) == {"disk_full": 1}
+
+
+async def test_full_disk_stores_nothing_and_creates_no_topic(autojump_clock, way, broker):
+    way.connect(broker)
+    broker.store.log.refuse("disk_used", Refused(ResponseCode.SERVICE_NOT_AVAILABLE, "full"))
+    for topic in ("T", "new"):
+        assert (await way.refuse(message(topic))).remark == "full"
+    assert broker.parts.topics.get("new") is None
+    assert broker.parts.admission.describe_refusal() == "full"
+    assert count_refusals(broker) == {"disk_full": 2}
+
+
+async def test_replica_without_a_role_stores_nothing(autojump_clock, way):
+    async with running(classic=replace(BrokerConfig().classic, follow="10.0.0.2:10911")) as broker:
+        way.connect(broker)
+        assert (await way.refuse(message())).code == ResponseCode.SERVICE_NOT_AVAILABLE
+
+
+async def test_sends_of_one_read_stop_at_the_limit_of_unflushed_bytes(autojump_clock, way):
+    async with running(store=replace(SMALL, unflushed_bytes_max=4_000)) as broker:
+        way.connect(broker)
+        assert way.send(message()) == 1
+        assert way.send(message(body=bytes(1_000)), 6) == 3
+        assert count_refusals(broker) == {"busy": 3}
+
+
+async def test_send_needs_the_right_to_its_topic(autojump_clock, way):
+    server = LoneServer(SHOP)
+    async with running(access=server.access) as broker:
+        way.connect(broker)
+        broker.parts.topics.put(TopicConfig("closed", 1, 1))
+        assert way.send(message(sender=SHOP), 3) == 3
+        for refused in (message("closed", sender=SHOP), message()):
+            assert (await way.refuse(refused)).code == ResponseCode.NO_PERMISSION
+        assert server.audit.results == {"ok": 3, "anonymous": 0, "gap": 0, "refused": 2}
+
+
+async def test_stored_sends_are_counted_by_size_and_without_the_canary(autojump_clock, way, broker):
+    way.connect(broker)
+    broker.parts.topics.put(TopicConfig(CANARY_TOPIC, 1, 1))
+    way.send(message())
+    fitting = SMALL_BYTES - broker.store.log.max_offset + 1
+    way.producer.send(message(body=bytes(fitting)) + message(body=bytes(fitting + 1)))
+    assert way.producer.batches == ([1, 2] if way.is_burst else [])
+    size = broker.store.log.max_offset
+    assert way.send(message(CANARY_TOPIC)) == 1
+    topic, totals = broker.parts.stats.topic("T"), broker.parts.stats.totals
+    assert (topic.puts, topic.put_bytes) == (totals.puts, totals.put_bytes) == (3, size)
+    assert topic.sizes()[:2] == [2, 1]
+    assert broker.parts.stats.receipts.memory == 4
+
+
+async def test_disk_counts_as_hanging_once_clients_give_up(autojump_clock, broker, monkeypatch):
+    for running_s, hangs in ((2.9, False), (3.0, True)):
+        monkeypatch.setattr(type(broker.store), "flush_running_s", running_s)
+        assert ("hangs" in broker.parts.admission.describe_refusal()) == hangs

@@ -173,13 +173,16 @@ async def test_a_burst_counts_each_size_in_its_own_bucket(autojump_clock) -> Non
         assert (producer.bursts(), broker.parts.stats.topic("T").sizes()[:3]) == (2, [21, 2, 1])
 
 
-async def test_a_lower_limit_of_frames_holds_for_bursts_too(autojump_clock) -> None:
+async def test_a_lower_limit_of_frames_holds_for_bursts_too(autojump_clock, way) -> None:
     limits = RemotingLimits(frame_bytes_max=2_000)
     async with running(remoting=limits) as broker:
-        producer = Producer(broker)
-        producer.send(learnt())
-        producer.send(frame(1, body=bytes(2_000)) * 2)
-        assert (producer.bursts(), producer.stats.protocol_errors) == (1, {"too_large": 1})
+        way.connect(broker)
+        assert way.send(frame(0), 20) == 20
+        way.producer.send(frame(1, body=bytes(2_000)) * 2)
+        assert (len(broker.messages()), way.producer.stats.protocol_errors) == (
+            20,
+            {"too_large": 1},
+        )
 
 
 PLAIN = "UNIQ_KEY\x01{}\x02WAIT\x01true\x02"
@@ -210,7 +213,7 @@ async def test_a_batch_as_its_items_alone(
 
 def test_a_key_too_long_for_a_record_is_refused() -> None:
     fed = compare([frame(0), b"".join(frame(n, key="A" * 33_000) for n in range(8))])
-    assert fed.responses.count(b"limit 32767") == 8
+    assert (fed.responses.count(b"limit 32767"), fed.bursts) == (8, 1)
 
 
 def test_a_key_that_another_property_contains_changes_only_itself() -> None:

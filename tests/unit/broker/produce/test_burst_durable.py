@@ -162,6 +162,7 @@ def compare(steps: Sequence[Step], *, pair: bool, flush: str) -> Observations:
         return together, await live(steps, pair=pair, flush=flush, bursts=False)
 
     together, alone = trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
+    assert alone.bursts == 0
     assert together.log == alone.log
     for step, one, other in zip(
         [step for step in steps for _ in range(2)], together.steps, alone.steps, strict=True

@@ -95,29 +95,37 @@ async def test_garbage_behind_gathered_half_messages_still_ends_the_connection(a
         assert (len(broker.messages(HALVES)), len(broker.messages("T"))) == (22, 1)
 
 
-async def test_burst_does_not_pass_the_limit_of_undecided_transactions(autojump_clock):
+def check_way(way, count):
+    """Of `count` sends, only the first twenty are within a limit together."""
+    assert (way.offered, way.producer.batches) == ((count, [20]) if way.is_burst else (0, []))
+
+
+async def test_sends_do_not_pass_the_limit_of_undecided_transactions(autojump_clock, way):
     async with running(
         "transactions", transactions=TransactionsSection(undecided_max=25)
     ) as broker:
-        producer = Producer(broker)
-        producer.send(halves(range(20)))
-        producer.send(halves(range(20, 30)))
-        assert codes_of(producer) == [0] * 25 + [ResponseCode.SYSTEM_BUSY] * 5
+        way.connect(broker)
+        way.producer.send(halves(range(20)))
+        way.producer.send(halves(range(20, 30)))
+        assert codes_of(way.producer) == [0] * 25 + [ResponseCode.SYSTEM_BUSY] * 5
+        check_way(way, 30)
 
 
-async def test_burst_does_not_pass_the_limit_of_repeated_half_messages(autojump_clock):
+async def test_sends_do_not_pass_the_limit_of_repeated_half_messages(autojump_clock, way):
     async with running("transactions") as broker:
-        producer = Producer(broker)
-        producer.send(halves(range(20)))
-        producer.send(halves([99] * (REPEATS_MAX + 2)))
-        assert codes_of(producer)[20:] == [0] * REPEATS_MAX + [ResponseCode.MESSAGE_ILLEGAL] * 2
+        way.connect(broker)
+        way.producer.send(halves(range(20)))
+        way.producer.send(halves([99] * (REPEATS_MAX + 2)))
+        assert codes_of(way.producer)[20:] == [0] * REPEATS_MAX + [ResponseCode.MESSAGE_ILLEGAL] * 2
+        check_way(way, 22 + REPEATS_MAX)
 
 
-async def test_burst_that_would_pass_the_limit_of_timers_is_handled_singly(autojump_clock):
+async def test_sends_do_not_pass_the_limit_of_timers(autojump_clock, way):
     async with running(timers=TimersSection(pending_max=25)) as broker:
-        producer = Producer(broker)
-        producer.send(timers(range(20)))
+        way.connect(broker)
+        way.producer.send(timers(range(20)))
         broker.parts.timers.tracker.pending.count = 25
-        producer.send(timers(range(20, 30)))
-        assert codes_of(producer) == [0] * 20 + [ResponseCode.SYSTEM_ERROR] * 10
+        way.producer.send(timers(range(20, 30)))
+        assert codes_of(way.producer) == [0] * 20 + [ResponseCode.SYSTEM_ERROR] * 10
         assert len(broker.messages(TIMER_TOPIC)) == 20
+        check_way(way, 30)

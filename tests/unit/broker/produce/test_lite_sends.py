@@ -3,6 +3,7 @@
 import errno
 import random
 from contextlib import asynccontextmanager
+from unittest.mock import AsyncMock, Mock
 
 import msgspec
 import pytest
@@ -10,12 +11,14 @@ import trio
 
 from broker_trio.broker.config import QuotasSection, TopicsSection
 from broker_trio.broker.metrics.lite_samples import lite_index_samples
+from broker_trio.broker.pair.acks import MustForward
 from broker_trio.broker.produce import lite_sends
 from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.errors import Refused
 from broker_trio.model.lite import lite_position
 from broker_trio.model.names import LITE_EVENTS_TOPIC
 from broker_trio.model.topic import TopicConfig
-from broker_trio.remoting.dispatch import Request, Response
+from broker_trio.remoting.dispatch import PARKED, Request, Response
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store.lite.file import LITE_INDEX_PATH
 from broker_trio.store.lite.records import CursorChange
@@ -25,6 +28,7 @@ from broker_trio.wire.records.properties import format_properties
 from tests.sim.store.lite_workload import move_cursors, read_all
 from tests.unit.broker.fakes import SMALL, FakeSession, Producer, running, send_fields
 from tests.unit.broker.produce.bursts import frame
+from tests.unit.broker.produce.ways import KEY, message
 
 FORGED = {"INNER_MULTI_DISPATCH": "%LMQ%$chats$victim", "INNER_MULTI_QUEUE_OFFSET": "7"}
 
@@ -173,19 +177,56 @@ async def test_retries_and_dead_letters_keep_the_name_and_do_not_enter_the_lite_
         assert (broker.store.lite.count, broker.store.lite.totals("chats").stored) == (1, 1)
 
 
-async def test_quota_counts_sends_that_have_waited_for_their_name(autojump_clock):
+async def test_quota_counts_sends_that_have_waited_for_their_name(autojump_clock, way):
     async with lite_broker(quotas=QuotasSection(topic_messages_per_s={"chats": 10})) as broker:
-        responses = []
+        way.connect(broker)
         for number in range(30):
-            start_send(broker, responses, f"n{number}")
-        await trio.sleep(0.09)
-        assert [response.code for response in responses] == [0] * 10 + [2] * 20
+            assert way.send(message("chats", more=f"__LITE_TOPIC\x01n{number}\x02")) == 0
+        await trio.sleep(1)
+        assert [response.code for response in way.responses()] == [0] * 10 + [2] * 20
 
 
-async def test_limit_of_lite_topics_refuses_only_new_names(autojump_clock):
+async def test_limit_of_lite_topics_refuses_only_new_names(autojump_clock, way):
     async with lite_broker(store=msgspec.structs.replace(SMALL, lite_topics_max=1)) as broker:
-        codes = [(await send(broker, name)).code for name in "aba"]
-        assert codes == [0, ResponseCode.LMQ_QUOTA_EXCEEDED, 0]
+        way.connect(broker)
+        for name in "aba":
+            way.send(message("chats", more=f"__LITE_TOPIC\x01{name}\x02"), is_usual=False)
+            await trio.sleep(0.1)
+        assert [one.code for one in way.responses()] == [0, ResponseCode.LMQ_QUOTA_EXCEEDED, 0]
+
+
+async def test_bytes_of_waiting_sends_are_limited_and_given_back(autojump_clock, way, monkeypatch):
+    name = "__LITE_TOPIC\x01a\x02"
+    monkeypatch.setattr(lite_sends, "WAITING_BYTES_MAX", 2 * (100 + len(KEY + name)))
+    async with lite_broker() as broker:
+        way.connect(broker)
+        queue, data = broker.parts.send.lite_queue, message("chats", bytes(100), more=name)
+        assert way.send(data, 4) == 0
+        assert (queue.waiting_count, queue.fill, queue.refused_full) == (3, 1.5, 1)
+        await trio.sleep(0.1)
+        assert (len(broker.messages("chats")), queue.fill) == (3, 0)
+        assert way.send(data, is_usual=False) == 1
+
+
+async def test_unreadable_index_refuses_all_waiting_sends(autojump_clock, way, monkeypatch):
+    async with lite_broker() as broker:
+        way.connect(broker)
+        failing = AsyncMock(side_effect=OSError(errno.EIO, "broken"))
+        monkeypatch.setattr(broker.store.lite, "load_keys", failing)
+        assert way.send(message("chats", more="__LITE_TOPIC\x01a\x02"), 2) == 0
+        await trio.sleep(0.1)
+        assert [one.code for one in way.responses()] == [ResponseCode.SYSTEM_BUSY] * 2
+
+
+async def test_waiting_send_is_forwarded_if_the_role_changes(autojump_clock, way):
+    async with lite_broker() as broker:
+        way.connect(broker)
+        assert way.send(message("chats", more="__LITE_TOPIC\x01a\x02")) == 0
+        role = broker.parts.role
+        role.check_write = Mock(side_effect=MustForward(Refused(ResponseCode.SYSTEM_BUSY, "")))
+        role.queue_for_forwarding = Mock(return_value=PARKED)
+        await trio.sleep(0.1)
+        assert (role.queue_for_forwarding.call_count, way.responses()) == (1, [])
 
 
 async def test_waiting_sends_are_limited_and_refused_if_the_index_does_not_open(
@@ -206,10 +247,10 @@ async def test_waiting_sends_are_limited_and_refused_if_the_index_does_not_open(
         assert (await send(broker, "a")).code == 0
 
 
-async def test_clients_cannot_send_events(autojump_clock):
+async def test_clients_cannot_send_events(autojump_clock, way):
     async with lite_broker() as broker:
-        response = await send(broker, "", topic=LITE_EVENTS_TOPIC)
-        assert response.code == ResponseCode.NO_PERMISSION
+        way.connect(broker)
+        assert (await way.refuse(message(LITE_EVENTS_TOPIC))).code == ResponseCode.NO_PERMISSION
 
 
 async def test_broker_without_a_parent_never_starts_the_index(autojump_clock):
@@ -279,3 +320,19 @@ async def test_deleted_parent_takes_its_lite_topics_along_also_after_a_rebuild(a
     async with lite_broker(disk=broker.disk) as broker:
         assert await read_all(broker.store, "a") == {0: b"new"}
         assert broker.store.lite.count == 1
+
+
+async def test_connection_with_too_many_waiting_requests_adds_no_send(autojump_clock):
+    async with lite_broker() as broker:
+        fields = send_fields(b="chats", i="__LITE_TOPIC\x01a\x02")
+        response = broker.ask(310, fields, b"x", session=FakeSession(parked_full=True))
+        assert response.code == ResponseCode.SYSTEM_BUSY
+        assert f"limits 20000, {64 << 20} and remoting.parked_max" in response.remark
+
+
+async def test_name_that_is_gone_again_after_its_load_refuses_the_send(autojump_clock, way):
+    async with lite_broker() as broker:
+        way.connect(broker)
+        broker.store.lite.find_nowait = Mock(side_effect=trio.WouldBlock)
+        response = await way.refuse(message("chats", more="__LITE_TOPIC\x01a\x02"))
+        assert response.code == ResponseCode.SYSTEM_BUSY
