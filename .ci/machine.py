@@ -23,7 +23,7 @@ PIN_VARIABLES: Final = dict.fromkeys(
 
 Both tools would split a plain path at its spaces.
 """
-DEPENDENCY_GROUPS: Final = ("dev", "lint", "docs", "browser", "ops", "recipes")
+DEPENDENCY_GROUPS: Final = ("dev", "lint", "docs", "browser", "ops", "recipes", "mutation")
 TOOLS: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "broker-trio-ci")
 RECENT_GO: Final = "go-nocgo=1.26"  # Debian 12's cannot build the benchmarks' load.
 SEAWEEDFS: Final = "seaweedfs=4.18"  # Its options change between releases.

@@ -1,0 +1,81 @@
+"""Names lists of modules whose mutation score is measured together, and their tests."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Scope:
+    modules: tuple[str, ...]
+    tests: tuple[str, ...]
+    """Patterns of test files."""
+
+
+def _modules(directory: str, names: str) -> tuple[str, ...]:
+    return tuple(f"broker_trio/{directory}/{name}.py" for name in names.split())
+
+
+def _tests(directory: str, names: str) -> tuple[str, ...]:
+    return tuple(f"tests/{directory}/test_{name}.py" for name in names.split())
+
+
+ADMIT = (
+    *_modules("broker/produce", "admission burst congestion lite_sends quotas send"),
+    *_modules("store", "space"),
+)
+CONFIRM = (
+    *_modules("broker", "confirming role"),
+    *_modules("broker/pair", "acks confirmed markers"),
+    *_modules("broker/produce", "receipts"),
+    *_modules("store/log", "flush"),
+)
+DELETE = (
+    *_modules("broker/admin/retention", "following freeing keeps losses settings"),
+    *_modules("client/admin", "guard loss/space"),
+    *_modules("store", "aging_clock retention lite/sweep queues/deletions"),
+)
+BACK_UP = (
+    *_modules("broker/tables", "backup_ends"),
+    *_modules("ops/backup", "copying live_store"),
+    *_modules("ops/backup/bucket", "lineages shipping turns uploading"),
+    *_modules("ops/backup/directory", "origins schedule source writing"),
+)
+CHECK_RIGHTS = (
+    *_modules("access", "event_requests gate judge table user_requests"),
+    *_modules("console", "sessions"),
+    *_modules("model/access", "policy"),
+    *_modules("proxy/calls", "access"),
+    *_modules("wire/access", "rights signing"),
+)
+GUARD_TESTS = (
+    *_tests("unit/access", "*"),
+    *_tests("unit/broker", "*"),
+    *_tests("unit/broker/admin", "live_settings"),
+    *_tests("unit/broker/admin/retention", "*"),
+    *_tests("unit/broker/pair", "acks confirmed deleted_topics figures markers replicas"),
+    *_tests("unit/broker/pair/stream", "*"),
+    *_tests("unit/broker/produce", "*"),
+    *_tests("unit/broker/tables", "backup_ends catalogue"),
+    *_tests("unit/broker/timers", "sends"),
+    *_tests("unit/broker/transactions", "*"),
+    *_tests("unit/cli", "deletion_plans"),
+    *_tests("unit/cli/topic", "topic_retention"),
+    *_tests("unit/client/admin", "guard*"),
+    *_tests("unit/client/admin/loss", "*"),
+    *_tests("unit/console", "rights security sessions"),
+    *_tests("unit/model/access", "*"),
+    *_tests("unit/ops/backup/**", "*"),
+    *_tests("unit/proxy/calls", "access*"),
+    *_tests("unit/store", "aging_clock replica retention* space* store"),
+    *_tests("unit/store/lite", "*"),
+    *_tests("unit/store/log", "flush*"),
+    *_tests("unit/store/queues", "deletions queues"),
+    *_tests("unit/timeline", "events"),
+    *_tests("unit/wire/access", "*"),
+    *_tests("sim/access", "forwarding_rights"),
+    *_tests("sim/backup", "*"),
+    *_tests("sim/load", "congestion"),
+    *_tests("sim/pair", "confirmed_changes"),
+    *_tests("sim/replication", "replication replication_cases"),
+    *_tests("sim/retention", "*"),
+)
+SCOPES = {"guards": Scope(ADMIT + CONFIRM + DELETE + BACK_UP + CHECK_RIGHTS, GUARD_TESTS)}
