@@ -26,10 +26,10 @@ def test_limited_number_of_decisions_about_short_names_is_remembered(monkeypatch
     rights = server.gate.judge
     server.table.put(ROOT, 1)
     assert rights.active("shop") is rights.active("shop")
-    for length in (295, 295, 294, 294, 1, 2, 294):
+    for length in (295, 295, 294, 294, 1, 294, 2, 294):
         rights.lacking(SHOP, [to_send("T" * length)], "h")
         counts.append(deciding.call_count)
-    assert counts == [1, 2, 3, 3, 4, 5, 6]
+    assert counts == [1, 2, 3, 3, 4, 4, 5, 6]
 
 
 @pytest.mark.parametrize("count", [0, 1, 2])

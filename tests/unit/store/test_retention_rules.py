@@ -200,6 +200,7 @@ async def test_expired_segments_beyond_a_round_do_not_stop_producers():
 async def test_setting_decides_about_unread_segments_until_there_is_room(setting, count):
     rig = Rig(20, when_disk_full=setting)
     assert await rig.sweep(unread=0, other_files=1) == count
+    assert rig.logged("deleted" if count else "kept_unread")[0]["used"] == 0.6562
     assert (await rig.sweep(other_files=0), rig.retention.kept_for) == (0, None)
 
 
@@ -369,6 +370,7 @@ async def test_prediction_counts_only_what_stricter_settings_add():
         (hourly, early, 0),
         ({}, early, 2),
         (early, {}, 0),
+        ({"disk_used_ratio_delete": 0.6}, {"disk_used_ratio_delete": 0.5}, 0),
         ({}, low | hourly, 6),
         (low, {}, 0),
         (keeping, low, 4),
@@ -410,7 +412,7 @@ async def test_early_deletion_no_longer_counts_once_a_later_segment_has_expired(
     await rig.sweep()
     rig.clock.skip(72 * HOUR_MS)
     await rig.sweep()
-    rig.retention.configure(replace(CONFIG, retention_hours=999))
+    rig.retention.configure(replace(CONFIG, retention_hours=10**6))
     assert not rig.retention.describe_disk().has_deleted
 
 
@@ -428,3 +430,7 @@ async def test_unread_segment_stays_if_the_older_one_vanishes_during_the_check()
 
     rig.unread, rig.ask_other_log = 1, ask_other_log
     assert (await rig.retention.sweep(), rig.deleted) == (0, 1)
+
+
+async def test_new_store_has_deleted_nothing_however_long_its_retention():
+    assert not Rig(1, retention_hours=10**6).retention.describe_disk().has_deleted

@@ -14,6 +14,11 @@ from broker_trio.wire.replication import TableMarker
 from tests.unit.broker.pair.master_role import MasterRole
 
 
+@pytest.fixture(autouse=True)
+def polls_that_add_up_exactly(monkeypatch):
+    monkeypatch.setattr("broker_trio.broker.pair.markers.POLL_S", 0.25)
+
+
 class Master:
     """`slave` is "silent", "absent", or "old" for a release without markers."""
 
@@ -59,7 +64,7 @@ async def test_change_that_no_slave_saves(autojump_clock, options, flag, outcome
     if flag:
         setattr(master.markers, flag, True)
     await trio.sleep(10)
-    assert await master.change() == (outcome, pytest.approx(seconds, abs=0.06))
+    assert await master.change() == (outcome, seconds)
     assert master.markers.saved_by_slave == 0
 
 
@@ -67,8 +72,8 @@ async def test_change_that_no_slave_saves(autojump_clock, options, flag, outcome
 async def test_only_the_first_change_waits_for_an_absent_slave(autojump_clock, slave, seconds):
     master = Master(slave)
     await trio.sleep(10)
-    assert await master.change() == ("one copy", pytest.approx(2, abs=0.06))
-    assert await master.change() == ("one copy", pytest.approx(seconds, abs=0.06))
+    assert await master.change() == ("one copy", 2)
+    assert await master.change() == ("one copy", seconds)
     assert master.markers.is_change_waiting()
 
 

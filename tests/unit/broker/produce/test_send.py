@@ -71,6 +71,7 @@ async def test_illegal_batch_or_empty_body_is_refused_and_no_burst(autojump_cloc
         (batch("T", "", HALF), "no transactions"),
         (batch("T"), "empty"),
         (batch("compacted", KEYS, ""), "KEYS"),
+        (batch("compacted", KEY + "WAIT\x01true\x02"), "KEYS"),
         (batch("inner", ""), "BatchCQ"),
         (batch("%RETRY%G", ""), "no batches"),
         (batch("%DLQ%".ljust(128, "g"), ""), "no batches"),
@@ -218,6 +219,7 @@ async def test_retry_is_stored_or_forwarded_after_its_lookups(autojump_clock, br
         role.check_write = Mock(side_effect=MustForward(Refused(INVALID, "")))
         role.queue_for_forwarding = lambda _request: PARKED
     assert (await later() is PARKED) == loses_role
+    assert broker.parts.send._born_hosts == {}, "its connection may have closed meanwhile"
     assert placement.look_up.await_count == (1 if loses_role else 2)
     assert (broker.store.log.written_offset > 0) != loses_role
 

@@ -69,3 +69,12 @@ def test_earlier_lineage_expires_completely_and_a_later_one_not_at_all(host, has
     assert expire_backups(host.bucket, replace(host.status.newest, lineage=0), 1) == 0
     expire_backups(host.bucket, host.status.newest, 1)
     assert (host.list_stored("000001"), host.restore()) == ([], host.log[20:30])
+
+
+def test_day_expires_at_midnight():
+    host = Host()
+    host.ship(10)
+    to_midnight_s = DAY_S - host.clock.wall_ms() // 1_000 % DAY_S
+    for after_s, expires in ((to_midnight_s + DAY_S - 0.001, False), (0.001, True)):
+        host.ship(10, after_s=after_s)
+        assert bool(expire_backups(host.bucket, host.status.newest, 1)) == expires

@@ -86,15 +86,15 @@ def test_nameservers_are_needed_only_for_the_first_backup():
 
 def test_failing_upkeep_is_reported_until_the_other_replica_ships():
     master, slave = make_pair()
-    slave.ship(10)
+    slave.ship(10, after_s=0)
     slave.objects.delete(slave.list_stored("log"))
     for _ in range(2):
         with pytest.raises(Failure, match="no copy"):
-            master.ship(10, begins=(10, 0))
+            master.ship(10, after_s=0, begins=(10, 0))
         for is_failing in (True, False):
-            master.ship(10, overdue_s=9)
+            master.ship(10, after_s=0, overdue_s=9)
             assert master.status.is_upkeep_failing == is_failing
-            slave.ship(10)
+            slave.ship(10, after_s=0)
 
 
 def test_site_deletes_nothing_once_another_has_claimed_its_backups():
