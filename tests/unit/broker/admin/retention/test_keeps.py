@@ -1,6 +1,7 @@
 """Each reason to keep the commit log names the first offset that it needs."""
 
 import pytest
+import trio
 from msgspec.structs import replace
 
 from broker_trio.broker.config import BrokerConfig
@@ -47,3 +48,17 @@ async def test_backup_keeps_its_end_on_a_slave_too_and_shows_its_age(autojump_cl
         broker.clock.step(step_ms)
         *_, keep = await broker.parts.keeps.list_all(is_master=False)
         assert (keep.offset, f" {minutes} min" in keep.text) == (5, True)
+
+
+async def test_other_tasks_run_after_each_queue(autojump_clock, broker):
+    broker.parts.topics.put(TopicConfig("T", 40, 40, attributes={"reserve.time": "2"}))
+    for queue_id in range(40):
+        broker.put("T", queue_id)
+    broker.disk.set_modified(broker.store.log.segments.all[0].path, 0)  # so no queue is searched
+    steps = 0
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(list_offsets, broker, "topic-retention")
+        while nursery.child_tasks and steps < 40:
+            await trio.lowlevel.checkpoint()
+            steps += 1
+    assert steps == 40
