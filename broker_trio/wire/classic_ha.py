@@ -108,5 +108,5 @@ class Reports:
             return None
         end: int = _REPORT.unpack_from(data, whole - REPORT_BYTES)[0]
         if end < 0:
-            raise RemoteProtocolError(f"a report of {end}: a log ends at 0 or behind it")
+            raise RemoteProtocolError(f"a report of {end}: an offset cannot be negative")
         return end
