@@ -140,3 +140,10 @@ def test_each_benchmark_has_one_place_in_the_manual():
     text = "".join(page.read_text() for page in pages.DIRECTORY.glob("*.md"))
     for marker in (pages.BEGIN, pages.END):
         assert sorted(re.findall(marker.format(r"(\S+)"), text)) == sorted(BENCHMARKS)
+
+
+@pytest.mark.parametrize("name", BENCHMARKS)
+def test_published_table_has_rows_and_no_cold_peer(name):
+    _, _, block, _ = pages.split_page(name)
+    assert "---|\n| " in block
+    assert "not settled" not in block

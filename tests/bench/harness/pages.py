@@ -16,8 +16,10 @@ class Table(NamedTuple):
 
 
 def format_cell(value: object) -> str:
+    if isinstance(value, float) and 0 < abs(value) < 9.95:
+        return f"{value:#.2g}"
     if isinstance(value, int | float):
-        return f"{value:,.0f}" if abs(value) >= 10 else f"{value:.2g}"
+        return f"{value:,.0f}"
     return "–" if value is None else str(value)
 
 
