@@ -36,6 +36,7 @@ EXPLANATIONS: Final = {
 MEANT: Final[dict[str, tuple[str, ...]]] = {
     "status": ("doctor", "cluster list", "pair status"),
     "health": ("doctor",),
+    "capacity": ("bench capacity",),
     "check": ("doctor",),
     "info": ("cluster list", "cluster info"),
     "list": ("topic list", "group list", "cluster list"),

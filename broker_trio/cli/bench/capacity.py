@@ -129,7 +129,11 @@ def capacity(
     proxy_names = None if no_proxies else read_list(",".join(proxies))
     plan = run(target, lambda cluster: make_plan(cluster, target, names, proxy_names, options))
     if rate and not plan.proxies:
-        raise Failure("--rate sizes proxies, but the nameservers list none", "broker-trio doctor")
+        raise Failure(
+            "--rate sizes proxies, but the nameservers list none. The proxy of `up` starts at its "
+            "first connection",
+            "start a proxy, or connect any client to the gRPC port of `up`; then run this again",
+        )
     if not confirmation.dry_run or (plan.other_clients and not confirmation.yes):
         click.echo(report.describe_plan(plan), err=True)
     if plan.other_clients:

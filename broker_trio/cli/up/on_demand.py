@@ -144,13 +144,14 @@ class UpProxy(OnDemand):
             self._plan.secure,
             self._plan.hosts.listen,
         )
-        has_http = port == self._port and ports.is_free(port + 2, host)
+        has_usual_ports = port == self._port and ports.is_free(port + 2, host)
+        http_port = port + 2 if has_usual_ports else 0
         return [
             f"name = {json.dumps(self.address)}",
             f"connect_via = {{ {advertised} = {local} }}",
             "",
             "[http]",
-            f"address = {json.dumps(f'{host}:{port + 2}' if has_http else '')}",
+            f"address = {json.dumps(f'{host}:{http_port}')}",
             "",
             *(secure.toml_lines() if secure else []),
         ]

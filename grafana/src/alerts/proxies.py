@@ -97,7 +97,7 @@ PROXIES = (
             "If the other workers are idle, a few connections bring most of the load. A connection stays with its worker, so spread that load over more client processes.",
             f"{DOCTOR} If one is down, the others have taken its clients.",
         ],
-        remedy=f"If all workers are busy, raise `workers` in `grpc_proxy_settings` up to the host's cores, or add a host to the group `proxies`. Then run `{PLAY}site`.",
+        remedy=f"If all workers are busy, add a host to the group `proxies`. If this host has idle cores, set `grpc_proxy_worker_per_core: true` instead, or raise `workers` in `grpc_proxy_settings` if you have set that. Then run `{PLAY}site`.",
         checked_at="9m",
         fires=[{CPU_1: "0+0.1x60", CPU_2: "0+14.7x60", CPU_3: "0+0.1x60"}],
         # Two workers use 80 % of a core each, and the third has a peak of three minutes.

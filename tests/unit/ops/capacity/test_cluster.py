@@ -55,6 +55,8 @@ class LocalCluster:
     def start_proxy(self):
         """`up` starts it at its first connection."""
         host, port = self.ready["proxies"][0]["address"].split(":")
+        refused = self.run(*WITH_PROXY, "--rate=5k", "--dry-run", code=1)
+        assert "starts at its first connection" in refused.stderr
         with socket.create_connection((host, int(port))):
             wait_for(
                 lambda: "then proxy" in self.run(*WITH_PROXY, "--dry-run", code=None).output,
@@ -106,7 +108,7 @@ def run_cluster(directory, *options, **variables):
 @pytest.fixture(scope="module")
 def started(tmp_path_factory):
     directory = tmp_path_factory.mktemp("capacity")
-    proxy = {"BROKER_TRIO_PROXY__HTTP__ADDRESS": "127.0.0.1:0", "BROKER_TRIO_PROXY__WORKERS": "2"}
+    proxy = {"BROKER_TRIO_PROXY__WORKERS": "2"}
     with run_cluster(directory, "--pairs=2", "--takeover=manual", **proxy) as made:
         made.start_proxy()
         yield made
