@@ -169,7 +169,7 @@ def test_a_killed_master_is_replaced_without_a_loss(pair: Fleet) -> None:
     """The drill fails if an acknowledged message is lost, or if two masters have written."""
     old = pair.master()
     report = drilled(pair, "kill_master", drill_pair_address=True)
-    assert f"through the pair's address {FLOATING}:" in report["output"]
+    assert f"through the pair's address {FLOATING}\n" in report["output"]
     assert pair.master() == other(old)
 
 
