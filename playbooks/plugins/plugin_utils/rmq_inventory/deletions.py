@@ -92,7 +92,7 @@ def list_deletion_choices(hostvars: HostVars, groups: Groups) -> Iterator[tuple[
         guard = option(hostvars[each["host"]], "broker_deletion_guard")
         text = (
             f"a full disk {FULL_DISK_EFFECTS[disk_full]} (broker_disk_full: {disk_full}); "
-            f"site.yml {GUARD_EFFECTS[guard]} (broker_deletion_guard: {guard})"
+            f"a run {GUARD_EFFECTS[guard]} (broker_deletion_guard: {guard})"
         )
         brokers.setdefault(text, set()).add(each["name"])
     for text, names in brokers.items():

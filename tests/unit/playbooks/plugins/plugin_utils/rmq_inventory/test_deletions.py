@@ -48,7 +48,7 @@ def test_summary_names_what_happens_to_unread_messages(variables, full_disk, sit
     for own in hostvars.values():
         own.update(variables)
     summary = "\n".join(f.deployment_summary(hostvars, groups, "0.11.0-0a"))
-    assert f"  unread      a full disk {full_disk}; site.yml {site} " in summary
+    assert f"  unread      a full disk {full_disk}; a run {site} " in summary
     assert f.is_deletion_guarded(hostvars, groups) is bool(variables)
 
 
