@@ -11,6 +11,7 @@ from typing import BinaryIO, Final
 from broker_trio.model.parse.sizes import size_text
 
 FILE_BYTES_MAX: Final = 4 << 20  # enough for settings, keys and certificates
+CHUNK_BYTES: Final = 1 << 20
 
 
 def read_limited(
@@ -21,16 +22,25 @@ def read_limited(
     `regular_only` refuses pipes and devices, for callers that must not wait for a writer.
     """
     if not isinstance(source, Path):
-        data = source.read(bytes_max + 1)
-        if len(data) > bytes_max:
-            raise _make_size_error(getattr(source, "name", "<stdin>"), bytes_max)
-        return data
+        return _read_stream(source, bytes_max)
     if source.stat().st_size > bytes_max:
         raise _make_size_error(str(source), bytes_max)
     if regular_only and not source.is_file():
         raise OSError(errno.EINVAL, "Not a regular file", str(source))
     with source.open("rb") as file:
-        return read_limited(file, bytes_max)
+        return _read_stream(file, bytes_max)
+
+
+def _read_stream(stream: BinaryIO, bytes_max: int) -> bytes:
+    """Read in chunks, because `read` allocates the size that it is asked for."""
+    data = bytearray()
+    while len(data) <= bytes_max:
+        wanted = min(CHUNK_BYTES, bytes_max + 1 - len(data))
+        chunk = stream.read(wanted)
+        data += chunk
+        if len(chunk) < wanted:
+            return bytes(data)
+    raise _make_size_error(getattr(stream, "name", "<stdin>"), bytes_max)
 
 
 def _make_size_error(name: str, bytes_max: int) -> OSError:

@@ -63,6 +63,12 @@ def test_a_manifest_is_neither_read_whole_nor_waited_for(huge):
         read_manifest(huge.parent)
 
 
+def test_a_limit_beyond_all_memory_is_not_allocated(tmp_path):
+    content = b"abc" * 1_000_000
+    (tmp_path / "file").write_bytes(content)
+    assert read_limited(tmp_path / "file", 1 << 60) == content
+
+
 def test_a_pipe_is_read_up_to_exactly_the_limit():
     def read_pipe(content):
         reading, writing = os.pipe()
