@@ -65,7 +65,7 @@ class Options:
     be stored twice. False: such a send raises `NoAnswer`.
     """
     fault_window_s: float = 1.0
-    """How long sends avoid a broker after its first failure. Doubles with each further failure."""
+    """How long sends avoid a failed broker. Doubles with each probe that takes longer to fail."""
     fault_window_max_s: float = 60.0
     """The longest time for which sends avoid a broker."""
     route_poll_s: float = 30.0
