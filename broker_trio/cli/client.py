@@ -26,9 +26,9 @@ from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import age_text, escape_controls, now_ms
 from broker_trio.ops.views.clients import (
-    consumers_tree,
-    info_tree,
-    member_tree,
+    consumers_to_json,
+    info_to_json,
+    member_to_json,
     members_of,
     online_of,
 )
@@ -76,7 +76,7 @@ def list_clients(*, encrypted: bool | None, options: WatchOptions) -> None:
         return
     watch = Watch(
         members_of,
-        lambda members: {"clients": [member_tree(member) for member in members]},
+        lambda members: {"clients": [member_to_json(member) for member in members]},
         members_table,
     )
     show(options, watch)
@@ -90,7 +90,7 @@ def producers(*, group: str | None, target: ClusterTarget, as_json: bool) -> Non
     members = run(target, lambda cluster: cluster.admin.connections.producers(group or ""))
     empty = f"no producer of {group} is online" if group else "no producer is online"
     print_result(
-        {"clients": [member_tree(member) for member in members]},
+        {"clients": [member_to_json(member) for member in members]},
         lambda: draw(members_table(members, empty=empty)),
         as_json=as_json,
     )
@@ -102,7 +102,7 @@ def producers(*, group: str | None, target: ClusterTarget, as_json: bool) -> Non
 def consumers(*, group: str, target: ClusterTarget, as_json: bool) -> None:
     """List the members of GROUP and what they subscribe to."""
     found = run(target, lambda cluster: online_of(cluster, group, target))
-    print_result(consumers_tree(found), lambda: print_group(found), as_json=as_json)
+    print_result(consumers_to_json(found), lambda: print_group(found), as_json=as_json)
 
 
 def print_group(found: "ConsumerGroup") -> None:
@@ -158,7 +158,7 @@ def info(
     wanted, found = run(target, work)
     if found is None:
         raise Failure(f"{wanted} has just disconnected")
-    print_result(info_tree(wanted, found), lambda: print_info(wanted, found), as_json=as_json)
+    print_result(info_to_json(wanted, found), lambda: print_info(wanted, found), as_json=as_json)
 
 
 def print_info(client_id: str, found: "RunningInfo") -> None:

@@ -38,7 +38,7 @@ from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, SafetyRefusal, sole_error
 from broker_trio.ops.text import escape_controls
-from broker_trio.ops.views.messages import message_tree
+from broker_trio.ops.views.messages import message_to_json
 from broker_trio.wire.records.properties import format_properties
 
 HOLD_MS: Final = 15_000
@@ -61,7 +61,7 @@ class Printing:
     def take(self, message: MessageExt) -> None:
         """Print one message. Raises `BodyUnreadable`, except as JSON, which includes the error."""
         if self.as_json:
-            print_json(message_tree(message))
+            print_json(message_to_json(message))
         elif sys.stdout.isatty():
             text = escape_controls(message.body.decode(errors="backslashreplace"))
             sys.stdout.buffer.write(text.encode() + b"\n")

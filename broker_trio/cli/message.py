@@ -29,11 +29,11 @@ from broker_trio.client.options import Options
 from broker_trio.model.message import MessageExt
 from broker_trio.model.parse.files import read_limited
 from broker_trio.ops.actions.resend import ResendRequest, apply_resend, plan_resend
-from broker_trio.ops.actions.send import receipt_text, receipt_tree, send_message
+from broker_trio.ops.actions.send import receipt_text, receipt_to_json, send_message
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import escape_controls, time_text
-from broker_trio.ops.views.messages import LATEST_MS, lite_tree, message_tree, preview
+from broker_trio.ops.views.messages import LATEST_MS, lite_to_json, message_to_json, preview
 from broker_trio.ops.views.tracking import VERDICTS, by_any_id, explain_absence, way_of
 
 WIDE: Final = 110  # columns of a terminal that has room for two ids and a body
@@ -49,15 +49,15 @@ def show_messages(messages: list[MessageExt], *, as_json: bool) -> None:
     """A line of JSON for each message, or a table of all."""
     if as_json:
         for each in messages:
-            print_json(message_tree(each))
+            print_json(message_to_json(each))
         return
     with_offset_ids = (width() or console().width) >= WIDE  # else: --json, or `message get`
-    lite_columns = ["lite_topic", "lite_offset"] if any(map(lite_tree, messages)) else []
+    lite_columns = ["lite_topic", "lite_offset"] if any(map(lite_to_json, messages)) else []
     rows = [
         (
             each.queue_id,
             each.queue_offset,
-            *(lite_tree(each).get(column) for column in lite_columns),
+            *(lite_to_json(each).get(column) for column in lite_columns),
             each.uniq_key or "",
             *([each.offset_message_id] if with_offset_ids else []),
             each.tags or "",
@@ -81,7 +81,7 @@ def show_messages(messages: list[MessageExt], *, as_json: bool) -> None:
 
 def print_message(found: MessageExt) -> None:
     """All fields of one message, a line each; its properties and its body last."""
-    tree = message_tree(found)
+    tree = message_to_json(found)
     properties = tree.pop("properties")
     body = {name: tree.pop(name) for name in ("body", "body_base64", "body_error") if name in tree}
     for name in ("born_ms", "stored_ms"):
@@ -109,7 +109,7 @@ def get(*, message_id: str, topic: str | None, target: ClusterTarget, as_json: b
     """
     found = run(target, lambda cluster: by_any_id(cluster, target, message_id, topic))
     for each in found:
-        print_result(message_tree(each), partial(print_message, each), as_json=as_json)
+        print_result(message_to_json(each), partial(print_message, each), as_json=as_json)
 
 
 @message.command()
@@ -313,7 +313,7 @@ def send(
         lite_topic=lite_topic,
     )
     receipt = run(target, lambda _cluster: sending(), changes=True)
-    print_result(receipt_tree(receipt), receipt_text(receipt), as_json=as_json)
+    print_result(receipt_to_json(receipt), receipt_text(receipt), as_json=as_json)
 
 
 @message.command()

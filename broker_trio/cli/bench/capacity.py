@@ -20,7 +20,7 @@ from broker_trio.ops.capacity.proxy_report import (
     ProxyCapacity,
     describe_proxy,
     evaluate_proxy,
-    proxy_tree,
+    proxy_to_json,
 )
 from broker_trio.ops.capacity.run import CapacityOptions, CapacityPlan, CapacityRun, make_plan
 from broker_trio.ops.capacity.steps import P99_MS_MAX, LoadStep
@@ -138,9 +138,9 @@ def capacity(
         click.echo(report.describe_plan(plan), err=True)
     if plan.other_clients:
         question = report.describe_other_clients(plan.other_clients)
-        confirmation.ask(question, {**report.plan_tree(plan), "question": question})
+        confirmation.ask(question, {**report.plan_to_json(plan), "question": question})
     if confirmation.dry_run:
-        confirmation.print_result(report.plan_tree(plan), None, report.describe_plan(plan))
+        confirmation.print_result(report.plan_to_json(plan), None, report.describe_plan(plan))
         return
     results = measure(plan, rate, plot_path, confirmation)
     # A proxy that could not be measured fails the command only with --proxy or --rate, because
@@ -175,11 +175,11 @@ def measure(
         *(line for proxy in proxies for line in describe_proxy(proxy, p99_ms_max)),
         report.describe_written([*results, *(proxy.search for proxy in proxies)]),
     ]
-    trees = [report.result_tree(result, p99_ms_max) for result in results]
+    trees = [report.result_to_json(result, p99_ms_max) for result in results]
     suggested = report.suggest_p99_ms(results, p99_ms_max)
-    tree = report.plan_tree(plan)
+    tree = report.plan_to_json(plan)
     tree |= {"pairs": trees, "summary": summary, "suggested_p99_ms": suggested}
-    tree["proxies"] = [proxy_tree(proxy, p99_ms_max) for proxy in proxies]
+    tree["proxies"] = [proxy_to_json(proxy, p99_ms_max) for proxy in proxies]
     # This line is not in the summary, because the playbook names its variable instead.
     hint = f"if your applications accept slower sends, measure again with --p99-ms {suggested}"
     confirmation.print_result(tree, None, *summary, *([hint] if suggested else []))

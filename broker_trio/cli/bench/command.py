@@ -31,7 +31,7 @@ from broker_trio.cli.bench.load import (
     stamped,
 )
 from broker_trio.cli.bench.meter import Meter
-from broker_trio.cli.bench.show import Part, latency, moving_text, part_tree, print_parts
+from broker_trio.cli.bench.show import Part, latency, moving_text, part_to_json, print_parts
 from broker_trio.cli.common.amounts import Amount, Size
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.ending import signals_heeded
@@ -356,7 +356,7 @@ def tell(
         begun = now - round(last.meter.seconds(last.meter.ended or 0.0) * 1_000)
         with hdr_path.open("w") as file:
             latency(last.meter, last.rows[-1][1]).write_log(file, begun, now)
-    trees = {part.name: part_tree(part) for part in parts}
+    trees = {part.name: part_to_json(part) for part in parts}
     body = next(iter(trees.values())) if len(trees) == 1 else trees
     print_result(
         {"bench": kind, "topic": topic, **options, **body},

@@ -53,7 +53,7 @@ def clock(seconds: float) -> str:
     return f"{whole // 60:02}:{whole % 60:02}"
 
 
-def part_tree(part: Part) -> dict[str, Any]:
+def part_to_json(part: Part) -> dict[str, Any]:
     """A measurement for `--json`. Latencies in ms; `hdr` is HDR's compressed form, in µs."""
     meter = part.meter
     ended = meter.ended or meter.measured_from

@@ -12,10 +12,10 @@ from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import one_line, time_text
 from broker_trio.ops.views.events import (
     TimelineRow,
-    build_timeline_tree,
     list_gaps,
     merge_timelines,
     read_timelines,
+    timeline_to_json,
 )
 from broker_trio.wire.events import EVENT_KINDS, RUN_KINDS, RecordRunRequestHeader
 
@@ -48,7 +48,7 @@ def events(*, since_ms: int, kinds: tuple[str, ...], target: ClusterTarget, as_j
     servers = run(target, lambda cluster: read_timelines(cluster, since_ms))
     rows = [row for row in merge_timelines(servers) if not kinds or row.event.kind in kinds]
     if as_json:
-        print_json({"since_ms": since_ms, **build_timeline_tree(rows, servers)})
+        print_json({"since_ms": since_ms, **timeline_to_json(rows, servers)})
         return
     for row in rows:
         _print_row(row)

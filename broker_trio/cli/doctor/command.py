@@ -22,7 +22,7 @@ from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.namesrv.config import check as check_nameserver
 from broker_trio.ops.connection.advice import next_command, no_nameserver
 from broker_trio.ops.connection.run import ClusterTarget, run
-from broker_trio.ops.doctor.checkup import check_cluster, findings_tree
+from broker_trio.ops.doctor.checkup import check_cluster, findings_to_json
 from broker_trio.ops.doctor.findings import Finding, FindingCounts, lines_of
 from broker_trio.ops.errors import Failure
 
@@ -70,7 +70,7 @@ def doctor(
         located = checkup.located
     verdict = FindingCounts.of(findings)
     if as_json:
-        print_json(findings_tree(findings))
+        print_json(findings_to_json(findings))
     else:
         lines = lines_of(findings, show_all=show_all, located=located)
         console().print(report(lines))

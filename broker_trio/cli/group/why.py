@@ -7,7 +7,7 @@ from broker_trio.cli.common.names import GroupName
 from broker_trio.cli.common.output import print_result
 from broker_trio.cli.common.times import Delay
 from broker_trio.ops.connection.run import ClusterTarget, run
-from broker_trio.ops.diagnosis.causes import Diagnosis, diagnosis_tree
+from broker_trio.ops.diagnosis.causes import Diagnosis, diagnosis_to_json
 from broker_trio.ops.diagnosis.diagnose import diagnose
 from broker_trio.ops.text import one_line
 from broker_trio.ops.views.balances import balance_text
@@ -36,7 +36,7 @@ def why(*, name: str, stuck_s: float, target: ClusterTarget, as_json: bool) -> N
     found = run(target, lambda cluster: diagnose(cluster, target, name, stuck_s=stuck_s))
     # `print_result` would escape the colour codes of a plain line, so this is echoed.
     coloured = "\n".join(lines_of(found))
-    print_result(diagnosis_tree(found), lambda: click.echo(coloured), as_json=as_json)
+    print_result(diagnosis_to_json(found), lambda: click.echo(coloured), as_json=as_json)
 
 
 def lines_of(found: Diagnosis) -> list[str]:

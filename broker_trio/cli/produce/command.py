@@ -39,7 +39,7 @@ from broker_trio.client.produce.message import DelayLevel, SendNames
 from broker_trio.model.errors import BrokerTrioError
 from broker_trio.model.lite import check_lite_topic
 from broker_trio.model.parse.quantities import Quantity
-from broker_trio.ops.actions.send import receipt_text, receipt_tree
+from broker_trio.ops.actions.send import receipt_text, receipt_to_json
 from broker_trio.ops.connection.advice import failure_of, nameserver_option, no_broker
 from broker_trio.ops.connection.run import ClusterTarget, client_of, run
 from broker_trio.ops.errors import Failure, NobodyReached, OutcomeUnknown
@@ -347,7 +347,7 @@ async def send_all(
 
 def print_receipt(receipt: "Receipt", *, as_json: bool) -> None:
     """One line a message."""
-    print_result(receipt_tree(receipt), receipt_text(receipt), as_json=as_json)
+    print_result(receipt_to_json(receipt), receipt_text(receipt), as_json=as_json)
 
 
 def print_sum(tally: SendTally, *, as_json: bool) -> None:

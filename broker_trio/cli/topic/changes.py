@@ -23,7 +23,7 @@ from broker_trio.model.settings.placement import read_retention
 from broker_trio.ops.actions.topics import PERMS, config_lines, create_topic
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.errors import Failure
-from broker_trio.ops.views.topics import config_tree
+from broker_trio.ops.views.topics import config_to_json
 
 queues_type = click.IntRange(1, 65_536)
 
@@ -164,7 +164,7 @@ def change(
             f"broker {broker} does not have topic {name}",
             next_command(f"broker-trio topic route {shlex.quote(name)}", confirmation.target),
         )
-    rows = [config_tree(broker_name, config) for broker_name, config in found.items()]
+    rows = [config_to_json(broker_name, config) for broker_name, config in found.items()]
     confirmation.print_result({"topic": name, "brokers": rows}, loss, *config_lines(name, rows))
 
 

@@ -33,9 +33,9 @@ from broker_trio.ops.views.topics import (
     perm_text,
     read_settings,
     retention_lines,
-    retention_tree,
-    route_tree,
-    state_tree,
+    retention_to_json,
+    route_to_json,
+    state_to_json,
 )
 
 if TYPE_CHECKING:
@@ -110,7 +110,7 @@ def describe(*, name: str, options: WatchOptions) -> None:
     """
     watch = Watch(
         lambda cluster: read_description(cluster, name),
-        lambda found: description_tree(name, found),
+        lambda found: description_to_json(name, found),
         lambda found, moved: state_table(name, found, moved),
         lambda found: queue_numbers(found.state),
     )
@@ -134,12 +134,12 @@ async def read_description(cluster: Cluster, name: str) -> TopicDescription:
         return TopicDescription(state, None)
 
 
-def description_tree(name: str, found: TopicDescription) -> dict[str, Any]:
+def description_to_json(name: str, found: TopicDescription) -> dict[str, Any]:
     settings = found.settings
     return {
-        **state_tree(name, found.state),
+        **state_to_json(name, found.state),
         "no_effect": None if settings is None else list_ignored(name, settings),
-        "retention": None if settings is None else retention_tree(settings),
+        "retention": None if settings is None else retention_to_json(settings),
     }
 
 
@@ -154,7 +154,9 @@ def state_table(name: str, found: TopicDescription, moved: Moved) -> RenderableT
     if found.settings is None:
         notes = ["its attributes were not checked"]
     else:
-        notes = retention_lines(retention_tree(found.settings)) + list_ignored(name, found.settings)
+        notes = retention_lines(retention_to_json(found.settings)) + list_ignored(
+            name, found.settings
+        )
     now = now_ms()
     rows: list[tuple[object, ...]] = [
         (
@@ -218,7 +220,9 @@ def route(*, name: str, target: ClusterTarget, as_json: bool) -> None:
         for queue in found.queue_datas
     ]
     columns = (Column("broker", "whole"), "read queues", "write queues", "perm", "addresses")
-    print_result(route_tree(name, found), lambda: print_table(name, columns, rows), as_json=as_json)
+    print_result(
+        route_to_json(name, found), lambda: print_table(name, columns, rows), as_json=as_json
+    )
 
 
 def addresses_text(addresses: dict[int, str], names: dict[str, str]) -> str:

@@ -23,8 +23,8 @@ from broker_trio.ops.text import age_text, now_ms, one_line
 from broker_trio.ops.views.lite import (
     LiteSearch,
     expiration_text,
-    page_tree,
-    parents_tree,
+    page_to_json,
+    parents_to_json,
     read_expiration_minimum,
     real_expiration_text,
     search_lite_topics,
@@ -91,7 +91,7 @@ def lite(
     if page.next_after is not None:
         lines.append(one_line(f"more: {next_page_command(wanted, page.next_after, target)}"))
     print_result(
-        page_tree(page), lambda: draw(lite_table(title_of(page), page)), *lines, as_json=as_json
+        page_to_json(page), lambda: draw(lite_table(title_of(page), page)), *lines, as_json=as_json
     )
 
 
@@ -118,7 +118,7 @@ def list_parents(target: ClusterTarget, *, as_json: bool) -> None:
         for parent in parents
     ]
     print_result(
-        parents_tree(parents, problems),
+        parents_to_json(parents, problems),
         lambda: print_table("", columns, rows, empty="no parent of lite topics yet"),
         *(one_line(f"no response from {name}: {why}") for name, why in problems.items()),
         as_json=as_json,

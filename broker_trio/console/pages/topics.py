@@ -16,9 +16,9 @@ from broker_trio.ops.views.overview import topic_rows
 from broker_trio.ops.views.topics import (
     read_settings,
     retention_lines,
-    retention_tree,
-    route_tree,
-    state_tree,
+    retention_to_json,
+    route_to_json,
+    state_to_json,
 )
 
 GROUPS_A_PAGE: Final = 20  # each takes a request
@@ -38,7 +38,7 @@ async def topic(visit: Visit) -> Response:
     name = visit.name
     state = await admin.topics.state(name)
     visit.missing |= state.problems
-    tree = state_tree(name, state)
+    tree = state_to_json(name, state)
     readers = readers_of(name, await visit.part("groups", admin.topics.groups_of(name)) or ())
     groups = visit.paged(readers, GROUPS_A_PAGE, "groups")
     lags = await ask_each({g: g for g in groups.rows}, lambda group: admin.offsets.lag(group, name))
@@ -50,10 +50,10 @@ async def topic(visit: Visit) -> Response:
         hour=await draw_charts(visit, "topic", name),
         topic=tree,
         is_parent=any(map(is_lite_parent, configs.values())),
-        retention=retention_lines(retention_tree(settings)) if settings else [],
+        retention=retention_lines(retention_to_json(settings)) if settings else [],
         kept_for={broker: retention_text(one.hours) for broker, one in retentions.items()},
         queues=visit.paged(tree["queues"]),
-        brokers=route_tree(name, await admin.topics.route(name))["brokers"],
+        brokers=route_to_json(name, await admin.topics.route(name))["brokers"],
         groups=groups,
         lags=lags,
         refused=refused,

@@ -12,7 +12,7 @@ from broker_trio.client.causes import mask_cause
 from broker_trio.model.message import MessageExt
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import counted, span_text
-from broker_trio.ops.views.messages import message_tree
+from broker_trio.ops.views.messages import message_to_json
 
 
 class LetterFilter(NamedTuple):
@@ -173,7 +173,7 @@ async def export_letters(
 
 def letter_to_json(letter: MessageExt, attempts: int) -> dict[str, Any]:
     origin = {"cause": cause_of(letter, attempts), "origin_topic": origin_topic(letter)}
-    return {**origin, **message_tree(letter)}
+    return {**origin, **message_to_json(letter)}
 
 
 async def apply_send_back(

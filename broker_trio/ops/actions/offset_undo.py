@@ -14,7 +14,7 @@ from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.actions.lite_resets import is_lite_group
-from broker_trio.ops.actions.offsets import ResetPlan, move_tree, when_text
+from broker_trio.ops.actions.offsets import ResetPlan, move_to_json, when_text
 from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.text import one_line
 from broker_trio.ops.views.events import (
@@ -84,7 +84,7 @@ async def plan_undo(cluster: Cluster, group: str, *, accept_incomplete: bool = F
         "reset_at_ms": last.at_ms,
         "reset_by": sender,
         "incomplete": gaps,
-        "queues": [{"topic": move.queue.topic, **move_tree(move)} for move in moves],
+        "queues": [{"topic": move.queue.topic, **move_to_json(move)} for move in moves],
     }
     text = f"undo {what} in {', '.join(topics)}: {_describe_moves(moves, targets)}"
     return ResetPlan(group, moves, tree, "; ".join([text, *gaps]), operation_id=UNDO)

@@ -63,7 +63,7 @@ async def plan_reset(
         "group": group,
         "topic": topic,
         **({} if time_ms is None else {"time_ms": time_ms, "time": when_text(time_ms)}),
-        "queues": [move_tree(move) for move in moves],
+        "queues": [move_to_json(move) for move in moves],
         **({"left": list(left)} if left else {}),
     }
     return ResetPlan(group, moves, tree | noted, "; ".join([text, *warnings]))
@@ -97,7 +97,7 @@ def when_text(time_ms: int) -> str:
     return f"{time_text(time_ms)} ({age_text(time_ms, now_ms())})"
 
 
-def move_tree(move: Move) -> dict[str, Any]:
+def move_to_json(move: Move) -> dict[str, Any]:
     """One queue of a plan as JSON."""
     return {
         "broker": move.queue.broker_name,

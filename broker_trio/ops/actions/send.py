@@ -26,7 +26,7 @@ async def send_message(
         )
 
 
-def receipt_tree(receipt: "Receipt") -> dict[str, Any]:
+def receipt_to_json(receipt: "Receipt") -> dict[str, Any]:
     """A receipt as JSON."""
     handle = {"recall_handle": receipt.recall_handle} if receipt.recall_handle else {}
     return receipt._asdict() | handle

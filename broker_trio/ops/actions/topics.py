@@ -13,11 +13,11 @@ from broker_trio.ops.actions.consent import Consent
 from broker_trio.ops.views.lite import read_expiration_minimum, real_expiration_text
 from broker_trio.ops.views.topics import (
     TopicSettings,
-    config_tree,
+    config_to_json,
     list_ignored,
     read_settings,
     retention_lines,
-    retention_tree,
+    retention_to_json,
 )
 
 if TYPE_CHECKING:
@@ -70,7 +70,7 @@ async def create_topic(
         retention_hours=retention_hours,
         **consent,
     )
-    rows = [config_tree(broker_name, config) for broker_name, config in found.items()]
+    rows = [config_to_json(broker_name, config) for broker_name, config in found.items()]
     shapes = {(row["read_queues"], row["write_queues"], row["perm"]) for row in rows}
     (reads, writes, letters), *others = shapes
     tree = {"topic": name, "queues": reads, "perm": letters, "brokers": list(found)}
@@ -104,7 +104,9 @@ async def _read_retention(
     configs = changed
     with suppress(NoRoute):
         configs = await admin.topics.configs(name) | changed
-    return retention_tree(TopicSettings(configs, (await admin.topics.retentions(configs)).answers))
+    return retention_to_json(
+        TopicSettings(configs, (await admin.topics.retentions(configs)).answers)
+    )
 
 
 async def _describe_conversion(admin: "Admin", name: str) -> list[str]:

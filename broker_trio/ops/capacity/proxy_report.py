@@ -8,7 +8,12 @@ import math
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from broker_trio.ops.capacity.report import PairCapacity, describe_findings, evaluate, result_tree
+from broker_trio.ops.capacity.report import (
+    PairCapacity,
+    describe_findings,
+    evaluate,
+    result_to_json,
+)
 from broker_trio.ops.capacity.run import ProxyMeasurement
 from broker_trio.ops.capacity.steps import LoadStep, compute_planned_rate
 from broker_trio.ops.capacity.verdict import Bottleneck
@@ -93,13 +98,13 @@ def describe_proxy(result: ProxyCapacity, p99_ms_max: float) -> list[str]:
     return [headline, cost, *findings]
 
 
-def proxy_tree(result: ProxyCapacity, p99_ms_max: float) -> dict[str, Any]:
+def proxy_to_json(result: ProxyCapacity, p99_ms_max: float) -> dict[str, Any]:
     sizing = result.sizing
     return {
         "proxy": result.name,
         "problem": result.measurement.problem or None,
         "sizing": sizing and asdict(sizing),
-        **result_tree(result.search, p99_ms_max),
+        **result_to_json(result.search, p99_ms_max),
         # The pair or the generator may have ended the search, and only some workers had clients.
         "is_lower_bound": sizing is None
         or sizing.is_extrapolated

@@ -176,7 +176,7 @@ def have_common_hosts(results: Sequence[PairCapacity]) -> bool:
     return max(pairs_on.values()) > 1
 
 
-def plan_tree(plan: CapacityPlan) -> dict[str, Any]:
+def plan_to_json(plan: CapacityPlan) -> dict[str, Any]:
     return {
         "bench": "capacity",
         "topic": NAME,
@@ -187,7 +187,7 @@ def plan_tree(plan: CapacityPlan) -> dict[str, Any]:
     }
 
 
-def result_tree(result: PairCapacity, p99_ms_max: float) -> dict[str, Any]:
+def result_to_json(result: PairCapacity, p99_ms_max: float) -> dict[str, Any]:
     measurement = result.measurement
     return {
         "pair": result.name,

@@ -6,7 +6,7 @@ from typing import Any, Final, Literal, NamedTuple
 
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.text import counted
-from broker_trio.ops.views.balances import balance_tree
+from broker_trio.ops.views.balances import balance_to_json
 from broker_trio.wire.balance import Balance
 
 EVIDENCE_MAX: Final = 8  # lines of one cause
@@ -90,7 +90,7 @@ class Diagnosis(NamedTuple):
         return f"group {self.group} {verdict}: {state}"
 
 
-def diagnosis_tree(diagnosis: Diagnosis) -> dict[str, Any]:
+def diagnosis_to_json(diagnosis: Diagnosis) -> dict[str, Any]:
     """A diagnosis as JSON."""
     return {
         "group": diagnosis.group,
@@ -99,7 +99,7 @@ def diagnosis_tree(diagnosis: Diagnosis) -> dict[str, Any]:
         "evidence": diagnosis.evidence or None,
         "members": diagnosis.members,
         "lag": diagnosis.lag,
-        "balances": [balance_tree(balance) for balance in diagnosis.balances],
+        "balances": [balance_to_json(balance) for balance in diagnosis.balances],
         "causes": [_cause_to_json(cause) for cause in diagnosis.causes],
         "unchecked": list(diagnosis.unchecked),
         "holders": [

@@ -60,7 +60,7 @@ def to_cluster(finding: Finding, target: ClusterTarget) -> Finding:
     return finding._replace(advice=next_command(finding.advice, target))
 
 
-def findings_tree(findings: list[Finding]) -> dict[str, Any]:
+def findings_to_json(findings: list[Finding]) -> dict[str, Any]:
     """The report as JSON."""
     verdict = FindingCounts.of(findings)._asdict()
     return {"verdict": verdict, "findings": [finding._asdict() for finding in findings]}

@@ -37,7 +37,7 @@ def shown_balances(balances: Mapping[str, Balance]) -> list[Balance]:
     return [one for topic, one in balances.items() if one.skipped or not is_retry(topic)]
 
 
-def balance_tree(balance: Balance) -> dict[str, Any]:
+def balance_to_json(balance: Balance) -> dict[str, Any]:
     """A balance as JSON. A figure that is not known is null."""
     is_complete = "skipped" not in balance.estimates()
     none = 0 if is_complete else None

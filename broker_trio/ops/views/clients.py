@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from broker_trio.wire.bodies.running import RunningInfo
 
 
-def member_tree(member: "Member") -> dict[str, Any]:
+def member_to_json(member: "Member") -> dict[str, Any]:
     """One client in one group as JSON."""
     return {
         "group": member.group,
@@ -48,7 +48,7 @@ async def online_of(cluster: Cluster, group: str, target: ClusterTarget) -> "Con
     return found
 
 
-def consumers_tree(found: "ConsumerGroup") -> dict[str, Any]:
+def consumers_to_json(found: "ConsumerGroup") -> dict[str, Any]:
     """A group with its members and subscriptions as JSON."""
     return {
         "group": found.group,
@@ -60,11 +60,11 @@ def consumers_tree(found: "ConsumerGroup") -> dict[str, Any]:
             for topic, data in found.subscriptions.items()
         ],
         "disagreement": found.disagreement,
-        "clients": [member_tree(member) for member in found.members],
+        "clients": [member_to_json(member) for member in found.members],
     }
 
 
-def info_tree(client_id: str, found: "RunningInfo") -> dict[str, Any]:
+def info_to_json(client_id: str, found: "RunningInfo") -> dict[str, Any]:
     """A consumer's running info as JSON."""
     return {
         "client_id": client_id,

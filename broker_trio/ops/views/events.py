@@ -282,10 +282,10 @@ def list_gaps(servers: list[ServerTimeline]) -> dict[str, str]:
     return {server.label: gaps for server in servers if (gaps := server.describe_gaps())}
 
 
-def build_timeline_tree(rows: list[TimelineRow], servers: list[ServerTimeline]) -> dict[str, Any]:
+def timeline_to_json(rows: list[TimelineRow], servers: list[ServerTimeline]) -> dict[str, Any]:
     """Return the timeline as JSON."""
     return {
-        "events": [_build_row_tree(row) for row in rows],
+        "events": [_row_to_json(row) for row in rows],
         "servers": [
             {name: value for name, value in vars(server).items() if name != "events"}
             for server in servers
@@ -293,7 +293,7 @@ def build_timeline_tree(rows: list[TimelineRow], servers: list[ServerTimeline]) 
     }
 
 
-def _build_row_tree(row: TimelineRow) -> dict[str, Any]:
+def _row_to_json(row: TimelineRow) -> dict[str, Any]:
     event = row.event
     return {
         "at_ms": event.at_ms,

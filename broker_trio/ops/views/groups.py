@@ -7,8 +7,8 @@ from broker_trio.client.admin.offsets import Lag, behind
 from broker_trio.model.group import SubscriptionGroupConfig, is_paused
 from broker_trio.model.lite import bound_parent, lite_mode
 from broker_trio.model.settings.attributes import find_ignored
-from broker_trio.ops.views.balances import balance_tree, shown_balances
-from broker_trio.ops.views.lite import row_tree
+from broker_trio.ops.views.balances import balance_to_json, shown_balances
+from broker_trio.ops.views.lite import row_to_json
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.dead_letters import DeadGroup
@@ -24,7 +24,7 @@ def lag_to_json(lags: Mapping[str, Lag]) -> dict[str, Any]:
             **({"retrying": each.retrying} if each.is_popped else {}),
             **({"paused": True} if each.is_paused else {}),
             "consumed_per_s": round(each.consumed_per_s, 3),
-            "balances": [balance_tree(one) for one in shown_balances(each.balances)],
+            "balances": [balance_to_json(one) for one in shown_balances(each.balances)],
             "queues": [
                 {
                     "topic": queue.topic,
@@ -56,7 +56,7 @@ def _lite_to_json(lag: Lag) -> dict[str, Any]:
         return {}
     tree: dict[str, Any] = {"lite_parent": lag.lite_parent}
     if lag.lite_backlogs is not None:
-        tree["lite_topics"] = [row_tree(row) for row in lag.lite_backlogs.rows]
+        tree["lite_topics"] = [row_to_json(row) for row in lag.lite_backlogs.rows]
     return tree
 
 

@@ -131,7 +131,7 @@ def expiration_text(minutes: int) -> str:
     return "never" if minutes < 0 else f"{span_text(minutes * 60)} after the last send"
 
 
-def row_tree(row: "LiteTopicRow") -> dict[str, Any]:
+def row_to_json(row: "LiteTopicRow") -> dict[str, Any]:
     tree: dict[str, Any] = {
         "name": row.name,
         "broker": row.broker,
@@ -155,18 +155,18 @@ def row_tree(row: "LiteTopicRow") -> dict[str, Any]:
     return tree
 
 
-def page_tree(page: "LitePage") -> dict[str, Any]:
+def page_to_json(page: "LitePage") -> dict[str, Any]:
     tree = {
         "topic": page.parent,
         "group": page.group,
         "groups": page.groups,
         "total": page.total,
         "expiration_minutes": page.expiration_minutes,
-        "lite_topics": [row_tree(row) for row in page.rows],
+        "lite_topics": [row_to_json(row) for row in page.rows],
         "next_after": page.next_after,
     }
     return {**tree, "problems": page.problems} if page.problems else tree
 
 
-def parents_tree(parents: "list[LiteParent]", problems: dict[str, str]) -> dict[str, Any]:
+def parents_to_json(parents: "list[LiteParent]", problems: dict[str, str]) -> dict[str, Any]:
     return {"parents": [parent._asdict() for parent in parents], "problems": problems}

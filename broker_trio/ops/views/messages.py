@@ -14,7 +14,7 @@ LATEST_MS: Final = (1 << 63) - 1  # the end of a time range that has no upper li
 PREVIEW_CHARS: Final = 120
 
 
-def message_tree(found: "MessageExt") -> dict[str, Any]:
+def message_to_json(found: "MessageExt") -> dict[str, Any]:
     """A message as JSON: times in ms, the body as text or base64."""
     return {
         "message_id": found.message_id,
@@ -22,7 +22,7 @@ def message_tree(found: "MessageExt") -> dict[str, Any]:
         "topic": found.topic,
         "queue_id": found.queue_id,
         "queue_offset": found.queue_offset,
-        **lite_tree(found),
+        **lite_to_json(found),
         "physical_offset": found.physical_offset,
         "born_ms": found.born_timestamp_ms,
         "born_host": found.born_host,
@@ -33,11 +33,11 @@ def message_tree(found: "MessageExt") -> dict[str, Any]:
         "sys_flag": found.sys_flag,
         "size": found.size,
         "properties": found.properties,
-        **body_tree(found),
+        **body_to_json(found),
     }
 
 
-def lite_tree(found: "MessageExt") -> dict[str, Any]:
+def lite_to_json(found: "MessageExt") -> dict[str, Any]:
     """The message's lite topic (a named stream within its topic) and its offset there, or {}.
 
     The offset is None for a copy of such a message, such as a dead letter.
@@ -49,7 +49,7 @@ def lite_tree(found: "MessageExt") -> dict[str, Any]:
     return {"lite_topic": lite_topic, "lite_offset": None if position is None else position[1]}
 
 
-def body_tree(found: "MessageExt") -> dict[str, str]:
+def body_to_json(found: "MessageExt") -> dict[str, str]:
     """Return the body as text or base64, or if it cannot be unpacked its bytes and the error."""
     try:
         return text_or_base64("body", found.body)

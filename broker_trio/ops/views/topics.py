@@ -28,7 +28,7 @@ def perm_text(perm: int) -> str:
     return "".join(letter for bit, letter in ((4, "r"), (2, "w"), (1, "i")) if perm & bit) or "-"
 
 
-def config_tree(broker: str, config: TopicConfig) -> dict[str, Any]:
+def config_to_json(broker: str, config: TopicConfig) -> dict[str, Any]:
     """One broker's configuration of a topic as JSON."""
     return {
         "broker": broker,
@@ -75,7 +75,7 @@ async def overview_of(
     return rows
 
 
-def state_tree(name: str, state: "TopicState") -> dict[str, Any]:
+def state_to_json(name: str, state: "TopicState") -> dict[str, Any]:
     """A topic's queues as JSON."""
     queues = [
         {
@@ -128,7 +128,7 @@ def list_ignored(name: str, settings: TopicSettings) -> list[str]:
     return list(dict.fromkeys(lines))
 
 
-def retention_tree(settings: TopicSettings) -> dict[str, Any]:
+def retention_to_json(settings: TopicSettings) -> dict[str, Any]:
     """The topic's retention, and that of each of its brokers, as JSON. None is none, or unknown."""
     promises = [promised_hours(config.attributes) for config in settings.configs.values()]
     brokers = []
@@ -147,7 +147,7 @@ def retention_tree(settings: TopicSettings) -> dict[str, Any]:
 
 
 def retention_lines(tree: dict[str, Any]) -> list[str]:
-    """Describe `retention_tree` in words, with a line for each broker that may not meet it."""
+    """Describe `retention_to_json` in words, with a line for each broker that may not meet it."""
     promised = tree["promised_hours"]
     by_hours: dict[str, list[str]] = {}
     warnings = []
@@ -174,7 +174,7 @@ def retention_lines(tree: dict[str, Any]) -> list[str]:
     return [f"retention: {promise}; its brokers' is {where}", *warnings]
 
 
-def route_tree(name: str, found: TopicRouteData) -> dict[str, Any]:
+def route_to_json(name: str, found: TopicRouteData) -> dict[str, Any]:
     """A route as JSON."""
     addresses = {data.broker_name: data.broker_addrs for data in found.broker_datas}
     return {

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from broker_trio.ops.capacity.load import NAME
 from broker_trio.ops.capacity.proxies import LoadedProxy, ProxyFailure, inspect_proxy, open_account
 from broker_trio.ops.capacity.proxy_load import ProxyLoad
-from broker_trio.ops.capacity.proxy_report import describe_proxy, evaluate_proxy, proxy_tree
+from broker_trio.ops.capacity.proxy_report import describe_proxy, evaluate_proxy, proxy_to_json
 from broker_trio.ops.capacity.readings import WORKER_CPU, compare_proxy_readings, read_page
 from broker_trio.ops.capacity.run import PairMeasurement, ProxyMeasurement
 from broker_trio.ops.capacity.safety import LoadedPair, LoadedReplica
@@ -39,7 +39,7 @@ def test_workers_are_an_estimate_if_something_else_was_the_limit(figures, limit)
     assert "10,000 messages a second need about 8 workers, at 1,400 for each; it has 4" in headline
     assert "500 µs of CPU time; the proxy's own limit was not seen" in cost
     assert f"limited by {limit}" in cause
-    assert proxy_tree(result, LIMIT_MS)["is_lower_bound"]
+    assert proxy_to_json(result, LIMIT_MS)["is_lower_bound"]
 
 
 def test_proxy_that_was_the_limit_is_credited_only_with_what_it_carried():
@@ -60,7 +60,7 @@ def test_proxy_that_was_the_limit_is_credited_only_with_what_it_carried():
 def test_no_workers_are_named_without_a_step_that_passed(steps, problem, headline):
     result = evaluate_steps(steps, problem)
     assert describe_proxy(result, LIMIT_MS)[0] == headline
-    assert proxy_tree(result, LIMIT_MS)["sizing"] is None
+    assert proxy_to_json(result, LIMIT_MS)["sizing"] is None
 
 
 def test_cpu_time_counts_all_workers_and_only_the_step():
