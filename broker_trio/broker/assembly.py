@@ -27,7 +27,7 @@ from broker_trio.broker.admin.overview import OverviewAdmin
 from broker_trio.broker.admin.queues import QueueAdmin
 from broker_trio.broker.admin.retention.following import FreeingFollower
 from broker_trio.broker.admin.retention.freeing import FreeingAdmin
-from broker_trio.broker.admin.retention.keeps import LogKeeps
+from broker_trio.broker.admin.retention.holds import RetentionHolds
 from broker_trio.broker.admin.retention.losses import DeletionLosses
 from broker_trio.broker.admin.retention.settings import LiveSettingsAdmin
 from broker_trio.broker.admin.runtime import RuntimeAdmin
@@ -332,7 +332,7 @@ class BrokerParts(BrokerCore):
             confirmer=self.confirmer,
             losses=losses,
         )
-        self.keeps = LogKeeps(
+        self.holds = RetentionHolds(
             store=self.store,
             role=self.role,
             topics=self.topics,
@@ -342,8 +342,8 @@ class BrokerParts(BrokerCore):
             clock=clock,
             config=config,
         )
-        self._freeing_follower = FreeingFollower(self.store, self.role, self.keeps)
-        freeing = FreeingAdmin(self.store, self.role, self.keeps, losses, self.backup_ends)
+        self._freeing_follower = FreeingFollower(self.store, self.role, self.holds)
+        freeing = FreeingAdmin(self.store, self.role, self.holds, losses, self.backup_ends)
         return self.live_admin, freeing
 
     def _for_tools(

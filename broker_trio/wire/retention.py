@@ -12,8 +12,8 @@ BACKUP_KINDS: Final = ("bucket", "directory")
 UNREAD_ROWS_MAX: Final = 100  # The largest counts are listed, and `DeletionLoss.unread` has all.
 
 
-class KeepCause:
-    """The values of `LogKeep.cause`. They are texts, because a later release may have more."""
+class HoldCause:
+    """The values of `RetentionHold.cause`. They are texts, because a later release may have more."""
 
     STORE: Final = "store"
     PENDING: Final = "pending"
@@ -25,10 +25,10 @@ class KeepCause:
 
 
 IGNORABLE: Final = (
-    KeepCause.BACKUP,
-    KeepCause.DEAD_LETTERS,
-    KeepCause.SLAVE,
-    KeepCause.TOPIC_RETENTION,
+    HoldCause.BACKUP,
+    HoldCause.DEAD_LETTERS,
+    HoldCause.SLAVE,
+    HoldCause.TOPIC_RETENTION,
 )
 """An operator may pass over these causes."""
 
@@ -87,7 +87,7 @@ class SettingsPreview(msgspec.Struct, frozen=True, kw_only=True):
     refusal: str = ""
 
 
-class LogKeep(msgspec.Struct, frozen=True):
+class RetentionHold(msgspec.Struct, frozen=True):
     """A reason to keep the commit log from `offset` on. `name` is the group or topic, if any."""
 
     cause: str
@@ -107,22 +107,22 @@ class FreeingPlan(msgspec.Struct, frozen=True, kw_only=True):
     log_begin: int
     segment_bytes: int
     used_ratio: float
-    keeps: list[LogKeep] = []
+    keeps: list[RetentionHold] = []
     deletion: Deletion | None = None
 
     def __post_init__(self) -> None:
         if self.segment_bytes <= 0:
             raise RemoteProtocolError(f"a segment of {self.segment_bytes} bytes")
-        if not self.is_freeing and all(keep.cause in IGNORABLE for keep in self.keeps):
+        if not self.is_freeing and all(hold.cause in IGNORABLE for hold in self.keeps):
             raise RemoteProtocolError("a plan in which nothing keeps the end of the log")
 
-    def find_first_keep(self, ignored: Collection[str]) -> LogKeep:
+    def find_first_hold(self, ignored: Collection[str]) -> RetentionHold:
         """Return the reason that keeps the oldest segment, leaving out the `ignored` causes.
 
         Of several in one segment, the first in `keeps` is returned: it is the hardest to remove.
         """
-        counted = (keep for keep in self.keeps if keep.cause not in ignored)
-        return min(counted, key=lambda keep: max(keep.offset, self.log_begin) // self.segment_bytes)
+        counted = (hold for hold in self.keeps if hold.cause not in ignored)
+        return min(counted, key=lambda hold: max(hold.offset, self.log_begin) // self.segment_bytes)
 
 
 class FreeingRequest(msgspec.Struct, frozen=True, kw_only=True):

@@ -30,7 +30,7 @@ from broker_trio.wire.retention import (
     DeletionLoss,
     FreeingPlan,
     FreeingRequest,
-    LogKeep,
+    RetentionHold,
     SettingChange,
     SettingsPreview,
     SettingsQuestion,
@@ -59,7 +59,7 @@ BODIES = [
     FreeingRequest(up_to=4_096, ignored=["backup"]),
     FreeingPlan(
         is_master=True, is_freeing=False, log_begin=0, segment_bytes=4_096, used_ratio=0.5,
-        keeps=[LogKeep("group", 5_000, "billing has not consumed it", "billing")],
+        keeps=[RetentionHold("group", 5_000, "billing has not consumed it", "billing")],
     ),
     BackupProgress(kind="bucket", end=4_096),
 ]  # fmt: skip
@@ -125,7 +125,7 @@ def test_forged_table_is_a_value_or_a_protocol_error(decode, saved, seed, rounds
 def use_body(serialize, kind, data):
     body = decode_body(data, serialize, kind)
     if isinstance(body, FreeingPlan) and not body.is_freeing:
-        body.find_first_keep(ignored=IGNORABLE)
+        body.find_first_hold(ignored=IGNORABLE)
 
 
 @short_and_long(1, 100, 5_000)

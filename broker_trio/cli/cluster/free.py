@@ -17,15 +17,15 @@ from broker_trio.model.parse.sizes import bytes_text, read_size
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import Failure, SafetyRefusal
-from broker_trio.wire.retention import IGNORABLE, KeepCause, LogKeep
+from broker_trio.wire.retention import IGNORABLE, HoldCause, RetentionHold
 
 NEXT_COMMANDS: Final[dict[str, str]] = {
-    KeepCause.GROUP: "broker-trio group why {name}",
-    KeepCause.DEAD_LETTERS: "broker-trio dlq peek {name}",
-    KeepCause.PENDING: "broker-trio cluster pending",
-    KeepCause.SLAVE: "broker-trio pair status {broker}",
-    KeepCause.TOPIC_RETENTION: "broker-trio topic describe {name}",
-    KeepCause.BACKUP: "let the backup catch up",
+    HoldCause.GROUP: "broker-trio group why {name}",
+    HoldCause.DEAD_LETTERS: "broker-trio dlq peek {name}",
+    HoldCause.PENDING: "broker-trio cluster pending",
+    HoldCause.SLAVE: "broker-trio pair status {broker}",
+    HoldCause.TOPIC_RETENTION: "broker-trio topic describe {name}",
+    HoldCause.BACKUP: "let the backup catch up",
 }
 
 
@@ -150,12 +150,12 @@ def describe_plan(plan: SpacePlan, label: Label) -> list[str]:
     ]
 
 
-def advise(keep: LogKeep, broker: str, confirmation: Confirmation) -> str:
+def advise(hold: RetentionHold, broker: str, confirmation: Confirmation) -> str:
     """Return the command that shows why the log is kept, and any option that overrides it."""
-    template = NEXT_COMMANDS.get(keep.cause, "find what else fills the disk, or enlarge it")
-    advice = template.format(name=shlex.quote(keep.name), broker=shlex.quote(broker))
+    template = NEXT_COMMANDS.get(hold.cause, "find what else fills the disk, or enlarge it")
+    advice = template.format(name=shlex.quote(hold.name), broker=shlex.quote(broker))
     if advice.startswith("broker-trio"):
         advice = next_command(advice, confirmation.target)
-    if keep.cause == KeepCause.GROUP:
+    if hold.cause == HoldCause.GROUP:
         return f"{advice}; if sends fail, `broker-trio runbook UnreadFillsDisk` has every way out"
-    return f"{advice}; or add --ignore {keep.cause}" if keep.cause in IGNORABLE else advice
+    return f"{advice}; or add --ignore {hold.cause}" if hold.cause in IGNORABLE else advice

@@ -9,7 +9,7 @@ from typing import Final, final
 import structlog
 import trio
 
-from broker_trio.broker.admin.retention.keeps import LogKeeps
+from broker_trio.broker.admin.retention.holds import RetentionHolds
 from broker_trio.broker.role import BrokerRole
 from broker_trio.model.parse.sizes import bytes_text
 from broker_trio.store.retention import Freeing
@@ -25,11 +25,11 @@ log = structlog.get_logger()
 class FreeingFollower:
     """Asks retention to delete the freed segments, once no backup or pending work needs them."""
 
-    def __init__(self, store: Store, role: BrokerRole, keeps: LogKeeps) -> None:
+    def __init__(self, store: Store, role: BrokerRole, holds: RetentionHolds) -> None:
         self._log = store.log
         self._retention = store.retention
         self._role = role
-        self._keeps = keeps
+        self._holds = holds
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Follow the master until cancelled."""
@@ -52,8 +52,8 @@ class FreeingFollower:
     async def _follow_master(self) -> None:
         if not self._is_due():
             return
-        keeps = await self._keeps.list_all(is_master=False)
-        up_to = min(self._retention.master_freed_to, *(keep.offset for keep in keeps))
+        holds = await self._holds.list_all(is_master=False)
+        up_to = min(self._retention.master_freed_to, *(hold.offset for hold in holds))
         up_to -= up_to % self._log.segments.segment_bytes
         if self._is_due() and up_to > self._log.min_offset:
             size = bytes_text(up_to - self._log.min_offset)

@@ -1,7 +1,7 @@
 """Answers the requests that free disk space now.
 
     DELETE_EXPIRED_COMMITLOG   the expired segments, whatever the hour
-    FREE_SPACE at a master     the oldest segments, as far as nothing keeps them (keeps.py)
+    FREE_SPACE at a master     the oldest segments, as far as nothing keeps them (holds.py)
     FREE_SPACE at a slave      what its master has deleted
 
 Retention's own task deletes, so a closed connection interrupts nothing.
@@ -13,7 +13,7 @@ from typing import Any, Final, final
 import msgspec
 import trio
 
-from broker_trio.broker.admin.retention.keeps import LogKeeps
+from broker_trio.broker.admin.retention.holds import RetentionHolds
 from broker_trio.broker.admin.retention.losses import DeletionLosses
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.backup_ends import BackupEnds
@@ -48,14 +48,14 @@ class FreeingAdmin:
         self,
         store: Store,
         role: BrokerRole,
-        keeps: LogKeeps,
+        holds: RetentionHolds,
         losses: DeletionLosses,
         backups: BackupEnds,
     ) -> None:
         self._log = store.log
         self._retention = store.retention
         self._role = role
-        self._keeps = keeps
+        self._holds = holds
         self._losses = losses
         self._backups = backups
 
@@ -105,22 +105,22 @@ class FreeingAdmin:
 
         async def later() -> Response:
             loss = await self._losses.count(up_to - up_to % self._log.segments.segment_bytes)
-            plan = await self._build_plan(with_keeps=self._retention.freeing is None)
+            plan = await self._build_plan(with_holds=self._retention.freeing is None)
             counted = msgspec.structs.replace(plan, deletion=loss.deletion)
             return Response(body=encode_body(counted, command.serialize))
 
         return later
 
     async def _respond_with_plan(self, request: Request) -> Response:
-        plan = await self._build_plan(with_keeps=self._retention.freeing is None)
+        plan = await self._build_plan(with_holds=self._retention.freeing is None)
         return Response(body=encode_body(plan, request.command.serialize))
 
-    async def _build_plan(self, *, with_keeps: bool) -> FreeingPlan:
+    async def _build_plan(self, *, with_holds: bool) -> FreeingPlan:
         is_master = self._role.is_master()
         return FreeingPlan(
-            keeps=await self._keeps.list_all(is_master=is_master) if with_keeps else [],
+            keeps=await self._holds.list_all(is_master=is_master) if with_holds else [],
             is_master=is_master,
-            is_freeing=not with_keeps,
+            is_freeing=not with_holds,
             log_begin=self._log.min_offset,
             segment_bytes=self._log.segments.segment_bytes,
             used_ratio=self._retention.check_space(),
@@ -133,8 +133,8 @@ class FreeingAdmin:
         request.notes.action = "free space"
 
         async def later() -> Response:
-            plan = await self._build_plan(with_keeps=True)
-            up_to = min(asked.up_to, plan.find_first_keep(ignored).offset)
+            plan = await self._build_plan(with_holds=True)
+            up_to = min(asked.up_to, plan.find_first_hold(ignored).offset)
             if not plan.is_master:
                 up_to = min(up_to, await self._ask_masters_begin())
             up_to -= up_to % plan.segment_bytes

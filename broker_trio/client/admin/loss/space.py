@@ -22,7 +22,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.deletion import Deletion
 from broker_trio.model.settings.live import LIVE_SINCE
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
-from broker_trio.wire.retention import FreeingPlan, FreeingRequest, KeepCause, LogKeep
+from broker_trio.wire.retention import FreeingPlan, FreeingRequest, HoldCause, RetentionHold
 
 POLL_S: Final = 0.5
 STALLED_POLLS_MAX: Final = 120  # A minute without a deleted segment ends the wait.
@@ -41,7 +41,7 @@ class SpacePlan(msgspec.Struct, frozen=True, kw_only=True):
 
     up_to: int
     bytes: dict[str, int]
-    kept_by: LogKeep | None
+    kept_by: RetentionHold | None
     ignored: list[str]
     problems: dict[str, str]
     deletion: Deletion | None = None
@@ -80,11 +80,11 @@ class SpaceFreer:
             )
         asked = await ask_each({address: address for address in others}, self._wait_for_deletion)
         # A backup that reads from a slave may be known only to that slave.
-        keeps = [keep for slave in asked.answers.values() for keep in slave.keeps]
-        keeps = master.keeps + [keep for keep in keeps if keep.cause == KeepCause.BACKUP]
-        first_keep = msgspec.structs.replace(master, keeps=keeps).find_first_keep(ignored)
-        kept_by: LogKeep | None = first_keep
-        up_to = first_keep.offset - first_keep.offset % master.segment_bytes
+        holds = [hold for slave in asked.answers.values() for hold in slave.keeps]
+        holds = master.keeps + [hold for hold in holds if hold.cause == HoldCause.BACKUP]
+        first_hold = msgspec.structs.replace(master, keeps=holds).find_first_hold(ignored)
+        kept_by: RetentionHold | None = first_hold
+        up_to = first_hold.offset - first_hold.offset % master.segment_bytes
         if size_bytes is not None:
             enough = master.log_begin + size_bytes + -size_bytes % master.segment_bytes
             if enough <= up_to:
@@ -135,8 +135,8 @@ class SpaceFreer:
         )
         problem = ""
         if after.log_begin < plan.up_to:
-            keep = after.find_first_keep(plan.ignored)
-            problem = keep.text if keep.offset < plan.up_to else "it follows its master"
+            hold = after.find_first_hold(plan.ignored)
+            problem = hold.text if hold.offset < plan.up_to else "it follows its master"
         size = max(0, after.log_begin - before.log_begin)
         return FreedReplica(bytes=size, used_ratio=after.used_ratio, problem=problem)
 

@@ -26,6 +26,6 @@ async def test_slave_follows_as_far_as_its_backup_allows(
         broker.parts.backup_ends.note("bucket", backed_up * SEGMENT + 1)
         broker.store.retention.master_freed_to = 2 * SEGMENT
         role = SimpleNamespace(is_master=lambda: is_master)
-        await broker.nursery.start(FreeingFollower(broker.store, role, broker.parts.keeps).run)
+        await broker.nursery.start(FreeingFollower(broker.store, role, broker.parts.holds).run)
         await trio.sleep(25)
         assert broker.store.log.min_offset == freed * SEGMENT

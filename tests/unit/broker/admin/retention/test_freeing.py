@@ -28,7 +28,7 @@ async def ask(broker, code, body=None):
 
 async def find_cause(broker):
     response = await ask(broker, RequestCode.PLAN_FREEING)
-    return decode_body(response.body, Serialize.JSON, FreeingPlan).find_first_keep(()).cause
+    return decode_body(response.body, Serialize.JSON, FreeingPlan).find_first_hold(()).cause
 
 
 async def free(broker, *ignored, up_to=EVERYTHING):

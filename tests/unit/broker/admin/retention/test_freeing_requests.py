@@ -9,7 +9,7 @@ from broker_trio.broker.admin.retention import following
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused
 from broker_trio.store.retention import Freeing
-from broker_trio.wire.retention import FreeingPlan, FreeingRequest, LogKeep
+from broker_trio.wire.retention import FreeingPlan, FreeingRequest, RetentionHold
 from tests.unit.broker.admin.retention.small_log import SEGMENT, ask, holding
 
 
@@ -78,7 +78,7 @@ async def test_following_slave_checks_again_before_it_frees(
         if meanwhile == "asked":
             retention.freeing = freeing
         role.is_master = lambda: meanwhile == "promoted"
-        return [LogKeep("backup", kept_from, "")]
+        return [RetentionHold("backup", kept_from, "")]
 
     await nursery.start(following.FreeingFollower(store, role, Mock(list_all=list_all)).run)
     await trio.sleep(10.5)

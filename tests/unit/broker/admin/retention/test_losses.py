@@ -36,5 +36,5 @@ async def test_dismissed_dead_letters_are_no_loss_and_keep_nothing(autojump_cloc
         assert (await predict(broker, 0)).dead_letters == 1
         broker.parts.dismissals.append(DismissalRecord("%DLQ%G", 0, [(1, 2)]))
         broker.store.write_out()
-        keeps = await broker.parts.keeps.list_all(is_master=True)
-        assert [keep.cause for keep in keeps] == ["store", "pending"]
+        holds = await broker.parts.holds.list_all(is_master=True)
+        assert [hold.cause for hold in holds] == ["store", "pending"]

@@ -9,7 +9,7 @@ from broker_trio.client.admin.loss.space import CannotFree, FreedReplica, SpaceF
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.frames.command import Command, Serialize
-from broker_trio.wire.retention import FreeingPlan, FreeingRequest, LogKeep
+from broker_trio.wire.retention import FreeingPlan, FreeingRequest, RetentionHold
 
 
 class Replica:
@@ -44,7 +44,7 @@ class Pair:
             log_begin=one.begin,
             segment_bytes=100,
             used_ratio=0.5,
-            keeps=[LogKeep(cause, offset, cause) for cause, offset in one.keeps.items()],
+            keeps=[RetentionHold(cause, offset, cause) for cause, offset in one.keeps.items()],
         )
         return Command(one.code, body=encode_body(plan, Serialize.JSON))
 

@@ -16,8 +16,8 @@ SERVING = {"classic": replace(SINGLE.classic, serve=True)}
 
 
 async def list_offsets(broker, cause, *, is_master=True):
-    keeps = await broker.parts.keeps.list_all(is_master=is_master)
-    return [keep.offset for keep in keeps if keep.cause == cause]
+    holds = await broker.parts.holds.list_all(is_master=is_master)
+    return [hold.offset for hold in holds if hold.cause == cause]
 
 
 @pytest.mark.parametrize("config", [PAIRED, SERVING], ids=["pair", "apache"])
@@ -46,8 +46,8 @@ async def test_backup_keeps_its_end_on_a_slave_too_and_shows_its_age(autojump_cl
     broker.parts.backup_ends.note("bucket", 5)
     for step_ms, minutes in ((120_000, 2), (-999_000, 0)):
         broker.clock.step(step_ms)
-        *_, keep = await broker.parts.keeps.list_all(is_master=False)
-        assert (keep.offset, f" {minutes} min" in keep.text) == (5, True)
+        *_, hold = await broker.parts.holds.list_all(is_master=False)
+        assert (hold.offset, f" {minutes} min" in hold.text) == (5, True)
 
 
 async def test_other_tasks_run_after_each_queue(autojump_clock, broker):

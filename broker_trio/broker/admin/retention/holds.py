@@ -22,11 +22,11 @@ from broker_trio.model.settings.placement import promised_hours, retention_text
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.retention import HOUR_MS
 from broker_trio.store.store import Store
-from broker_trio.wire.retention import KeepCause, LogKeep
+from broker_trio.wire.retention import HoldCause, RetentionHold
 
 
 @final
-class LogKeeps:
+class RetentionHolds:
     """Asks everything that may need old segments. Its methods raise `OSError`."""
 
     def __init__(
@@ -50,67 +50,69 @@ class LogKeeps:
         self._clock = clock
         self._has_slave = config.replication.is_on or config.classic.serve
 
-    async def list_all(self, *, is_master: bool) -> list[LogKeep]:
+    async def list_all(self, *, is_master: bool) -> list[RetentionHold]:
         """Return the reasons to keep the log, each with the first offset that it needs.
 
         A slave leaves groups and topics to its master, which knows who is online.
         """
         retention = self._store.retention
-        keeps = [
-            LogKeep(
-                KeepCause.STORE, retention.find_store_begin(), "the rest is still being written"
+        holds = [
+            RetentionHold(
+                HoldCause.STORE, retention.find_store_begin(), "the rest is still being written"
             ),
-            LogKeep(
-                KeepCause.PENDING,
+            RetentionHold(
+                HoldCause.PENDING,
                 await retention.held_from(),
                 "delayed messages, timers, transactions or leases wait in the next segment",
             ),
         ]
         if is_master:
             found = [await self._find_unread(), await self._find_dead_letters()]
-            keeps += [keep for keep in (*found, await self._find_promise()) if keep is not None]
-            keeps += self._list_slaves()
-        return [*keeps, *self._list_backups()]
+            holds += [
+                hold for hold in (*found, await self._find_topic_retention()) if hold is not None
+            ]
+            holds += self._list_slaves()
+        return [*holds, *self._list_backups()]
 
-    def _list_backups(self) -> Iterator[LogKeep]:
+    def _list_backups(self) -> Iterator[RetentionHold]:
         for kind, report in self._backups.list_current().items():
             minutes = max(0, self._clock.wall_ms() - report.reported_ms) // 60_000
             text = f"the backup to a {kind} lacks the next segment (reported {minutes} min ago)"
-            yield LogKeep(KeepCause.BACKUP, report.end, text)
+            yield RetentionHold(HoldCause.BACKUP, report.end, text)
 
-    def _list_slaves(self) -> Iterator[LogKeep]:
+    def _list_slaves(self) -> Iterator[RetentionHold]:
         log = self._store.log
         lags = self._role.list_lags(self._clock.monotonic())
         if self._has_slave and not any(lag.replica_id <= PAIR_IDS_MAX for lag in lags):
             text = "the slave does not report what it has, so this may be the only copy"
-            yield LogKeep(KeepCause.SLAVE, log.min_offset, text)
+            yield RetentionHold(HoldCause.SLAVE, log.min_offset, text)
         for lag in lags:
             text = f"replica {lag.replica_id} has not copied the next segment"
-            yield LogKeep(KeepCause.SLAVE, log.max_offset - lag.bytes, text)
+            yield RetentionHold(HoldCause.SLAVE, log.max_offset - lag.bytes, text)
 
-    async def _find_unread(self) -> LogKeep | None:
+    async def _find_unread(self) -> RetentionHold | None:
         found = await self._unread.find_oldest()
         if found is None:
             return None
         offset, (group, topic) = found
         text = f"group {group} has not consumed the messages of topic {topic} in the next segment"
-        return LogKeep(KeepCause.GROUP, offset, text, group)
+        return RetentionHold(HoldCause.GROUP, offset, text, group)
 
-    async def _find_dead_letters(self) -> LogKeep | None:
+    async def _find_dead_letters(self) -> RetentionHold | None:
         found = await self._losses.find_oldest_letter()
         if found is None:
             return None
         offset, topic = found
         group = topic.removeprefix(names.dlq_topic(""))
         text = f"dead letters of group {group} wait in the next segment"
-        return LogKeep(KeepCause.DEAD_LETTERS, offset, text, group)
+        return RetentionHold(HoldCause.DEAD_LETTERS, offset, text, group)
 
-    async def _find_promise(self) -> LogKeep | None:
+    async def _find_topic_retention(self) -> RetentionHold | None:
         """Find the first message that is younger than the retention of its topic."""
         store = self._store
         now_ms = store.retention.aging.now_ms()
         written = [(segment.base, segment.modified_ms) for segment in store.log.segments.all]
-        keeps = []
+        holds = []
         for topic, config in list(self._topics.table.items()):
             if not (hours := promised_hours(config.attributes)):
                 continue
@@ -120,6 +122,6 @@ class LogKeeps:
             for queue in list(store.queues.queues_of(topic)):
                 offset = await queue.find_log_offset(await queue.find_min(begin))
                 if offset is not None:
-                    keeps.append(LogKeep(KeepCause.TOPIC_RETENTION, offset, text, topic))
+                    holds.append(RetentionHold(HoldCause.TOPIC_RETENTION, offset, text, topic))
                 await trio.lowlevel.checkpoint()
-        return min(keeps, key=lambda keep: keep.offset, default=None)
+        return min(holds, key=lambda hold: hold.offset, default=None)
