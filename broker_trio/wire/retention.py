@@ -13,7 +13,7 @@ UNREAD_ROWS_MAX: Final = 100  # The largest counts are listed, and `DeletionLoss
 
 
 class HoldCause:
-    """The values of `RetentionHold.cause`. They are texts, because a later release may have more."""
+    """The values of `RetentionHold.cause`. They are strings, so a later release can add more."""
 
     STORE: Final = "store"
     PENDING: Final = "pending"

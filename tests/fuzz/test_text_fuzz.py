@@ -15,7 +15,7 @@ from broker_trio.model.parse.text_files import decode_text
 from broker_trio.model.parse.times import read_duration, read_time
 from broker_trio.model.parse.toml import read_toml
 from broker_trio.model.settings.apache import read_levels
-from broker_trio.model.settings.placement import RESERVE_TIME, promised_hours, read_retention
+from broker_trio.model.settings.placement import RESERVE_TIME, read_retention, retention_hours_of
 from broker_trio.model.sql.compiler import compile_sql
 from broker_trio.proxy.calls.tokens import read_handle, read_transaction_id
 from broker_trio.proxy.status import CallRefused
@@ -104,7 +104,11 @@ PARSERS = {
         ValueError,
         [b"36h", b"4 weeks", b"none", DIGITS + b"d"],
     ),
-    "promised hours": (of_text(lambda text: promised_hours({RESERVE_TIME: text})), NEVER, [b"72"]),
+    "promised hours": (
+        of_text(lambda text: retention_hours_of({RESERVE_TIME: text})),
+        NEVER,
+        [b"72"],
+    ),
 }
 
 

@@ -18,7 +18,7 @@ from broker_trio.model import names
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.route import MASTER_ID, Perm
-from broker_trio.model.settings.placement import promised_hours, retention_text
+from broker_trio.model.settings.placement import retention_hours_of, retention_text
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.retention import Retention
@@ -97,7 +97,7 @@ class RetryPlacement:
         """
         config = self._topics.get(topic)
         return config is not None and bool(
-            config.perm & Perm.WRITE or promised_hours(config.attributes)
+            config.perm & Perm.WRITE or retention_hours_of(config.attributes)
         )
 
     async def look_up(self, key: RetriedTopic) -> None:
@@ -140,7 +140,7 @@ class RetryPlacement:
             config = decode_body(response.body, response.serialize, TopicConfigAndQueueMapping)
         except (Unreachable, RemoteProtocolError):
             return 0
-        return promised_hours(config.attributes)
+        return retention_hours_of(config.attributes)
 
 
 def _is_legal(topic: str) -> bool:

@@ -29,10 +29,10 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.route import Perm
 from broker_trio.model.settings.placement import (
-    NO_PROMISE,
+    NO_TOPIC_RETENTION,
     RESERVE_TIME,
-    RetentionPromise,
-    promised_hours,
+    TopicRetention,
+    retention_hours_of,
 )
 from broker_trio.model.topic import DataVersion, TopicConfig
 from broker_trio.runtime.seams import Clock, Disk
@@ -48,7 +48,7 @@ SHOWN: Final = 20  # names in a line of the log
 RW: Final = Perm.READ | Perm.WRITE
 NEVER_LISTED: Final = (names.CANCELLED_TOPIC, names.LITE_EVENTS_TOPIC)  # Only the store reads them.
 CLOSED_IF_RESERVED: Final = (names.TBW102, names.TRACE_TOPIC)
-CLOSED_MARK: Final = {RESERVE_TIME: str(NO_PROMISE)}
+CLOSED_MARK: Final = {RESERVE_TIME: str(NO_TOPIC_RETENTION)}
 """Marks a topic as closed by `topics.reserved`, and not by an operator."""
 
 
@@ -198,14 +198,14 @@ class BrokerTopics:
             )
         return config
 
-    def find_longest_promise(self) -> RetentionPromise | None:
+    def find_longest_retention(self) -> TopicRetention | None:
         """The topic with the longest retention of its own, if any has one."""
-        promises = (
-            RetentionPromise(hours, name)
+        topic_hours = (
+            TopicRetention(hours, name)
             for name, config in self.table.items()
-            if (hours := promised_hours(config.attributes))
+            if (hours := retention_hours_of(config.attributes))
         )
-        return max(promises, default=None)
+        return max(topic_hours, default=None)
 
     # -- changes -------------------------------------------------------------------------------
 

@@ -71,18 +71,18 @@ class Moved:
 class Watch(Generic[T]):
     """A command's query, the numbers whose rates it shows, and both forms of the response.
 
-    `as_table` gets the value and the rates; `as_tree` the value as JSON.
+    `as_table` gets the value and the rates; `to_json` the value as JSON.
     """
 
     def __init__(
         self,
         poll: Callable[[Cluster], Awaitable[T]],
-        as_tree: Callable[[T], Any],
+        to_json: Callable[[T], Any],
         as_table: "Callable[[T, Moved], RenderableType]",
         numbers: Callable[[T], Mapping[str, float]] = lambda _value: {},
     ) -> None:
         self.poll = poll
-        self.as_tree = as_tree
+        self.to_json = to_json
         self.as_table = as_table
         self.numbers = numbers
 
@@ -134,7 +134,7 @@ def show(options: WatchOptions, watch: Watch[T]) -> None:
     if every_s is None:
         value = run(options.target, watch.poll)
         print_result(
-            watch.as_tree(value), lambda: draw(watch.as_table(value, Moved())), as_json=as_json
+            watch.to_json(value), lambda: draw(watch.as_table(value, Moved())), as_json=as_json
         )
         return
     streams.end_with_reader()
@@ -163,7 +163,7 @@ async def _repeat_view(
             screen.failed(failure.message, as_json=options.as_json)
         else:
             moved.poll(began, watch.numbers(value))
-            screen.show(watch.as_tree(value) if options.as_json else watch.as_table(value, moved))
+            screen.show(watch.to_json(value) if options.as_json else watch.as_table(value, moved))
         polls += 1
         if polls == options.times:
             return

@@ -20,7 +20,7 @@ from broker_trio.client.admin.loss.counting import QueueCounter
 from broker_trio.client.admin.loss.pending import PendingCounts
 from broker_trio.client.admin.loss.placement import (
     TopicPlacement,
-    find_kept_promise,
+    find_honoured_retention,
     list_too_short,
     plan_placement,
     read_retentions,
@@ -45,10 +45,10 @@ from broker_trio.model.names import check_topic, is_dlq, is_retry, is_system_top
 from broker_trio.model.route import MessageQueue, Perm, TopicRouteData
 from broker_trio.model.settings.placement import (
     HOURS_MAX,
-    NO_PROMISE,
+    NO_TOPIC_RETENTION,
     RESERVE_TIME,
     BrokerRetention,
-    promised_hours,
+    retention_hours_of,
 )
 from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.bodies.coding.codec import decode_body
@@ -102,12 +102,12 @@ def users_topics(topics: Iterable[str], info: ClusterInfo) -> list[str]:
     ]
 
 
-def _has_promise(configs: Mapping[str, TopicConfig]) -> bool:
-    return any(promised_hours(config.attributes) for config in configs.values())
+def _has_retention(configs: Mapping[str, TopicConfig]) -> bool:
+    return any(retention_hours_of(config.attributes) for config in configs.values())
 
 
-def _with_promise(config: TopicConfig, hours: int) -> TopicConfig:
-    if hours == NO_PROMISE:
+def _with_retention(config: TopicConfig, hours: int) -> TopicConfig:
+    if hours == NO_TOPIC_RETENTION:
         return config
     attributes = {**config.attributes, RESERVE_TIME: str(hours)}
     return msgspec.structs.replace(config, attributes=attributes)
@@ -120,7 +120,7 @@ def _choose_template(topic: str, present: Mapping[str, TopicConfig], hours: int)
     old brokers.
     """
     configs = list(present.values())
-    if hours != NO_PROMISE:
+    if hours != NO_TOPIC_RETENTION:
         configs.sort(key=lambda config: not config.perm & Perm.WRITE)
     return configs[0] if configs else TopicConfig(topic)
 
@@ -245,11 +245,13 @@ class Topics:
         wanted, before = await self._fetch_masters_and_configs(topic, cluster, broker)
         placed, problems = await self._place(topic, None, cluster, broker, wanted, before)
         if RESERVE_TIME not in config.attributes:
-            config = _with_promise(config, placed.hours)
-        is_promised = RESERVE_TIME in config.attributes or RESERVE_TIME in attributes
+            config = _with_retention(config, placed.hours)
+        has_retention = RESERVE_TIME in config.attributes or RESERVE_TIME in attributes
         is_new_there = broker and broker not in {*before.answers, *problems}
-        if is_new_there and not is_promised and await self._is_reserved(broker, wanted[broker]):
-            attributes = ",".join(filter(None, [attributes, f"+{RESERVE_TIME}={NO_PROMISE}"]))
+        if is_new_there and not has_retention and await self._is_reserved(broker, wanted[broker]):
+            attributes = ",".join(
+                filter(None, [attributes, f"+{RESERVE_TIME}={NO_TOPIC_RETENTION}"])
+            )
         after = {name: config for name in placed.brokers if name not in problems}
         order = self._changer(topic, wanted, Asked(before.only(after).answers, problems))
         return list(await order.make(after, attributes, accept_loss=accept_loss, dry_run=False))
@@ -284,13 +286,13 @@ class Topics:
         new = _choose_template(topic, before.answers, placed.hours)
         after = {
             name: msgspec.structs.replace(
-                _with_promise(before.answers.get(name, new), placed.hours), **changes
+                _with_retention(before.answers.get(name, new), placed.hours), **changes
             )
             for name in placed.brokers
             if name not in problems
         }
         is_stored = any(RESERVE_TIME in config.attributes for config in after.values())
-        if retention_hours == NO_PROMISE and is_stored:
+        if retention_hours == NO_TOPIC_RETENTION and is_stored:
             attributes = ",".join(filter(None, [attributes, f"-{RESERVE_TIME}"]))
         order = self._changer(topic, wanted, Asked(before.only(after).answers, problems))
         return await order.make(after, attributes, accept_loss=accept_loss, dry_run=dry_run)
@@ -313,7 +315,7 @@ class Topics:
         problems = before.only(wanted).problems
         if hours is None and not broker:
             before.some()  # Only the brokers that have the topic know whether it has a retention.
-        if hours or _has_promise(before.answers):
+        if hours or _has_retention(before.answers):
             # A pair that is between two masters counts too, or the topic would go elsewhere.
             replicas = await self._brokers.replicas()
             names = {one.broker_name for one in replicas if cluster in {"", one.cluster}}
@@ -375,9 +377,9 @@ class Topics:
             for name, config in after.items()
             if config.perm & ~before.answers[name].perm & Perm.WRITE
         ]
-        if opened and _has_promise(everywhere.answers):
+        if opened and _has_retention(everywhere.answers):
             retentions = (await self.retentions(everywhere.answers)).all()
-            hours = find_kept_promise(everywhere.answers, retentions)
+            hours = find_honoured_retention(everywhere.answers, retentions)
             for name in list_too_short(hours, opened, retentions):
                 if broker:
                     raise refuse_short_broker(topic, hours, name, retentions[name])

@@ -13,7 +13,7 @@ import msgspec
 from broker_trio.model import lite
 from broker_trio.model.group import PAUSED_SINCE, SubscriptionGroupConfig
 from broker_trio.model.pair import SettingDifference
-from broker_trio.model.settings.placement import RESERVE_TIME, promised_hours
+from broker_trio.model.settings.placement import RESERVE_TIME, retention_hours_of
 from broker_trio.model.topic import TopicConfig
 
 CHARS_MAX: Final = 80  # of a name or a value in a report
@@ -134,7 +134,7 @@ def drop_kept(ignored: Iterable[IgnoredAttribute], retention_hours: int) -> list
     def is_kept(one: IgnoredAttribute) -> bool:
         if (one.kind, one.name) != ("topic", RESERVE_TIME):
             return False
-        return one.value == "0" or 0 < promised_hours({one.name: one.value}) <= retention_hours
+        return one.value == "0" or 0 < retention_hours_of({one.name: one.value}) <= retention_hours
 
     return [one for one in ignored if not is_kept(one)]
 

@@ -18,10 +18,10 @@ RESERVE_TIME: Final = "reserve.time"
 RESERVED_SETTING: Final = "reservedForRetention"  # `topics.reserved` in GET_BROKER_CONFIG
 HOURS_MAX: Final = 3_650 * 24
 """A larger `reserve.time` promises nothing: before 0.11.0 it was taken for milliseconds."""
-NO_PROMISE: Final = 0
+NO_TOPIC_RETENTION: Final = 0
 
 
-class RetentionPromise(NamedTuple):
+class TopicRetention(NamedTuple):
     """A topic, and the hours for which its messages are to be kept at least."""
 
     hours: int
@@ -35,11 +35,11 @@ class BrokerRetention(NamedTuple):
     is_reserved: bool = False
 
 
-def promised_hours(attributes: Mapping[str, str]) -> int:
-    """The retention in a topic's attributes, or `NO_PROMISE`."""
+def retention_hours_of(attributes: Mapping[str, str]) -> int:
+    """The retention in a topic's attributes, or `NO_TOPIC_RETENTION`."""
     text = attributes.get(RESERVE_TIME, "")
     is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(HOURS_MAX))
-    return int(text) if is_number and int(text) <= HOURS_MAX else NO_PROMISE
+    return int(text) if is_number and int(text) <= HOURS_MAX else NO_TOPIC_RETENTION
 
 
 def place_topic(
@@ -51,7 +51,7 @@ def place_topic(
     messages do not move.
     """
     fitting = {name: broker for name, broker in brokers.items() if broker.hours >= hours}
-    if hours == NO_PROMISE:
+    if hours == NO_TOPIC_RETENTION:
         chosen = {name for name, broker in fitting.items() if not broker.is_reserved}
     else:
         shortest = min((broker.hours for broker in fitting.values()), default=None)
@@ -60,10 +60,10 @@ def place_topic(
 
 
 def read_retention(value: object) -> int:
-    """Hours, rounded up, from a duration; `NO_PROMISE` from `none`. Raises `ValueError`."""
+    """Hours, rounded up, from a duration; `NO_TOPIC_RETENTION` from `none`. Raises `ValueError`."""
     text = str(value).strip()
     if text.lower() == "none":
-        return NO_PROMISE
+        return NO_TOPIC_RETENTION
     advice = f"write hours, days or weeks up to {retention_text(HOURS_MAX)}, such as 36h or 30d"
     try:
         hours = read_duration(text) / 3_600
@@ -83,7 +83,7 @@ def retention_text(hours: int) -> str:
 
 def describe_no_fit(topic: str, hours: int, brokers: Mapping[str, BrokerRetention]) -> str:
     """Why `place_topic` has found no broker."""
-    if hours == NO_PROMISE:
+    if hours == NO_TOPIC_RETENTION:
         return f"topic {topic} has no retention, and every broker is reserved for those with one"
     longest = max((broker.hours for broker in brokers.values()), default=0)
     return (

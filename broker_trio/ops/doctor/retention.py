@@ -15,12 +15,12 @@ from broker_trio.client.admin.dead_queue import DeadQueue
 from broker_trio.client.admin.loss.placement import (
     Configs,
     Retentions,
-    find_kept_promise,
+    find_honoured_retention,
     list_too_short,
 )
 from broker_trio.client.errors import ClientError
 from broker_trio.model.route import Perm
-from broker_trio.model.settings.placement import BrokerRetention, promised_hours, retention_text
+from broker_trio.model.settings.placement import BrokerRetention, retention_hours_of, retention_text
 from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.diagnosis.causes import command
 from broker_trio.ops.doctor.cluster_facts import BrokerSeen
@@ -40,19 +40,23 @@ async def retention_findings(cluster: Cluster, brokers: list[BrokerSeen]) -> lis
     try:
         tables = await cluster.admin.topics.tables()
         problems = list(tables.problems)
-        promises = _find_promises(tables.answers, retentions)
-        findings += _judge_topics(promises, tables.answers, retentions)
-        for dead in await cluster.admin.dead_letters.groups() if promises else ():
+        topic_hours = _find_topic_retentions(tables.answers, retentions)
+        findings += _judge_topics(topic_hours, tables.answers, retentions)
+        for dead in await cluster.admin.dead_letters.groups() if topic_hours else ():
             problems += dead.problems
             for queue in dead.queues:
-                findings += await _judge_letters(cluster, dead.group, queue, promises, retentions)
+                findings += await _judge_letters(
+                    cluster, dead.group, queue, topic_hours, retentions
+                )
     except ClientError as error:
         return [*findings, Finding("info", CHECK, "all", one_line(f"not checked: {error}"))]
     if problems:
         subject = ", ".join(sorted(set(problems)))
         findings.append(Finding("info", CHECK, subject, "not checked: no response"))
-    if promises and not findings:
-        text = f"{counted(len(promises), 'topic')} with a retention, and no broker too short for it"
+    if topic_hours and not findings:
+        text = (
+            f"{counted(len(topic_hours), 'topic')} with a retention, and no broker too short for it"
+        )
         findings.append(Finding("ok", CHECK, "all", text))
     return findings
 
@@ -68,21 +72,24 @@ def _list_retentions(brokers: list[BrokerSeen]) -> dict[str, BrokerRetention]:
     return found
 
 
-def _find_promises(tables: Mapping[str, Configs], retentions: Retentions) -> dict[str, int]:
+def _find_topic_retentions(tables: Mapping[str, Configs], retentions: Retentions) -> dict[str, int]:
     """Return the hours of each topic that has a retention."""
-    promising: dict[str, dict[str, TopicConfig]] = {}
+    with_retention: dict[str, dict[str, TopicConfig]] = {}
     for broker, table in tables.items():
         for topic, config in table.items():
-            if promised_hours(config.attributes):
-                promising.setdefault(topic, {})[broker] = config
-    kept = {topic: find_kept_promise(configs, retentions) for topic, configs in promising.items()}
+            if retention_hours_of(config.attributes):
+                with_retention.setdefault(topic, {})[broker] = config
+    kept = {
+        topic: find_honoured_retention(configs, retentions)
+        for topic, configs in with_retention.items()
+    }
     return {topic: hours for topic, hours in sorted(kept.items()) if hours}
 
 
 def _judge_topics(
-    promises: Mapping[str, int], tables: Mapping[str, Configs], retentions: Retentions
+    topic_hours: Mapping[str, int], tables: Mapping[str, Configs], retentions: Retentions
 ) -> Iterator[Finding]:
-    for topic, hours in promises.items():
+    for topic, hours in topic_hours.items():
         for broker in list_too_short(hours, sorted(tables), retentions):
             config = tables[broker].get(topic)
             if config is not None and config.perm & Perm.WRITE:
@@ -98,11 +105,11 @@ async def _judge_letters(
     cluster: Cluster,
     group: str,
     dead: DeadQueue,
-    promises: Mapping[str, int],
+    topic_hours: Mapping[str, int],
     retentions: Retentions,
 ) -> list[Finding]:
     broker = dead.queue.broker_name
-    if not dead.waiting or not list_too_short(max(promises.values()), [broker], retentions):
+    if not dead.waiting or not list_too_short(max(topic_hours.values()), [broker], retentions):
         return []
     end = min(dead.high, dead.first_waiting + LETTERS_READ_MAX)
     letters = cluster.admin.messages.walk(dead.queue, dead.address, dead.first_waiting, end)
@@ -112,10 +119,10 @@ async def _judge_letters(
     kept_hours = retentions[broker].hours
     findings = []
     for topic, count in sorted(counts.items()):
-        if promises.get(topic, 0) > kept_hours:
+        if topic_hours.get(topic, 0) > kept_hours:
             text = (
                 f"{broker} keeps {counted(count, 'dead letter')} of topic {topic} for "
-                f"{retention_text(kept_hours)}, and not for {retention_text(promises[topic])}"
+                f"{retention_text(kept_hours)}, and not for {retention_text(topic_hours[topic])}"
             )
             advice = command("dlq", "peek", group)
             findings.append(Finding("warn", CHECK, f"group {group}", text, advice))

@@ -9,7 +9,7 @@ from broker_trio.model.settings.attributes import drop_kept, find_ignored
 from broker_trio.model.settings.placement import (
     HOURS_MAX,
     BrokerRetention,
-    promised_hours,
+    retention_hours_of,
     retention_text,
 )
 from broker_trio.model.topic import TopicConfig
@@ -111,8 +111,8 @@ async def read_settings(admin: "Admin", name: str) -> TopicSettings:
     """
     configs = await admin.topics.configs(name)
     # An unreachable slave costs a timeout, so ask slaves only if the topic has its own retention.
-    is_promised = any(promised_hours(config.attributes) for config in configs.values())
-    retentions = await admin.topics.retentions(configs, with_slaves=is_promised)
+    has_retention = any(retention_hours_of(config.attributes) for config in configs.values())
+    retentions = await admin.topics.retentions(configs, with_slaves=has_retention)
     return TopicSettings(configs, retentions.answers)
 
 
@@ -130,7 +130,7 @@ def list_ignored(name: str, settings: TopicSettings) -> list[str]:
 
 def retention_to_json(settings: TopicSettings) -> dict[str, Any]:
     """The topic's retention, and that of each of its brokers, as JSON. None is none, or unknown."""
-    promises = [promised_hours(config.attributes) for config in settings.configs.values()]
+    topic_hours = [retention_hours_of(config.attributes) for config in settings.configs.values()]
     brokers = []
     for name, config in settings.configs.items():
         retention = settings.retentions.get(name)
@@ -139,11 +139,11 @@ def retention_to_json(settings: TopicSettings) -> dict[str, Any]:
                 "broker": name,
                 "hours": None if retention is None else retention.hours,
                 "reserved": None if retention is None else retention.is_reserved,
-                "promised_hours": promised_hours(config.attributes) or None,
+                "promised_hours": retention_hours_of(config.attributes) or None,
                 "takes_messages": bool(config.perm & Perm.WRITE),
             }
         )
-    return {"promised_hours": max(promises, default=0) or None, "brokers": brokers}
+    return {"promised_hours": max(topic_hours, default=0) or None, "brokers": brokers}
 
 
 def retention_lines(tree: dict[str, Any]) -> list[str]:

@@ -18,7 +18,7 @@ from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.backup_ends import BackupEnds
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model import names
-from broker_trio.model.settings.placement import promised_hours, retention_text
+from broker_trio.model.settings.placement import retention_hours_of, retention_text
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.retention import HOUR_MS
 from broker_trio.store.store import Store
@@ -114,7 +114,7 @@ class RetentionHolds:
         written = [(segment.base, segment.modified_ms) for segment in store.log.segments.all]
         holds = []
         for topic, config in list(self._topics.table.items()):
-            if not (hours := promised_hours(config.attributes)):
+            if not (hours := retention_hours_of(config.attributes)):
                 continue
             young = (base for base, at_ms in written if at_ms + hours * HOUR_MS > now_ms)
             begin = next(young, store.log.max_offset)

@@ -80,26 +80,26 @@ class LiveSettingsAdmin:
             for key, text in write_values(wanted).items()
             if len(text) > TEXT_CHARS_MAX
         ]
-        problems += self._list_broken_promises(wanted.store.retention_hours)
+        problems += self._list_unmet_retentions(wanted.store.retention_hours)
         if problems:
             raise Refused(ResponseCode.SYSTEM_ERROR, "; ".join(problems))
 
-    def _list_broken_promises(self, hours: int) -> list[str]:
+    def _list_unmet_retentions(self, hours: int) -> list[str]:
         """Return a problem if `hours` lowers the broker's retention below that of a topic.
 
         A topic that already asks for more than the broker keeps blocks only a further reduction.
         """
-        promise = self._topics.find_longest_promise()
+        longest = self._topics.find_longest_retention()
         config = self.live.config
-        if promise is None or hours >= min(promise.hours, config.store.retention_hours):
+        if longest is None or hours >= min(longest.hours, config.store.retention_hours):
             return []
         lower = f"--retention {retention_text(hours) if hours else 'none'}"
-        if not self._topics.require(promise.topic).perm & Perm.WRITE:  # It has moved elsewhere.
+        if not self._topics.require(longest.topic).perm & Perm.WRITE:  # It has moved elsewhere.
             lower = f"--retention none --broker {quote(config.broker_name)}"
         return [
-            f"topic {promise.topic} has a retention of {retention_text(promise.hours)}, which "
+            f"topic {longest.topic} has a retention of {retention_text(longest.hours)}, which "
             f"store.retention_hours = {hours} would break: first lower the topic's, in the "
-            f"inventory or with broker-trio topic create {quote(promise.topic)} {lower}"
+            f"inventory or with broker-trio topic create {quote(longest.topic)} {lower}"
         ]
 
     # -- by name ----------------------------------------------------------------------------------

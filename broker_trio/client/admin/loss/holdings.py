@@ -33,7 +33,7 @@ from broker_trio.model.lite import is_lite_parent
 from broker_trio.model.message import by_kind
 from broker_trio.model.names import DLQ_PREFIX, is_dlq, is_system_topic
 from broker_trio.model.route import MessageQueue, Perm
-from broker_trio.model.settings.placement import promised_hours
+from broker_trio.model.settings.placement import retention_hours_of
 from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.route import decode_route
@@ -51,7 +51,7 @@ class Unread(msgspec.Struct, frozen=True):
     messages: int
 
 
-class PromisedTopic(msgspec.Struct, frozen=True):
+class RetainedTopic(msgspec.Struct, frozen=True):
     """A topic with a retention of `hours`, which ends at `until_ms` for its newest message here."""
 
     topic: str
@@ -79,7 +79,7 @@ class Holdings(msgspec.Struct, frozen=True, kw_only=True):
     delayed: int
     only_here: list[str] = []
     undecided: list[Unread] = []
-    promised: list[PromisedTopic] = []
+    promised: list[RetainedTopic] = []
     retention_hours: dict[str, int] = {}
     deletion: Deletion = Deletion()
 
@@ -103,16 +103,18 @@ def list_without_group(deletion: Deletion) -> list[DeletionOfTopic]:
     return sorted(found, key=lambda one: one.topic)
 
 
-def list_promised(promises: Mapping[str, int], queues: Queues, now_ms: int) -> list[PromisedTopic]:
-    """The topics that have a stored message within their retention. `promises` is in hours."""
+def list_retained(
+    topic_hours: Mapping[str, int], queues: Queues, now_ms: int
+) -> list[RetainedTopic]:
+    """The topics that have a stored message within their retention. `topic_hours` is in hours."""
     newest: dict[str, int] = {}
     for queue, at in queues.items():
-        if queue.topic in promises and at.max_offset > at.min_offset:
+        if queue.topic in topic_hours and at.max_offset > at.min_offset:
             # A message whose time the broker could not read counts as new, not as expired.
             stored_ms = at.last_update_timestamp or now_ms
             newest[queue.topic] = max(newest.get(queue.topic, 0), stored_ms)
     found = [
-        PromisedTopic(topic, promises[topic], stored_ms + promises[topic] * 3_600_000)
+        RetainedTopic(topic, topic_hours[topic], stored_ms + topic_hours[topic] * 3_600_000)
         for topic, stored_ms in sorted(newest.items())
     ]
     return [one for one in found if one.until_ms > now_ms]
@@ -155,7 +157,7 @@ class AllHoldings:
             if is_read_parent and (unclaimed := await self._count_unclaimed(address, one.topic)):
                 unowned.append(Unread("", one.topic, unclaimed))
         elsewhere = {name for other, table in tables.items() if other != broker for name in table}
-        promises, stranded = await self._check_promises(broker, tables)
+        topic_hours, stranded = await self._check_topic_retentions(broker, tables)
         users = set(await self._topics.names())
         return Holdings(
             broker=broker,
@@ -170,12 +172,12 @@ class AllHoldings:
             delayed=sum(count for kind, count in pending.items() if kind != "transaction"),
             only_here=sorted(users.intersection(topics) - (elsewhere - stranded)),
             undecided=undecided,
-            promised=list_promised(promises, queues, now_ms),
-            retention_hours=promises,
+            promised=list_retained(topic_hours, queues, now_ms),
+            retention_hours=topic_hours,
             deletion=deletion,
         )
 
-    async def _check_promises(
+    async def _check_topic_retentions(
         self, broker: str, tables: Mapping[str, Mapping[str, TopicConfig]]
     ) -> tuple[dict[str, int], set[str]]:
         """Return the topics' retentions that this broker meets, and the topics that need it.
@@ -185,14 +187,14 @@ class AllHoldings:
         stored = {
             topic: hours
             for topic, config in tables.get(broker, {}).items()
-            if (hours := promised_hours(config.attributes))
+            if (hours := retention_hours_of(config.attributes))
         }
         if not stored:
             return {}, set()
         retentions = (await self._topics.retentions(tables)).all()
-        promises = {topic: h for topic, h in stored.items() if h <= retentions[broker].hours}
+        topic_hours = {topic: h for topic, h in stored.items() if h <= retentions[broker].hours}
         stranded = set()
-        for topic, hours in promises.items():
+        for topic, hours in topic_hours.items():
             here = tables[broker][topic]
             others = [
                 other
@@ -202,7 +204,7 @@ class AllHoldings:
             is_placed = len(list_too_short(hours, others, retentions)) < len(others)
             if here.perm & Perm.WRITE and not is_placed:
                 stranded.add(topic)
-        return promises, stranded
+        return topic_hours, stranded
 
     async def _count_unclaimed(self, address: str, parent: str) -> int:
         """Count the lite messages that wait for a subscriber, and so are in no group's lag.

@@ -18,12 +18,12 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.route import Perm
 from broker_trio.model.settings.placement import (
-    NO_PROMISE,
+    NO_TOPIC_RETENTION,
     RESERVED_SETTING,
     BrokerRetention,
     describe_no_fit,
     place_topic,
-    promised_hours,
+    retention_hours_of,
     retention_text,
 )
 from broker_trio.model.topic import TopicConfig
@@ -67,18 +67,18 @@ async def read_retentions(
     return Asked(found, problems)
 
 
-def find_kept_promise(present: Configs, retentions: Retentions) -> int:
+def find_honoured_retention(present: Configs, retentions: Retentions) -> int:
     """Return the topic's retention: the longest `reserve.time` that its broker's own covers.
 
     Earlier releases stored any value without effect, and such a topic is placed like any other.
     """
-    promises = {name: promised_hours(config.attributes) for name, config in present.items()}
+    topic_hours = {name: retention_hours_of(config.attributes) for name, config in present.items()}
     kept = [
         hours
-        for name, hours in promises.items()
+        for name, hours in topic_hours.items()
         if name in retentions and hours <= retentions[name].hours
     ]
-    return max(kept, default=NO_PROMISE)
+    return max(kept, default=NO_TOPIC_RETENTION)
 
 
 def list_too_short(hours: int, brokers: Iterable[str], retentions: Retentions) -> list[str]:
@@ -99,7 +99,7 @@ def plan_placement(
     With `asked_hours` None the topic keeps its retention. `is_named`: the caller has chosen the
     only candidate, which is taken even if another broker fits better.
     """
-    hours = find_kept_promise(present, retentions) if asked_hours is None else asked_hours
+    hours = find_honoured_retention(present, retentions) if asked_hours is None else asked_hours
     if is_named:
         for name in list_too_short(hours, candidates, retentions):
             raise refuse_short_broker(topic, hours, name, retentions[name])
@@ -125,7 +125,7 @@ def refuse_short_broker(
 
 
 def _advise_on_no_fit(hours: int) -> str:
-    if hours == NO_PROMISE:
+    if hours == NO_TOPIC_RETENTION:
         return "give the topic a retention with --retention, or add a pair that is not reserved"
     return (
         "add a pair whose replicas both have these lines in the inventory and run the playbook "
@@ -150,7 +150,7 @@ def _refuse_move(
     steps = [
         f"broker-trio topic create {name} --retention {retention} --broker {quote(broker)}"
         for broker in fitting
-        if broker not in present or promised_hours(present[broker].attributes) != hours
+        if broker not in present or retention_hours_of(present[broker].attributes) != hours
     ]
     if steps:
         steps.append("sleep 30  # until producers have the new route")

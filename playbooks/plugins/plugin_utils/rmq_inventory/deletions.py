@@ -9,7 +9,7 @@ import msgspec
 
 from broker_trio.model.parse.toml import read_toml
 from broker_trio.model.settings.convert import read_setting
-from broker_trio.model.settings.placement import NO_PROMISE, place_topic, retention_text
+from broker_trio.model.settings.placement import NO_TOPIC_RETENTION, place_topic, retention_text
 from broker_trio.store.config import StoreConfig, list_stricter_keys
 
 from .instances import Groups, HostVars, all_instances
@@ -114,7 +114,7 @@ def stranded_topic_problems(
     for topic in holdings["only_here"]:
         if topic in abandon:
             continue
-        hours = promised.get(topic, NO_PROMISE)
+        hours = promised.get(topic, NO_TOPIC_RETENTION)
         way_out = _advise_on_move(topic, hours, place_topic(hours, others))
         give_up = shlex.quote(json.dumps({"decommission_abandon": [*abandon, topic]}))
         problems.append(
@@ -126,11 +126,11 @@ def stranded_topic_problems(
 def _advise_on_move(topic: str, hours: int, fitting: list[str]) -> str:
     retention = retention_text(hours)
     if fitting:
-        words = [] if hours == NO_PROMISE else ["--retention", retention]
+        words = [] if hours == NO_TOPIC_RETENTION else ["--retention", retention]
         command = shlex.join(["broker-trio", "topic", "create", topic, *words, "--broker"])
         return f": put it on {fitting[0]} with {command} {fitting[0]}"
     scale_out = playbook_command("scale_out")
-    if hours == NO_PROMISE:
+    if hours == NO_TOPIC_RETENTION:
         return f", and none may take it: add a pair that is not reserved, and run {scale_out}"
     return (
         f", and none keeps messages for its retention of {retention}: add a pair with "

@@ -13,7 +13,7 @@ from jinja2.exceptions import UndefinedError
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.parse.words import read_boolean
 from broker_trio.model.settings.placement import (
-    NO_PROMISE,
+    NO_TOPIC_RETENTION,
     BrokerRetention,
     describe_no_fit,
     place_topic,
@@ -94,9 +94,9 @@ def _is_absent(topic: Mapping[str, Any]) -> bool:
 
 
 def topic_retention_hours(topic: Mapping[str, Any]) -> int:
-    """The retention of one of the inventory's topics, or `NO_PROMISE`. Raises `ValueError`."""
+    """The retention of one of the inventory's topics, or `NO_TOPIC_RETENTION`. Raises `ValueError`."""
     if "retention" not in topic or _is_absent(topic):
-        return NO_PROMISE
+        return NO_TOPIC_RETENTION
     return read_retention(topic["retention"])
 
 
@@ -172,8 +172,8 @@ def _describe_unplaced(
         return []
     pairs = pair_retentions(hostvars, groups)
     problems = []
-    if NO_PROMISE in topic_by_hours:
-        problem = describe_no_fit(topic_by_hours.pop(NO_PROMISE), NO_PROMISE, pairs)
+    if NO_TOPIC_RETENTION in topic_by_hours:
+        problem = describe_no_fit(topic_by_hours.pop(NO_TOPIC_RETENTION), NO_TOPIC_RETENTION, pairs)
         problems.append(f"{problem}: give it a retention, or take broker_reserved from a pair")
     if topic_by_hours:
         hours = max(topic_by_hours)  # A pair for the longest one takes the others too.

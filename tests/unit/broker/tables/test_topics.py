@@ -186,11 +186,11 @@ async def test_no_message_is_stored_before_there_is_a_topics_file(autojump_clock
         assert broker.disk.exists("config/topics.json")
 
 
-def test_the_longest_promise_names_its_topic(topics):
-    assert topics.find_longest_promise() is None
+def test_the_longest_retention_names_its_topic(topics):
+    assert topics.find_longest_retention() is None
     for name, value in (("week", "168"), ("month", "720"), ("old", "3600000"), ("none", "-1")):
         topics.put(TopicConfig(name, attributes={"reserve.time": value}))
-    assert topics.find_longest_promise() == (720, "month")
+    assert topics.find_longest_retention() == (720, "month")
 
 
 def test_a_start_does_not_reopen_a_template_that_an_operator_has_closed(topics):

@@ -3,11 +3,11 @@
 import pytest
 
 from broker_trio.model.settings.placement import (
-    NO_PROMISE,
+    NO_TOPIC_RETENTION,
     BrokerRetention,
     place_topic,
-    promised_hours,
     read_retention,
+    retention_hours_of,
     retention_text,
 )
 
@@ -24,7 +24,7 @@ BROKERS = {
 @pytest.mark.parametrize(
     ("hours", "expected"),
     [
-        (NO_PROMISE, ["a", "b", "week"]),
+        (NO_TOPIC_RETENTION, ["a", "b", "week"]),
         (1, ["a", "b"]),
         (72, ["a", "b"]),
         (73, ["week"]),
@@ -39,7 +39,7 @@ def test_topic_goes_to_the_shortest_retention_that_is_long_enough(hours, expecte
 
 def test_topic_stays_only_on_brokers_that_keep_it_long_enough():
     assert place_topic(720, BROKERS, ["a", "year", "gone"]) == ["month-1", "month-2", "year"]
-    assert place_topic(NO_PROMISE, BROKERS, ["year"]) == ["a", "b", "week", "year"]
+    assert place_topic(NO_TOPIC_RETENTION, BROKERS, ["year"]) == ["a", "b", "week", "year"]
 
 
 @pytest.mark.parametrize(
@@ -62,7 +62,7 @@ def test_unclear_retention_is_refused_with_an_example(value):
     ("value", "hours"), [("720", 720), ("-1", 0), ("3600000", 0), ("x", 0), ("9" * 5_000, 0)]
 )
 def test_milliseconds_of_earlier_releases_promise_nothing(value, hours):
-    assert hours == promised_hours({"reserve.time": value})
+    assert hours == retention_hours_of({"reserve.time": value})
 
 
 def test_whole_days_are_written_as_days():
