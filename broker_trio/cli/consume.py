@@ -2,16 +2,16 @@
 
 One task a queue pulls, prints and commits, in this order: a message is committed only after it was
 written out, so that a broken pipe or a kill prints some again and loses none. Without `--follow` a
-queue ends at the offset that was its end at the beginning. With it, a queue is read on at its new
-master after a switchover or a failover.
+queue ends at the offset that was its end at the beginning. With it, a queue or a lite topic is read
+on at its new master after a switchover or a failover.
 """
 
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Final
+from typing import Final, TypeVar
 
 import click
 import trio
@@ -28,7 +28,7 @@ from broker_trio.client.consume.group_calls import GroupCalls, Pulled, readable
 from broker_trio.client.consume.sql_filter import SqlFilter, sql
 from broker_trio.client.consume.tag_filter import Filter, TagFilter
 from broker_trio.client.errors import DEPOSED, BrokerRefused, NoAnswer, NoRoute, Unreachable
-from broker_trio.client.routes.nameservers import Nameservers
+from broker_trio.client.routes.nameservers import Nameservers, masters
 from broker_trio.model.errors import BodyUnreadable, ClientError
 from broker_trio.model.message import MessageExt
 from broker_trio.model.names import CONSUME_GROUP
@@ -44,6 +44,8 @@ from broker_trio.wire.records.properties import format_properties
 HOLD_MS: Final = 15_000
 IDLE_S: Final = 1.0
 OUTAGE_S_MAX: Final = 60.0  # how long `--follow` retries an unreachable broker
+
+T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -138,7 +140,8 @@ def consume(
         if lite_topic is not None:
             reader = await open_lite_topic(cluster, topic, lite_topic)
             starts = {} if group == CONSUME_GROUP else await reader.find_group_offsets(group)
-            await print_lite_topic(reader, starts, wanted, printing, follow=follow)
+            requests = LiteRequests(cluster.nameservers, topic, reader, follow=follow)
+            await print_lite_topic(reader, requests, starts, wanted, printing, follow=follow)
             return
         queues = readable(topic, await cluster.nameservers.route(topic))
         addresses = QueueAddresses(cluster.nameservers, topic)
@@ -214,6 +217,36 @@ def advising_a_group(user: str) -> Iterator[None]:
         raise Failure(text, "--group GROUP, with a group on which it has the right Sub") from error
 
 
+class Outage:
+    """Limits how long `--follow` retries something that cannot be read, and warns of it once."""
+
+    def __init__(self, subject: str) -> None:
+        self._subject = subject
+        self._give_up_at: float | None = None
+
+    @property
+    def has_begun(self) -> bool:
+        return self._give_up_at is not None
+
+    def end(self) -> None:
+        self._give_up_at = None
+
+    async def wait_or_raise(self, error: ClientError) -> None:
+        """Wait for the next attempt. Raises `error` once the outage has lasted `OUTAGE_S_MAX`."""
+        if self._give_up_at is None:
+            self._give_up_at = trio.current_time() + OUTAGE_S_MAX
+            text = f"cannot read {self._subject}, retrying for {OUTAGE_S_MAX:g} s: {error}"
+            click.echo(f"warning: {escape_controls(text)}", err=True)
+        elif trio.current_time() >= self._give_up_at:
+            raise error
+        await trio.sleep(IDLE_S)
+
+
+def is_lasting_refusal(error: ClientError) -> bool:
+    """Return whether asking the same broker again cannot help, as when a right is missing."""
+    return isinstance(error, BrokerRefused) and error.code not in DEPOSED
+
+
 class QueueAddresses:
     """Looks up where a topic's queues are read, with one request for all that need it."""
 
@@ -257,7 +290,7 @@ class QueueReader:
         self._offset = 0  # The next pull begins here.
         self._committed = 0
         self._end = 0
-        self._give_up_at: float | None = None  # set while the broker is unreachable
+        self._outage = Outage(str(queue))
 
     async def begin(self, from_first: bool, *, follow: bool, commit: bool) -> None:
         """Find the offset to read from, and commit it for a group that has none."""
@@ -284,9 +317,8 @@ class QueueReader:
         matches = make_matcher(self._wanted) if filters_here else lambda _message: True
         while not printing.done and (follow or self._offset < self._end):
             offset = self._offset
-            is_retry = self._give_up_at is not None
             # After a failure a commit may be due, which a held pull would delay.
-            wait_ms = HOLD_MS if follow and not is_retry else 0
+            wait_ms = HOLD_MS if follow and not self._outage.has_begun else 0
             try:
                 pulled = await self._calls.pull(
                     self._address, self._queue, offset, filter=asked, wait_ms=wait_ms
@@ -297,7 +329,7 @@ class QueueReader:
                     raise
                 await self._prepare_retry(error)
                 continue
-            self._give_up_at = None
+            self._outage.end()
             if pulled.at_end and not follow:
                 return
             # A slave redirects to its master by asking for the same pull again.
@@ -337,18 +369,12 @@ class QueueReader:
     async def _prepare_retry(self, error: ClientError) -> None:
         """Look for the queue's new master. Raises the error if another attempt cannot help."""
         failed_address = self._address
-        is_refused = isinstance(error, BrokerRefused) and error.code not in DEPOSED
+        is_refused = is_lasting_refusal(error)
         # A refusal ends the command unless the master has changed, so it needs a new route.
         await self._renew_address(0.0 if is_refused else IDLE_S)
         if is_refused and self._address == failed_address:
             raise error
-        if self._give_up_at is None:
-            self._give_up_at = trio.current_time() + OUTAGE_S_MAX
-            text = f"cannot read {self._queue}, retrying for {OUTAGE_S_MAX:g} s: {error}"
-            click.echo(f"warning: {escape_controls(text)}", err=True)
-        elif trio.current_time() >= self._give_up_at:
-            raise error
-        await trio.sleep(IDLE_S)
+        await self._outage.wait_or_raise(error)
 
     async def _renew_address(self, age_s_max: float = 0.0) -> None:
         # Without a route the old address stays, and the next pull there reports what is wrong.
@@ -387,8 +413,46 @@ def report_damaged(reader: LiteTopicReader) -> None:
         reader.damaged = 0
 
 
+class LiteRequests:
+    """Makes the requests of a lite topic's reader, and with `follow` repeats them in an outage."""
+
+    def __init__(
+        self, nameservers: Nameservers, parent: str, reader: LiteTopicReader, *, follow: bool
+    ) -> None:
+        self._nameservers = nameservers
+        self._parent = parent
+        self._reader = reader
+        self._follow = follow
+        self._outage = Outage(f"the lite topic of {parent}")
+
+    async def make(self, request: Callable[[], Awaitable[T]]) -> T:
+        while True:
+            try:
+                result = await request()
+            except (Unreachable, NoAnswer, BrokerRefused) as error:
+                if not self._follow or is_lasting_refusal(error):
+                    raise
+                await self._outage.wait_or_raise(error)
+                await self._move_to_masters()
+            else:
+                self._outage.end()
+                return result
+
+    async def _move_to_masters(self) -> None:
+        """Read from the masters that the route has now, and keep the other brokers' addresses.
+
+        A slave is no substitute. It may lack printed messages, which looks like an expired lite
+        topic, and that is printed from its start.
+        """
+        with suppress(NoRoute, Unreachable):  # The next request reports what is wrong.
+            route = await self._nameservers.route(self._parent)
+            for broker, address in masters(route).items():
+                self._reader.addresses[MessageQueue(self._parent, broker, 0)] = address
+
+
 async def print_lite_topic(
     reader: LiteTopicReader,
+    requests: LiteRequests,
     starts: dict[MessageQueue, int],
     wanted: Filter,
     printing: Printing,
@@ -397,13 +461,18 @@ async def print_lite_topic(
 ) -> None:
     """Print up to the count or the present end; `follow` then asks again each second."""
     matches = make_matcher(wanted)
+
+    async def find_stored() -> dict[MessageQueue, range]:
+        return (await reader.find_stored()).all()
+
     while True:
         unread = {}
-        for queue, stored in (await reader.find_stored()).all().items():
+        for queue, stored in (await requests.make(find_stored)).items():
             start = starts.get(queue, 0)
             # A lite topic that has expired begins at 0 again.
             unread[queue] = stored if start > stored.stop else range(start, stored.stop)
-        async for message in LiteTopicWalk(reader, unread):
+        walk = LiteTopicWalk(reader, unread)
+        while (message := await requests.make(partial(anext, walk, None))) is not None:
             if matches(message):
                 printing.take(message)
             if printing.done:

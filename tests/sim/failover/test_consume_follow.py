@@ -10,7 +10,6 @@ import trio
 from broker_trio.cli.consume import (
     IDLE_S,
     OUTAGE_S_MAX,
-    Printing,
     QueueAddresses,
     QueueReader,
     read_queues,
@@ -24,6 +23,7 @@ from tests.sim.admin_calls import create
 from tests.sim.auto_pair import auto_pair
 from tests.sim.clients import TOPIC, client, committed, numbered, send
 from tests.sim.failover.losing_ends import command, restore, take_backup
+from tests.sim.failover.printed import CollectedBodies
 from tests.sim.servers import started
 from tests.sim.single_broker import start_single
 from tests.simulated import simulated
@@ -46,15 +46,6 @@ async def open_reader(cluster, printing):
         reader = QueueReader(calls, QueueAddresses(nameservers, TOPIC), queue, address, EVERYTHING)
         await reader.begin(from_first=True, follow=True, commit=True)
         yield partial(reader.read, printing, follow=True, commit=True)
-
-
-class CollectedBodies(Printing):
-    def __init__(self):
-        super().__init__(as_json=False, left=None)
-        self.bodies = []
-
-    def take(self, message):
-        self.bodies.append(message.body.decode())
 
 
 @asynccontextmanager
