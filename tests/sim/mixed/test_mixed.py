@@ -9,6 +9,7 @@ import trio
 from click.testing import CliRunner
 
 from broker_trio.broker.balance.unread import UnreadFinder
+from broker_trio.broker.consume.stopping import StopRefusals
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.groups.tallies import GroupTallies
 from broker_trio.broker.lite import balances as lite_balances
@@ -201,6 +202,12 @@ RECONFIGURED = """
     kill -9 of the master (broker-a), for 1 s
     send 1 tagged red, plain; handlers succeed
 """
+STOPPING = """
+    broker-a is a single broker
+    a member joins billing: pull, filter *
+    send 1 tagged red, plain; handlers succeed
+    clean stop of the master (broker-a), for 1 s
+"""
 FREEING = """
     broker-a is a single broker
     a member joins billing: pull, filter *
@@ -281,6 +288,10 @@ def offsets_run_ahead(patch):
     patch.setattr(ConsumerOffsets, "query", one_more)
 
 
+def a_stop_refuses_no_pull(patch):
+    patch.setattr(StopRefusals, "begin", lambda _: None)
+
+
 def no_sender_waits(patch):
     patch.setattr(Congestion, "measure", lambda _: 0.0)
 
@@ -303,6 +314,7 @@ def no_sender_waits(patch):
         (a_lite_topic_ignores_its_leases, LITE, "I49"),
         (expired_messages_count_as_done, EXPIRING, "I48"),
         (no_sender_waits, FLOODING, "I55"),
+        (a_stop_refuses_no_pull, STOPPING, "I56"),
     ],
 )
 def test_planted_bug_is_found(plant, steps, invariant, monkeypatch):

@@ -25,6 +25,7 @@ from broker_trio.sim.scenarios.mixed.steps import (
     StepTarget,
     StepVerb,
 )
+from broker_trio.sim.scenarios.mixed.stopping import stop_under_pulls
 from broker_trio.sim.time import until
 from broker_trio.sim.world import Node
 
@@ -300,7 +301,7 @@ class MixedFaults:
     async def _end_process(self, step: MixedStep, node: Node) -> None:
         released = self._held.get(node.name)
         if step.verb in (StepVerb.SHUT_DOWN, StepVerb.STOP_AND_HOLD):
-            await node.stop()
+            await self._stop_cleanly(node)
         elif step.verb is StepVerb.TABLES_FULL:
             node.disk.faults.fail("write", path="config", number=errno.ENOSPC, times=None)
             await trio.sleep(step.seconds)
@@ -323,6 +324,14 @@ class MixedFaults:
             node.start()
         else:
             await self._cluster.up(node.name)
+
+    async def _stop_cleanly(self, node: Node) -> None:
+        app = self._cluster.apps.get(node.name)
+        is_serving_broker = app is not None and app.parts is not None and node.alive
+        if is_serving_broker:
+            await stop_under_pulls(self._cluster, node.name)
+        else:
+            await node.stop()
 
     def _loses_unflushed(self, step: MixedStep) -> bool:
         return (

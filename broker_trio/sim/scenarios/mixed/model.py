@@ -32,6 +32,7 @@ ORDERED: Final = "I49"
 CONFIRMED: Final = "I53"
 REPLICATED: Final = "I54"
 SLOWED: Final = "I55"
+BACKS_OFF: Final = "I56"
 
 
 @final
