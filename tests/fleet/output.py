@@ -11,9 +11,13 @@ ADVICE: Final = re.compile(r"next: ansible-playbook -i INVENTORY broker_trio\.cl
 PROGRESS: Final = re.compile(r" +\[[\w.-]+\] ")  # Long work prints these as time passes.
 
 
+def without_progress(output: str) -> str:
+    return "\n".join(line for line in output.splitlines() if not PROGRESS.match(line))
+
+
 def assert_brief(name: str, output: str, lines_max: int = LINES_MAX) -> None:
     """The output begins with the first stage, so with no warning, and is short."""
-    lines = [line for line in output.splitlines() if not PROGRESS.match(line)]
+    lines = without_progress(output).splitlines()
     figure(f"output of {name}", lines=len(lines))
     stages = [number for number, line in enumerate(lines) if re.match(r" ?\d+:\d\d  ", line)]
     assert stages[:1] == [0], output
@@ -23,7 +27,7 @@ def assert_brief(name: str, output: str, lines_max: int = LINES_MAX) -> None:
 def assert_no_warning(output: str) -> None:
     """Neither Ansible nor a module has warned, and preflight has printed no note."""
     assert re.findall(r"(?im)^.*\bwarning\b.*", output) == [], output
-    assert re.search(r"(?m)^ ?\d+:\d\d  Preflight\n ?\d+:\d\d  ", output), output
+    assert re.search(r"(?m)^ ?\d+:\d\d  Preflight\n ?\d+:\d\d  ", without_progress(output)), output
 
 
 def advised_playbook(fleet: Fleet) -> str:

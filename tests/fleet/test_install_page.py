@@ -135,6 +135,9 @@ def test_install_page_deploys_a_secured_monitored_cluster(tmp_path: Path) -> Non
 
     assert f"{tmp_path}/tools/" in os.path.realpath(tmp_path / "bin/ansible-playbook")
     assert "as an inventory source" not in output, "Ansible took a key for a list of hosts"
+    assert output.count("[controller] downloads and packs") == 1, (
+        "the build of the bundle is silent"
+    )
     assert "first order" in output.splitlines()
     assert signed.returncode == 0, signed.stderr
     assert json.loads(signed.stdout)["acknowledged"] == EXAMPLE.nameservers

@@ -11,6 +11,11 @@
     bundle_cache: "{{ bundle_options | broker_trio.cluster.bundle_cache_directory }}"
     bundle_cached: "{{ bundle_cache | broker_trio.cluster.newest_bundle_in }}"
   block:
+    - name: Announce the build, which prints nothing while it runs
+      ansible.builtin.debug:
+        msg: "[controller] downloads and packs the hosts' Python packages. This may take minutes, and later runs reuse them"
+      when: not bundle_cached
+
     - name: Build the bundle from the installed package
       ansible.builtin.command:
         argv: "{{ [ansible_playbook_python, '-P', '-m', 'broker_trio', 'bundle', bundle_cache] + bundle_options }}"
