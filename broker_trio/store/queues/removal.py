@@ -1,15 +1,20 @@
 """Removes the messages of deleted topics, and expired messages, from the consume queues.
 
-table.py explains why a deleted topic keeps its next offsets for a while, and deletions.py how
-deletions are remembered although the commit log still has the records.
+Deleting a topic removes its queues, but its records stay in the commit log until retention deletes
+them. So the store remembers where the log ended at the deletion, and hides the topic's records
+before that (deletions.py). Until then it also keeps the topic's next queue offsets, at which a new
+topic of that name continues (table.py).
+
+A *unit* is a queue's entry for one message. A *dead* record belongs to a topic that Apache's broker
+has deleted. The *marks* are the file that has the queues' durable ends and the deleted topics.
 """
 
-import errno
 from collections.abc import Callable, Container, Iterable, Mapping
 from typing import final
 
 import trio
 
+from broker_trio.model.errors import NO_SPACE
 from broker_trio.store.queues.buffers import UnitBuffers
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.deletions import Deletions
@@ -134,7 +139,7 @@ class QueueRemoval:
             try:
                 await self._flusher.flush_locked(marks=True, without=gone)
             except OSError as error:
-                if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
+                if error.errno not in NO_SPACE:
                     raise
                 return  # the next sweep tries again
             for topic in sorted(set(gone) & set(self._forgettable(min_physical))):
