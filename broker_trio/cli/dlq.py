@@ -247,7 +247,7 @@ def export(
     run(target, lambda cluster: export_letters(cluster, group, wanted, print_json, everything))
 
 
-# -- the way back --------------------------------------------------------------------------------
+# -- sending back and dismissing -----------------------------------------------------------------
 
 
 @dlq.command("send-back")

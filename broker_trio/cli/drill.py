@@ -4,7 +4,11 @@ drill list           the drills, and how long each takes
 drill plan NAME      prints the steps of a drill and runs its checks; changes nothing
 drill run NAME       on a cluster of `up`; exit code 0 pass, 1 fail, 3 refused, 5 inconclusive
 drill report DIR     judges the directory of an earlier drill again
-drill observe DIR    is run by playbooks/drills on a fleet
+drill observe DIR    measures a drill whose faults a playbook of playbooks/drills injects
+
+In options and outputs, a *fleet* is a cluster on real hosts, and *laptop* is the local cluster of
+`broker-trio up`. A *mark* is a named, timestamped event of a drill, such as `healed` when the fault
+has been reverted.
 """
 
 import functools
@@ -233,7 +237,10 @@ def run(
 
 
 def playable() -> list[Drill]:
-    """The drills on a local cluster in which a person has something to do."""
+    """List the drills for `--human`: those that run locally and need an operator's action.
+
+    A drill's `laptop` is the reason why it cannot run on a local cluster, and is empty if it can.
+    """
     return [one for one in DRILLS if not one.laptop and one.playable]
 
 

@@ -1,4 +1,7 @@
-"""`broker-trio init`: writes a secured inventory, from options or by asking."""
+"""`broker-trio init`: writes a new Ansible inventory with a CA and secrets, for the playbooks.
+
+It takes the cluster's hosts and networks from its options, or prompts for them.
+"""
 
 import getpass
 import re

@@ -1,7 +1,7 @@
 """The command line, `broker-trio COMMAND …`: imports the module of the command that is typed.
 
-Importing this module costs as much as importing Click, so that completion and `--help` answer at
-once; Trio, Rich and the programs come with the command that needs them.
+Importing this module costs as much as importing Click, so that completion and `--help` respond at
+once. Trio, Rich and the servers are imported by the command that needs them.
 """
 
 import errno

@@ -235,6 +235,7 @@ def track(*, message_id: str, topic: str | None, target: ClusterTarget, as_json:
 
 
 def print_way(way: dict[str, Any]) -> None:
+    """Print the result of `message track`: the trace's steps, then the state in each group."""
     names = ("event", "group", "attempt", "took_ms", "client")
     steps = [(time_text(step["at_ms"]), *(step[name] for name in names)) for step in way["steps"]]
     why = way["steps_problem"] or "clients write one with message_traces=True or enableMsgTrace"

@@ -1,4 +1,9 @@
-"""Declares `migrate config` and `migrate check`, which help to replace Apache's broker."""
+"""Declares `migrate config` and `migrate check`, which help to replace Apache's broker.
+
+To replace an Apache RocketMQ master, a broker of ours first follows it as a slave, and is then
+promoted. `config` converts Apache's broker.conf into our settings, and `check` compares the two
+brokers before the promotion. In a broker's status, `classic` describes this following.
+"""
 
 from pathlib import Path
 from typing import Final

@@ -1,4 +1,4 @@
-"""`broker-trio secure`: makes the CA and the secrets of an inventory."""
+"""`broker-trio secure`: makes the CA and the secrets of an Ansible inventory."""
 
 import importlib.util
 import shlex

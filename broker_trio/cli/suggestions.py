@@ -1,4 +1,4 @@
-"""Names the command that was meant by a word which is no command.
+"""Writes the "Did you mean …?" hint that main.py adds when a typed command does not exist.
 
 Spelling alone misleads: `version` resembles `verify`, and `unpause` resembles `pause`. So the words
 that people know from other tools are looked up first.
@@ -115,7 +115,7 @@ SYNONYMS: Final = (
 def suggest(group: str, word: str, siblings: Collection[str], top_level: Collection[str]) -> str:
     """Return a sentence on what was meant by `word`, or "" if nothing fits.
 
-    `group` is empty at the top level, and `siblings` are the commands in that place.
+    `group` is empty at the top level, and `siblings` are the commands of that group.
     """
     word = word.lower()
     typed = f"{group} {word}".strip()

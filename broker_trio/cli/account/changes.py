@@ -1,6 +1,7 @@
-"""The commands that change accounts.
+"""The subcommands of `broker-trio account` that create, change and delete accounts.
 
-Each waits until every server that responds has the change.
+An account's rights are its *entries*. Each allows or denies some actions on one resource, such as
+Pub on Topic:orders. Each command waits until every server that responds has the change.
 """
 
 import secrets
@@ -59,7 +60,7 @@ def applied(
     exact: bool = False,
     dry_run: bool = False,
 ) -> AccountsApplied:
-    """Make the accounts as they are given. Raises `Failure`."""
+    """Create or update the given accounts; `exact` deletes all others. Raises `Failure`."""
     return run(
         target,
         lambda cluster: cluster.admin.accounts.apply(accounts, exact=exact, dry_run=dry_run),
@@ -346,6 +347,7 @@ def read_acl_files(files: Sequence[Path]) -> tuple[list[Account], list[str]]:
 
 
 def is_white_list(account: Account) -> bool:
+    """Whether this is an imported IP white list, which becomes the account `anonymous`."""
     return account.name == ANONYMOUS and account.secret is None
 
 

@@ -1,4 +1,4 @@
-"""Reads lists of accounts, and writes files that hold secrets."""
+"""Reads the account lists of `account apply` and `account import`, and writes secret files."""
 
 import json
 import os

@@ -1,4 +1,9 @@
-"""Shows whom a cluster refuses or would refuse, and which connections use TLS."""
+"""Shows whom a cluster refuses or would refuse, and which connections use TLS.
+
+`account gaps` lists *gaps*: requests that the auth mode `enforcing` refuses, including those that
+the mode `permissive` still allows. `connections_watch` is the query of `client list --encrypted`
+and `client list --plaintext`.
+"""
 
 from collections.abc import Mapping
 from typing import Any

@@ -1,4 +1,8 @@
-"""The group `backup`, and `backup list`."""
+"""The group `backup`, and `backup list`.
+
+A *lineage* is one series of a broker's backups in a bucket. A broker that is recovered on new hosts
+begins the next lineage, so the list has a row for each.
+"""
 
 from itertools import groupby
 from operator import attrgetter

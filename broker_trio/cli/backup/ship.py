@@ -1,4 +1,8 @@
-"""`backup ship`, `claim` and `check`, which run beside a broker."""
+"""`backup ship`, `claim` and `check`: continuous backups of a broker to an S3 bucket.
+
+All three run on the broker's host. `ship` is a service that uploads a backup at each interval,
+`claim` lets a recovered pair write the backups from then on, and `check` tests the bucket.
+"""
 
 import random
 from functools import partial
@@ -107,7 +111,7 @@ def ship(
 
 
 def report_shipped(host: ShipperHost, config: BrokerConfig, status: ShippingStatus) -> None:
-    """Tell the broker how much of its log the bucket has: nothing, until a backup was seen."""
+    """Report to the broker up to which offset the bucket has its log; 0 before any backup."""
     progress = BackupProgress(kind="bucket", end=status.newest.end if status.newest else 0)
     try:
         host.ask(partial(report_progress, address=find_address(config), progress=progress))

@@ -101,7 +101,7 @@ def take(
 
 
 def report_scheduled(target: ClusterTarget, config: BrokerConfig, end: int) -> None:
-    """Tell both replicas where the backup ends, since a failover may precede the next one."""
+    """Report the backup's end offset to both replicas, since either may be master later."""
     progress = BackupProgress(kind="directory", end=end)
     for address in filter(None, (find_address(config), config.replication.peer)):
         try:

@@ -1,9 +1,9 @@
 """`broker-trio bench`: measures rates, latencies and errors of sending and consuming.
 
-    bench produce TOPIC    tasks that send, as fast as they are answered or at a rate
+    bench produce TOPIC    tasks that send, as fast as they are acknowledged or at a rate
     bench consume TOPIC    a new consumer group that reads from the first message on
-    bench e2e TOPIC        from the time when a message was due to its delivery, on one clock
-    bench capacity         the rate to plan with, in capacity.py
+    bench e2e TOPIC        the latency from a message's scheduled send time to its delivery
+    bench capacity         the rate that a cluster can be sized for, in capacity.py
 
 One process uses one client: to load a cluster beyond that, start several.
 """

@@ -1,6 +1,6 @@
-"""Puts load on a cluster: tasks that send at a rate, and consumers that count arrivals.
+"""Generates the load of `bench`: tasks that send at a rate, and consumers that count arrivals.
 
-    produce   turn of the pace ─▶ send ─▶ receipt ─▶ meter
+    produce   wait until the next message is due ─▶ send ─▶ receipt ─▶ meter
     consume   subscribe from the first message on ─▶ meter, until it has caught up
     e2e       produce, and subscribe in the same process: from due to delivered, on one clock
 
@@ -42,7 +42,7 @@ class LoadPlan:
     seconds: float | None = 10.0
     count: int | None = None
     warm_up_s: float = 2.0
-    expected_s: float = 0.0
+    expected_s: float = 0.0  # --expected-interval, to correct for coordinated omission; 0: none
 
 
 class Stamp(NamedTuple):

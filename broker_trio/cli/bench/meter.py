@@ -1,4 +1,4 @@
-"""Counts the messages, bytes, errors, latencies and rates of a measurement.
+"""Counts the messages, bytes, errors, latencies and rates of one run of `broker-trio bench`.
 
         begin      warm-up ends                                 end
           │  not counted │ slot │ slot │ slot │ …  each 0.25 s   │

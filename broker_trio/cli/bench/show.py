@@ -1,10 +1,13 @@
-"""Prints a measurement: a progress line, a table at the end, or one document with --json.
+"""Prints the results of `bench`: a progress line, a table at the end, or one document with --json.
 
 produce orders: 10.0 s, 64 tasks, 128 bytes
   sends       221,430    22,141/s   2.7 MiB/s
   ▆▇▇▇█▇▇▆▇▇▇█▇▇▇▇▇▇▇▇▇▇▇█▇▇▇▇▇▇▆▇▇▇▇▇▇▇▇▇    19,012 to 23,480/s, 0.25 s a bar
                p50    p90    p99   p99.9  p99.99    max   mean   ms
   sent        2.71   3.90   7.94   12.31   20.01   20.0   2.89
+
+A measurement has two latency histograms. "service" counts from the actual send, and "due" from the
+time for which the send was scheduled, so it includes any wait behind a stall.
 """
 
 from collections.abc import Sequence

@@ -1,4 +1,10 @@
-"""`broker-trio cluster config`: prints a broker's settings, and changes those that may change."""
+"""`broker-trio cluster config`: prints a broker's settings, and changes them while it runs.
+
+The *live* settings are retention, disk limits and quotas. A change of them reaches both replicas
+and survives a restart. It may also make the broker delete messages, so the command first asks the
+broker for a *preview*: the values before and after, and what would be deleted. If that includes
+unread messages, the user must confirm.
+"""
 
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -35,7 +41,7 @@ WHEN_DELETED = (
     "what has expired is deleted in the next hour of store.delete_when_hours, or at once if the "
     "disk is above store.disk_used_ratio_delete"
 )
-COMPARED_BYTES_MAX = 1 << 20  # Far more than a broker takes, and it still fits into a request.
+COMPARED_BYTES_MAX = 1 << 20  # Far more than a broker accepts, and it still fits into a request.
 
 Previews = Mapping[str, "SettingsPreview"]
 """By the address of the replica."""
@@ -133,7 +139,7 @@ def change_settings(broker: str, changes: dict[str, str], confirmation: Confirma
             shown[key] = settings[key]
         else:
             warn_of_unknown(name, settings)
-    # A disk limit may have moved the other two.
+    # Changing one of the three disk limits may have made the broker adjust the other two.
     moved = [
         one.key
         for each in previews.values()
@@ -267,7 +273,10 @@ def list_losses(previews: Previews, label: Label) -> list[str]:
 
 
 def warn_of_new_groups(previews: Previews, label: Label) -> None:
-    """Warn of new groups. What they will read is unknown, so they do not block the change."""
+    """Warn of a deletion that may affect groups which have never committed an offset.
+
+    No broker knows which topics such a group will read, so it does not block the change.
+    """
     texts = describe_deletions(previews, label)
     for address, deletion in read_deletions(previews).items():
         if deletion.new_groups and not previews[address].deletes.needs_consent:

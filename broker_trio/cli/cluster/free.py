@@ -151,7 +151,10 @@ def describe_plan(plan: SpacePlan, label: Label) -> list[str]:
 
 
 def advise(hold: RetentionHold, broker: str, confirmation: Confirmation) -> str:
-    """Return the command that shows why the log is kept, and any option that overrides it."""
+    """Return the command that explains `hold`, the reason why a segment must stay.
+
+    If --ignore can override that reason, the advice names the option too.
+    """
     template = NEXT_COMMANDS.get(hold.cause, "find what else fills the disk, or enlarge it")
     advice = template.format(name=shlex.quote(hold.name), broker=shlex.quote(broker))
     if advice.startswith("broker-trio"):

@@ -42,7 +42,9 @@ class Reason(msgspec.Struct, frozen=True):
 def list_reasons(found: Holdings) -> list[Reason]:
     """List why the broker may not be removed yet.
 
-    The playbook `decommission` waits until only abandoned topics have a reason.
+    The playbook `decommission` waits until all remaining reasons concern topics that the operator
+    has given up. In `found`, `unowned` are messages that no group reads, and `promised` are topics
+    whose own retention has not passed.
     """
     topics = found.deletion.topics
     reasons = [Reason(one.topic, describe_topic(one)) for one in topics if one.unread]

@@ -1,4 +1,8 @@
-"""Reads the names and values of `cluster config --set` before a broker gets them."""
+"""Checks and converts the NAME=VALUE pairs that a user types for `cluster config --set`.
+
+Retention, disk limits and quotas (the *live* settings) may be typed with units, such as `3d` or
+`70%`. They are sent as plain numbers, because a broker of an older release may misread a unit.
+"""
 
 import difflib
 from collections.abc import Mapping

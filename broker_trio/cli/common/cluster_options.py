@@ -1,9 +1,11 @@
-"""Adds the options -n, --timeout, --json and those of an identity to commands that ask a cluster.
+"""Adds the options -n, --timeout, --json and those of an identity to commands that use a cluster.
 
 broker-trio topic list -n host:9876;host:9876 --timeout 5
                         │
                         ▼
          ClusterTarget(nameservers, timeout_s) ──▶ ops/connection/run.py
+
+The *identity* is the account and the TLS settings with which the command connects.
 """
 
 import functools
@@ -124,7 +126,7 @@ def _words(name: str, value: str | bool) -> list[str]:
 
 
 def _takes_nameservers(advice: str) -> bool:
-    """Whether the advice begins with one of our commands that has the option -n."""
+    """Whether an error's `next:` advice begins with one of our commands that has the option -n."""
     if not advice.startswith("broker-trio "):
         return False
     root = click.get_current_context().find_root()
@@ -138,7 +140,7 @@ def _takes_nameservers(advice: str) -> bool:
 def cluster_options(command: F, *, as_host: bool = True) -> F:
     """Add -n, --timeout and the options of an identity; the command gets them as `target`.
 
-    `as_host`: see `find_identity`.
+    With `as_host`, the command may sign in with the secret and certificates of this host's servers.
     """
 
     @functools.wraps(command)

@@ -55,7 +55,7 @@ NOT_REPEATED: Final = frozenset(
 
 
 class Carried(NamedTuple, Generic[T]):
-    """The response to a change, and the messages that it made unreadable; None without any."""
+    """The result of `carry_out`. `loss`: the messages that the change made unreadable, or None."""
 
     result: T
     loss: Loss | None
@@ -84,9 +84,10 @@ class Confirmation:
     ) -> Carried[T]:
         """Count the loss, ask for confirmation if there is any, and make the change.
 
-        `give` makes the change, or its dry run. `give_within` makes it only if it loses no more
-        than the confirmed loss. `about` names the topic or group in JSON, and `note` is shown with
-        a loss of stored messages. Raises `SafetyRefusal`.
+        `give` makes the change or its dry run. It gets a `Consent`, the admin client's arguments
+        `accept_loss` and `dry_run`. `give_within` makes the change only if it loses no more than
+        the confirmed loss. `about` names the topic or group in JSON, and `note` is shown with a
+        loss of stored messages. Raises `SafetyRefusal`.
         """
         found = self._give(give, accept_loss=False, dry_run=True)
         loss = None
@@ -151,7 +152,7 @@ class Confirmation:
         raise SafetyRefusal(text, self._format_command_with_yes(*limits))
 
     def refuse_if_more(self, now: Deletion, confirmed: Deletion) -> None:
-        """Raise `SafetyRefusal` if a deletion has grown while the question was open."""
+        """Raise `SafetyRefusal` if a deletion has grown while the prompt was waiting."""
         if now.exceeds(confirmed):
             text = f"{MORE_THAN_CONFIRMED}: {'; '.join(describe_deletion(now))}"
             raise SafetyRefusal(text, next_command(typed_again(), self.target))
@@ -204,7 +205,7 @@ def deleting_command(command: F) -> F:
 
 
 def at_terminal() -> bool:
-    """Whether a question can be asked."""
+    """Whether a person can be prompted: stdin and stderr are terminals."""
     return sys.stdin.isatty() and sys.stderr.isatty()
 
 

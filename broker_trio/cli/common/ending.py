@@ -1,4 +1,4 @@
-"""Receives the signals that stop a program: Ctrl-C, SIGTERM, and SIGHUP of a closed terminal."""
+"""Receives the signals that stop a command: Ctrl-C, SIGTERM, and SIGHUP of a closed terminal."""
 
 import signal
 from collections.abc import AsyncIterator, Iterator

@@ -1,9 +1,9 @@
 """Ends a command that failed: its message and advice on stderr, and an exit code for its error.
 
-    0  done         2  wrong usage (Click's own)          4  no server answered
+    0  done         2  wrong usage (Click's own)          4  no server responded
     1  failed       3  refused by a check: nothing done   5  sent, and the outcome is unknown
 
-Scripts read the code, people the text; both leave stdout to the data.
+Scripts read the exit code and people read the message, so stdout carries only the result.
 """
 
 from typing import IO, Any, Final

@@ -1,4 +1,7 @@
-"""Gives Click's `ParamType` a subscript also where the installed Click is older than 8.4."""
+"""The base class of our option types: Click's `ParamType`, usable as `ParamType[int]`.
+
+Click accepts the subscript only since 8.4, so this module adds it for older versions.
+"""
 
 from typing import TYPE_CHECKING, Any, Self
 

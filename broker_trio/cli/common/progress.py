@@ -1,8 +1,10 @@
-"""Shows progress in one line on stderr, rewritten in place; stdout stays free for the result.
+"""Shows the progress of a long command in one line on stderr, which is rewritten in place.
 
 with moving_line() as line:
-    line.show("00:12  2,417 attempts …")     replaces the line before; only on a terminal
-    line.say("acknowledged again")           a line that stays above it; everywhere
+    line.show("00:12  2,417 attempts …")     replaces the previous text; only on a terminal
+    line.say("acknowledged again")           prints a permanent line above it; also in a pipe
+
+stdout stays free for the command's result.
 """
 
 import sys

@@ -1,11 +1,11 @@
-"""Writes stdout and stderr of every command so that no reader of them can stop a program.
+"""Writes stdout and stderr of every command so that no reader of them can block or crash it.
 
 the reader has gone      the text is dropped and the work goes on; a command that only prints
                          ends (`end_with_reader`)
 the disk is full         the same, and the command fails at its end, with the cause
-the reader stands still  waited for until Ctrl-C; a program that serves others (`serve`) waits
-                         half a second, then drops the text
-closed, as by `>&-`      /dev/null: a file that a store opens would get the free descriptor
+the reader stalls        waited for until Ctrl-C; a server or a load (`serve`) waits half a
+                         second, then drops the text
+closed, as by `>&-`      opened on /dev/null, or a store's file would get the free descriptor
 an unencodable character `\\u20ac`, where the terminal's encoding has no euro sign
 """
 
@@ -156,7 +156,7 @@ def open_streams() -> None:
 
 
 def serve() -> None:
-    """Drop text that a stalled reader does not take: this program serves others."""
+    """Drop text that a stalled reader does not take, so that the event loop keeps running."""
     for output in _outputs:
         output.patience_s = PATIENCE_S
 

@@ -1,7 +1,8 @@
 """Refuses arguments that are not UTF-8, in every command, and reads NAME=VALUE.
 
-No message or name could hold them. Python passes them on as text that cannot be encoded, so that a
-command would fail in the middle of its work. Paths are bytes to the system, and stay as they are.
+No message or name could hold such an argument. Python turns it into a string that cannot be
+encoded, so a command would fail in the middle of its work. Paths are not checked, because the
+operating system takes any bytes there.
 """
 
 import functools

@@ -128,7 +128,7 @@ def watch_command(command: F) -> F:
 
 
 def show(options: WatchOptions, watch: Watch[T]) -> None:
-    """Print it once, or again and again. Raises the `Failure` of the first poll."""
+    """Print the query's result, repeatedly with --watch. Raises the `Failure` of the first poll."""
     as_json = options.as_json
     every_s = options.every_s
     if every_s is None:

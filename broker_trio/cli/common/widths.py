@@ -19,7 +19,11 @@ Widths = tuple[int, int, int, int]
 
 
 def widths_of(give: str, heading: str, cells: Sequence[str]) -> Widths:
-    """A column's widths; `give` is that of `output.Column`, or `number`."""
+    """Compute a column's width at each step of narrowing.
+
+    `give` says how the column may shrink. `cut` truncates its cells, `fold` wraps them, and
+    `number` breaks no word. `whole` and `spare` never shrink, but a spare column may be left out.
+    """
     # Servers import this module through output.py, and do not load Rich.
     from rich.cells import cell_len  # noqa: PLC0415
 

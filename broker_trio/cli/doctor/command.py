@@ -5,7 +5,7 @@
     doctor --broker-config FILE           checks this host before the broker is started
     doctor --nameserver-config FILE
 
-Exit code 0 without failures (warnings do not count), 1 with some, 4 where no nameserver answered.
+Exit code 0 without failures (warnings do not count), 1 with some, 4 where no nameserver responded.
 """
 
 from pathlib import Path

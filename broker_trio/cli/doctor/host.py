@@ -200,7 +200,7 @@ def port_problem(label: str, address: str, error: OSError) -> Finding:
 
 
 def advertised(label: str, address: str) -> Finding:
-    """Whether clients get an address of this host."""
+    """Check that the address which the broker advertises to clients belongs to this host."""
     check, (host, _, port) = "advertised address", address.rpartition(":")
     host = host.strip("[]")
     if is_unspecified(host):

@@ -1,13 +1,12 @@
-"""Asks this host's own servers whether they are ready, at their HTTP addresses.
+"""Checks for `doctor` that this host's own servers are ready, by asking their HTTP addresses.
 
     /etc/broker-trio/broker-a-1.toml ─▶ [http] address ─▶ GET /readyz
-    200          serves
-    503          runs, with the reasons why it does not serve yet, and the progress of its recovery
-    no response  does not run, its loop is blocked, or its name cannot be resolved
+    200          it serves
+    503          it runs but is not ready; the body has the reasons and the recovery's progress
+    no response  it does not run, its loop is blocked, or its name cannot be resolved
 
-A server that is starting listens on no RocketMQ port yet, so that only its HTTP server can
-respond.
-A file without an HTTP address means the default; one that cannot be read is reported as such.
+HTTP is used because a server that is starting listens on no RocketMQ port yet. A configuration file
+without an HTTP address means the default address. A file that cannot be read is a finding.
 """
 
 import json

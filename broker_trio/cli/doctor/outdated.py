@@ -1,4 +1,4 @@
-"""Finds this host's servers that still run code which a package update has replaced.
+"""Finds for `doctor` this host's servers that still run code which a package update has replaced.
 
 The playbooks exempt our units from needrestart, so nothing else restarts them.
 """

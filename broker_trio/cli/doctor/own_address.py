@@ -1,7 +1,7 @@
-"""Checks that a server's address is one of this host, and that no firewall drops its packets here.
+"""Checks for `doctor` that a local server's address is this host's, and is not firewalled.
 
-On a clone of a VM, or after a new address, the settings name another machine. Its response would
-say nothing about this host.
+On a clone of a VM, or after the host got a new address, the settings name another machine. A
+response from that machine would say nothing about this host, so `doctor` checks this first.
 """
 
 from typing import Final

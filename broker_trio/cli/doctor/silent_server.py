@@ -1,4 +1,7 @@
-"""Finds out why a server of this host does not respond: its volume, and how its unit ended."""
+"""Finds out for `doctor` why a server of this host does not respond.
+
+It checks the volume of the server's data directory, and asks systemd how the server last exited.
+"""
 
 import os
 import pwd

@@ -1,4 +1,8 @@
-"""`broker-trio group`: lists and describes consumer groups, and shows their lag."""
+"""`broker-trio group`: lists and describes consumer groups, and shows their lag.
+
+For a single group, `group lag` also shows its *balance*: all messages that a topic has stored,
+divided by their state for that group, such as acknowledged, waiting, in flight or dead.
+"""
 
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -40,8 +44,8 @@ def group() -> None:
     """
 
 
-for order in (create, change, delete, bar, allow, pause, resume, why):
-    group.add_command(order)
+for subcommand in (create, change, delete, bar, allow, pause, resume, why):
+    group.add_command(subcommand)
 
 
 def say_problems(problems: Mapping[str, str]) -> None:

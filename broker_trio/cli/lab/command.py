@@ -1,4 +1,8 @@
-"""`broker-trio lab`: boots a fleet of hosts, lists them, runs commands on them, and ends it."""
+"""`broker-trio lab`: boots test hosts on this machine, lists them, runs commands, removes them.
+
+A *lab* is a named set of such hosts, with an Ansible inventory, on which the playbooks and drills
+can be tried. The commands that inject faults are in harm.py.
+"""
 
 import os
 import sys

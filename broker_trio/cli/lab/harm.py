@@ -1,4 +1,9 @@
-"""`broker-trio lab cut|lose|limit|stall|kill|fill|clock|poweroff|…|heal`: injects faults."""
+"""The subcommands of `broker-trio lab` that inject faults into test hosts, and undo them.
+
+A *lab* is a set of Debian test hosts that `lab up` boots on this machine. The faults are network
+cuts, packet loss, bandwidth limits, frozen or killed processes, full disks, wrong clocks and power
+cuts. ops/lab/faults.py implements most of them.
+"""
 
 from typing import Final
 

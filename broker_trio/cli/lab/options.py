@@ -1,4 +1,4 @@
-"""The option --lab, which names the fleet of test hosts that a `lab` command acts on."""
+"""The option --lab, which names the set of test hosts that a `lab` command acts on."""
 
 import os
 from typing import Final

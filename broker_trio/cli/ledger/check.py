@@ -3,10 +3,10 @@
 A *ledger* is a file in which `ledger write` or `ledger read` has recorded the numbered messages
 that it sent or read back. Comparing them shows lost, duplicated and reordered messages.
 
-    0 pass    1 fail: a promise was broken    5 inconclusive: the evidence does not prove it
+    0 pass    1 fail: a guarantee was broken    5 inconclusive: the evidence does not prove it
 
-People get a table of promises, the gaps in time, and the next step; --json prints the whole report
-as one document.
+People get a table of the guarantees, the *gaps* (times in which no send was acknowledged), and the
+verdict. --json prints the whole report as one document.
 """
 
 from dataclasses import asdict
@@ -95,7 +95,7 @@ def check(
 
 
 def print_report(report: Report) -> None:
-    """Figures, promises, gaps, and last the verdict: people read the end of an output first."""
+    """Print figures, guarantees and gaps. The verdict comes last, where people look first."""
     out = console()
     for part in (sums(report), promises(report), gaps_table(report)):
         if part is not None:
@@ -136,7 +136,7 @@ def sums(report: Report) -> RenderableType:
 
 
 def promises(report: Report) -> RenderableType:
-    """A table of the ways to break a promise, with the number and the first examples of each."""
+    """A table of the ways to break a guarantee, with the number and the first examples of each."""
     table = Table(box=None, pad_edge=False)
     table.add_column("looked for")
     table.add_column("found", justify="right")

@@ -4,7 +4,9 @@
     no acknowledgement for 1.0 s: 10.0.0.7:10911 refused: SERVICE_NOT_AVAILABLE: …
     acknowledged again after 4.21 s
 
-Where stderr is no terminal (a drill's log) only the outages are printed.
+These commands send numbered messages and read them back, to prove that none was lost. A *gap* is a
+time in which no send was acknowledged. Where stderr is no terminal, as in a drill's log, only the
+outages are printed.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -68,14 +70,14 @@ def read_line(progress: "ReadingProgress") -> str:
 
 async def watch_writer(writer: "LedgerWriter") -> None:
     """Show the progress until cancelled."""
-    turns = OutageWatch(max(GAP_S, 3 / writer.plan.rate if writer.plan.rate else 0.0))
+    outages = OutageWatch(max(GAP_S, 3 / writer.plan.rate if writer.plan.rate else 0.0))
     with moving_line() as line:
         while True:
             await trio.sleep(POLL_S)
             now = trio.current_time()
             tally = writer.tally
             last_ok = writer.begun if tally.last_ok is None else tally.last_ok
-            event = turns.poll(now, last_ok, tally.last_gap_s, tally.last_why)
+            event = outages.poll(now, last_ok, tally.last_gap_s, tally.last_why)
             if event is not None:
                 line.say(event)
             line.show(written_line(writer, now))

@@ -1,10 +1,14 @@
-"""`pair adopt` gives the known records to nameservers that have no record file (failover rule 15).
+"""`pair adopt` copies the pairs' epoch records to nameservers that have lost or never had them.
 
-An *epoch record* names a pair's master and the replicas that are in sync.
+An *epoch record* names a pair's master and the replicas that are in sync. Replicas and nameservers
+both keep it, and each change of the pair makes a record with a higher epoch. A nameserver without
+its file of records (`forgot`) takes no part in failovers until it has adopted them
+(docs/internals/failover-rules.md, rule 15).
 
 A new cluster needs the command once, as does one in which no majority still has its file. For each
-broker name it takes the highest epoch record that a replica settled or a nameserver keeps. All
-replicas must respond, unless the operator states why a silent one cannot know more.
+broker name it takes the highest record that a nameserver keeps or that is in force at a replica
+(`settled`). All replicas must respond, unless the operator states why a silent one cannot know a
+newer record.
 """
 
 from typing import NamedTuple

@@ -1,9 +1,13 @@
-"""Prints the plan of a pair command, asks for confirmation, and runs it until it is in force.
+"""Prints the plan of a command such as `promote`, asks for confirmation, and runs the plan.
 
     poll ─▶ plan ─▶ print ─┬─ nothing left to do ─▶ 0      ├─ --dry-run ─▶ 0
                            ├─ a check refuses ─────▶ 3      └─ yes? ─▶ actions ─▶ watched ─▶ 0 or 5
 
-Exit code 5 says that the action was requested and is not in force yet: run the same command again.
+The command first polls the pair's replicas and the nameservers; their statuses are a `PairView`.
+From that it builds a *plan*: safety checks (`guards`), the steps to take, and what may be lost.
+
+The numbers are exit codes. 5 says that the action was requested and is not in force yet: run the
+same command again.
 """
 
 from collections.abc import Callable

@@ -2,6 +2,10 @@
 
 A replica is called NAME/ID (`broker-a/2`) or by its address; with an address `--name` says the
 broker name. Every command prints its plan first and can be run again at any time.
+
+A *pair* is a master and its slave. It runs *degraded* when the master acknowledges sends with one
+copy. A *fenced* replica may not become master. A master's *lease* is its time-limited permission to
+accept sends, and the *epoch record* is the durable statement of who is master and who is in sync.
 """
 
 import functools

@@ -1,4 +1,4 @@
-"""`pair pause` and `pair resume` stop and allow the actions that a pair takes by itself."""
+"""`pair pause` and `pair resume` suspend and resume the automatic failover of a pair."""
 
 from broker_trio.cli.common.output import print_result
 from broker_trio.client.admin.cluster import Cluster

@@ -1,4 +1,16 @@
-"""`pair status` prints the statuses of a pair's replicas and nameservers, and what to do next."""
+"""`pair status` prints the statuses of a pair's replicas and nameservers, and what to do next.
+
+An *epoch record* names the master and the in-sync replicas, and says how many copies a send needs.
+A replica's `settled` record is the one in force for it. Its `promised` epoch is the highest that it
+has accepted, and is higher while a change is under way. `classic` describes a broker of ours that
+follows an Apache RocketMQ master during a migration.
+
+Some names in the JSON and in the statuses need a translation:
+
+    owner      the master               takeover    automatic failover
+    whole      healthy                  witnesses   the nameservers, which keep epoch records too
+    verb       what to do next          orders      the automatic actions that a replica has taken
+"""
 
 from typing import Any, Final
 

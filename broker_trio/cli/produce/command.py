@@ -5,9 +5,9 @@
                  not stored ──▶ stderr with its line number, --rejected FILE
 
 One sender sends the lines in their order, to one queue after the other; several are faster and
-promise no order. A line is read only when a sender is free, so that a slow cluster slows down the
+guarantee no order. A line is read only when a sender is free, so that a slow cluster slows down the
 program that writes into the pipe. Each line is tried until its deadline, so that a failover costs
-time and no line. A line that was sent and not answered counts as unknown and is not sent again.
+time and no line. A line whose send got no response counts as unknown and is not sent again.
 """
 
 import shlex
@@ -281,7 +281,7 @@ def later_of(delay: float | None, level: int, at_ms: int | None) -> SendNames:
 
 
 def check_lite_options(lite_topic: str, later: SendNames) -> None:
-    """Refuse once what every line would be refused for. Raises `click.UsageError`."""
+    """Check --lite-topic at the start, or every line would fail. Raises `click.UsageError`."""
     if any(later.values()):
         raise click.UsageError("a message for a lite topic takes no --delay and no --at")
     try:

@@ -1,4 +1,8 @@
-"""`broker-trio canary`: probes every path of clients, in the foreground."""
+"""`broker-trio canary`: runs the canary, a monitoring client, in the foreground.
+
+The canary keeps sending and consuming test messages on each *path* by which clients reach the
+cluster, such as a master's address or a gRPC proxy, and exports the results as metrics.
+"""
 
 import os
 import sys

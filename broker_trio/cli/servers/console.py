@@ -100,7 +100,9 @@ def console(path: Path | None, *, check_only: bool, inherited: int | None, **giv
     release_large_blocks_at_once()
     role = Alone(lambda: app) if inherited is None else AsChild(lambda: app)
 
-    async def main() -> int:  # not `run_role`: the pages' cycles need Python's own collector
+    # `run_role` is not used, because it takes over the scheduling of garbage collection. Rendering
+    # pages leaves reference cycles, which need Python's own schedule.
+    async def main() -> int:
         notifier = Notifier(os.environ)
         return await supervise(
             "console", role, grace_s=GRACE_S, notifier=notifier, listen=config.listen

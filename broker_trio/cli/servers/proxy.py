@@ -78,7 +78,11 @@ def proxy(
 
 @final
 class ProxyProcess:
-    """A `ServerApp`: one worker, and in the first process the others as well."""
+    """One process of the proxy, as a `ServerApp`.
+
+    All processes accept connections on one shared socket. The first one starts the others, which
+    get `--further` and report to it.
+    """
 
     def __init__(
         self, path: Path, config: ProxyConfig, inherited: int | None, *, is_further: bool

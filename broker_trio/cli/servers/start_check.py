@@ -1,6 +1,7 @@
-"""Finds for `--check` what would stop a start although the settings are valid: files, addresses.
+"""Checks for a server's `--check` that the files and addresses in its settings are usable.
 
-It runs while the previous process still serves, so it takes no port and no lock.
+Valid settings can still stop a start, for example by an unreadable key file or an address that this
+host lacks. The check runs while the previous process still serves, so it takes no port and no lock.
 """
 
 from collections.abc import Iterator

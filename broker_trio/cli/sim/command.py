@@ -3,13 +3,14 @@
 sim                                   the names of all scenarios
 sim power_loss --seed 4711            one run: its figures, and the time of each fault
 sim power_loss --seed 0 --count 1000  a thousand seeds; stops at the first failure
-sim all --seeds 50                    50 of each, or of `pairs`, summed up
+sim all --seeds 50                    50 seeds of each scenario, summed up; `pairs`: those of pairs
 sim all --seeds 50 --floor --fresh W  some seeds are drawn from the word W
 
 SCENARIO is a name of sim/scenarios/catalogue.py, or `module:function` for an async function that
-gets a world (sim/world.py). A failing test prints seed and scenario; equal seeds give equal runs. A
-failure is shown with its traceback and last events, and exits with 1. One of `mixed` ends with the
-fewest steps that were found to cause it.
+gets a `World`: the simulated hosts, disks, network and clock. A failing test prints seed and
+scenario; equal seeds give equal runs. A failure is shown with its traceback and last events, and
+exits with 1. The scenario `mixed` draws a random list of steps from its seed, so its failure is
+also reduced to the fewest steps that were found to cause it.
 """
 
 import importlib
@@ -175,7 +176,11 @@ def show_faults(struck: Sequence[Struck]) -> None:
 
 
 def show_cells(reached: Sequence[Reached]) -> None:
-    """The promises of docs/operating/promises.md that the faults tested: row and fault of each."""
+    """Print which guarantees the run's faults have tested.
+
+    A *cell* of the table in docs/operating/promises.md is one durability mode (its row) under one
+    kind of fault, such as a power loss.
+    """
     if reached:
         click.echo()
         rows = [(f"{one.at_s:.3f}", one.row, one.fault) for one in reached]

@@ -6,8 +6,8 @@ Every tenth run is made twice and must give the same trace: a run that depends o
 seed cannot be replayed, and counts as failed. A failed run does not end the others. Each seed runs
 in all scenarios before the next one begins, so that a run that is stopped early has covered all.
 
-Seeds are pinned, the same today and tomorrow, or fresh: drawn from a word such as a commit, so that
-each commit runs new ones, which anybody can replay from the commit's name.
+A *pinned* seed is one of the consecutive numbers, which are the same on every run. A *fresh* seed
+is derived from a word such as a commit id, so each commit runs new seeds that anybody can replay.
 """
 
 import gc
@@ -47,11 +47,13 @@ class Ran(NamedTuple):
     delivered: int
     real_s: float
     twice: bool
-    is_wrong_figure: bool = False  # the failure is only in what the product reports
+    is_wrong_figure: bool = (
+        False  # messages were delivered correctly, but a reported count is wrong
+    )
 
 
 class Floor(NamedTuple):
-    """The least amount of simulation that proves anything."""
+    """The totals that `--floor` requires, so that a run which tested too little cannot pass."""
 
     hours: float = 8.0
     faults: int = 3_000

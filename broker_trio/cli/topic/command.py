@@ -47,8 +47,8 @@ def topic() -> None:
     """Create, list, describe, route, count and delete topics."""
 
 
-for order in (create, change, delete, replay, lite):
-    topic.add_command(order)
+for subcommand in (create, change, delete, replay, lite):
+    topic.add_command(subcommand)
 
 
 # -- reading --------------------------------------------------------------------------------------

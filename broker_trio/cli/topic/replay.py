@@ -1,4 +1,8 @@
-"""`broker-trio topic replay`: sends a topic's messages from backups to the running cluster."""
+"""`broker-trio topic replay`: sends a topic's messages from backups to the running cluster.
+
+`check_backups` serves `topic delete`: it tells the user how many of the topic's messages a replay
+could bring back.
+"""
 
 import os
 import shlex

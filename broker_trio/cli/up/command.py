@@ -46,7 +46,7 @@ from broker_trio.ops.install.collection import find_shipped_files
 from broker_trio.ops.user_directories import user_directory
 
 LOCK: Final = "up.lock"
-RESTART_AFTER_S: Final = 30.0  # long enough to look, and to promote the other one
+RESTART_AFTER_S: Final = 30.0  # long enough to inspect the pair and promote its slave
 FAILOVER: Final = "BROKER_TRIO__REPLICATION__TAKEOVER"
 INSECURE: Final = "BROKER_TRIO__ALLOW_INSECURE_LISTEN"
 PORT: Final = click.IntRange(0, 65_000)

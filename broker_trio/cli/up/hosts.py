@@ -1,9 +1,10 @@
-"""Chooses the hosts of `up`: the one that its servers bind, and the one that clients are told.
+"""Chooses the hosts of `up`: the one that its servers bind, and the one that clients connect to.
 
     client ──▶ advertised:10911 ──▶ (published port) ──▶ listen:10911 ◀── local:10911 ◀── its peer
 
 Routes and statuses name only the advertised host. Inside a container that host may be out of reach,
-so `up` and its brokers connect to the local one in its place.
+so `up` and its brokers connect to the *local* host instead. That is the bound host, or loopback if
+all addresses are bound.
 """
 
 from dataclasses import dataclass

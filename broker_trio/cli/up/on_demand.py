@@ -1,7 +1,7 @@
 """Holds the ports of the console and the proxy for `up`, and starts each at its first connection.
 
-So a cluster pays nothing for one that nobody uses. One that dies is started again by the next
-connection, and never stops the cluster.
+So a server that nobody uses costs no memory and no start time. If one dies, the next connection
+starts it again, and the rest of the cluster keeps running.
 """
 
 import json

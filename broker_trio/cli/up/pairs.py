@@ -3,8 +3,12 @@
     status of each replica ─┬─▶ verdict        `up` is ready when every pair is healthy and routed
     routes of a nameserver ─┘                  changes of roles are shown while it runs
 
-A new pair is healthy within a second: the slave attaches, and becomes a member. Until then
-its verdict is "degraded", which needs no action and is not shown.
+The *verdict* is the judgement that `pair status` prints: the master (`owner`), any problem, and
+what to do next. A replica's `kept.settled` is its current epoch record, which lists the in-sync
+replicas (`members`) and the copies that a send needs (`min`).
+
+A new pair is healthy within a second, once its slave is in sync. Until then its verdict is
+"degraded", which needs no action and is not shown.
 """
 
 from collections.abc import Callable
@@ -123,7 +127,7 @@ class WatchedPairs:
         }
 
     async def wait_healthy(self, tell: Callable[[str], None]) -> None:
-        """Wait until all pairs are healthy and routed; `tell` hears of a problem or a long wait."""
+        """Wait until all pairs are healthy and routed; report a problem or long wait to `tell`."""
         if not self._replicas:
             return
         async with RemotingClient(self._connect) as client:
@@ -156,7 +160,7 @@ class WatchedPairs:
                 await trio.sleep(WATCH_S)
 
     async def hold_still(self, tell: Callable[[str], None]) -> None:
-        """Pause automatic actions before all replicas stop, so that none hands over."""
+        """Pause automatic failover before all replicas stop, so that no master switches over."""
         async with RemotingClient(self._connect) as client:
             cluster = self._cluster(client)
             await self._poll(cluster)

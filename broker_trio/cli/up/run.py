@@ -1,4 +1,8 @@
-"""Runs `up`: one nursery for the children's watchers, the signals and the live line."""
+"""The main loop of `up`: starts the servers, reports on them, and stops them at the end.
+
+It ends on a signal, or when a server dies that is not restarted. On a terminal it also updates the
+*live line*, the last line of the screen, which shows the cluster's message rates.
+"""
 
 import signal
 from typing import Final, final

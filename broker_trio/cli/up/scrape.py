@@ -1,4 +1,4 @@
-"""Sums the figures of brokers that `up` started, from their metrics pages."""
+"""Sums the brokers' metrics pages for the line of message rates that `up` shows on a terminal."""
 
 from dataclasses import dataclass
 

@@ -51,7 +51,11 @@ COLUMNS: Final = (
 
 
 class UpView(Protocol):
-    """The events of a running cluster."""
+    """Receives the events of the cluster that `up` runs.
+
+    `waiting` says why a server is not ready yet, and `missing` what a pair lacks to be healthy.
+    `changed` reports a replica's new role or state. With `live`, `rates` is called each second.
+    """
 
     live: bool
 
@@ -401,11 +405,13 @@ def advice(
 ) -> str:
     """The text below the table: how durable messages are, and commands to try."""
     paired = bool(masters) and bool(masters[0].plan.peer)
-    promise = PAIRED.get((flush_disk_type, mode), "") if paired else ALONE.get(flush_disk_type, "")
+    guarantee = (
+        PAIRED.get((flush_disk_type, mode), "") if paired else ALONE.get(flush_disk_type, "")
+    )
     hosts = masters[0].plan.hosts if masters else ON_LOOPBACK
     lines = [
         "",
-        textwrap.fill(promise, width - 1),
+        textwrap.fill(guarantee, width - 1),
         textwrap.fill(who_can_connect(hosts, is_secure=secure is not None), width - 1),
         "",
         "Try, in another terminal:",

@@ -1,4 +1,7 @@
-"""Formats the progress and the results of `verify` for people."""
+"""Formats the progress and the results of `verify` for people.
+
+`verify` has each broker read its store in search of damage. One such reading is a *pass*.
+"""
 
 from collections.abc import Iterable, Mapping
 from time import monotonic
