@@ -1,4 +1,7 @@
-"""Decodes a message's body as JSON, CBOR, text or bytes, within limits whatever it contains."""
+"""Decodes a message's body as JSON, CBOR, text or bytes, within limits whatever it contains.
+
+The console's pages show the result: `shown` for one message, and `preview` for a row of a list.
+"""
 
 import json
 from collections.abc import Iterator, Mapping

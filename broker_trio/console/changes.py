@@ -1,9 +1,10 @@
-"""Keeps the plans of actions until they are confirmed, runs them, and writes the audit log.
+"""Keeps the console's planned actions until they are confirmed, runs them, and logs them.
 
     planned ──confirm──▶ running ──▶ done | failed | stopped
 
-A plan stays here, so that a confirmation applies exactly what was shown, and only once. It runs in
-a task of its own, so that a browser which leaves does not interrupt it.
+An *action* is a change that a visitor asks for in a form, such as an offset reset. Its plan is kept
+here, so that a confirmation applies exactly what was shown, and only once. It runs in a task of its
+own, so that closing the browser does not interrupt it. Start and outcome go to the audit log.
 """
 
 from collections.abc import Awaitable, Callable
@@ -29,7 +30,8 @@ log = structlog.get_logger("audit")
 class PlannedChange:
     """One action. `lines` is its plan, and `result` what it has done so far.
 
-    `audited` is the command without a message's body. `loses` asks for a warning.
+    `command` is the command line that does the same, and `audited` is that line without a message's
+    body, for the log. `back` is the URL to return to. `loses` makes the page warn of lost messages.
     """
 
     command: str

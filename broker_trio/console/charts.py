@@ -1,6 +1,7 @@
 """Lays out the charts of rate and lag for the last hour. templates/charts.html draws them as SVG.
 
-The brokers keep the figures, because the console has no account with which to collect any.
+The pages of the cluster, of a topic and of a group show them. The figures come from the brokers,
+which record them each minute: the console has no account of its own with which to collect any.
 """
 
 import math

@@ -1,4 +1,4 @@
-"""Runs the console: listens, serves HTTP or HTTPS, and follows the TLS files."""
+"""Runs the console: listens, serves HTTP or HTTPS, and reloads renewed certificates."""
 
 import os
 import socket

@@ -1,4 +1,4 @@
-"""Routes URLs to pages, lets only valid sessions through, and turns errors into pages."""
+"""Routes the console's URLs to its pages, checks sessions, and turns errors into pages."""
 
 from collections.abc import Awaitable, Callable
 from hmac import compare_digest

@@ -1,4 +1,6 @@
-"""Gives a page its request, its visitor's session, and a connection to the cluster.
+"""Gives a page of the console its request, its visitor's session, and a connection to the cluster.
+
+Every page handler gets a `Visit`, which has all three. `Console` is the state that visits share.
 
 Each page opens its own connections and closes them, so nothing that one account has read can reach
 another, and a page that is left costs nothing more.
@@ -101,8 +103,8 @@ class Console:
         async with RemotingClient(connect) as client:
             credentials = self.target_of(session).identity.credentials()
             calls = Calls(client, timeout_s=timeout_s, credentials=credentials)
-            in_turn = sorted(self.config.nameservers, key=lambda one: one != self._answered)
-            nameservers = Nameservers(calls, in_turn)
+            preferred_first = sorted(self.config.nameservers, key=lambda one: one != self._answered)
+            nameservers = Nameservers(calls, preferred_first)
             yield Cluster(calls, nameservers)
             self._answered = nameservers.answered
 
@@ -191,7 +193,7 @@ class Visit:
         return None
 
     async def read_bodies(self) -> None:
-        """Wait for this request's turn to hold message bodies in memory, until it is answered."""
+        """Wait for permission to hold message bodies in memory; it lasts until the response."""
         await self.request.state.held.enter_async_context(self.console.readers)
 
     # -- parameters

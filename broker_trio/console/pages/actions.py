@@ -1,4 +1,10 @@
-"""The actions: a form, then the command's own plan and safety check, then a confirmation."""
+"""The console's actions, such as an offset reset: a form, then a plan, then a confirmation.
+
+`ACTIONS` has each action's form and its `_plan_…` function. That function changes nothing: it makes
+the same plan and safety checks as the matching `broker-trio` command, and returns a `PlannedChange`
+whose `work` runs only after the visitor confirms. The page handlers are at the end of the file. A
+`Visit` is one HTTP request, with its form fields, session and connection to the cluster.
+"""
 
 import shlex
 from collections.abc import Awaitable, Callable, Mapping

@@ -1,4 +1,8 @@
-"""Lays out a group's messages in a topic as a bar, with a part for each state, such as waiting."""
+"""Lays out a consumer group's balance in a topic as a stacked bar, for the group's page.
+
+The *balance* divides all messages that the topic has stored by their state for that group, such as
+acknowledged, waiting, in flight or dead. The bar has a part for each state.
+"""
 
 from typing import Final, NamedTuple
 

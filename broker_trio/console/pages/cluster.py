@@ -1,4 +1,4 @@
-"""The first page: the cluster as a picture, what `doctor` finds, and the last failovers."""
+"""The console's first page: a picture of the cluster, `doctor`'s findings, and recent failovers."""
 
 from itertools import pairwise
 from typing import Final, NamedTuple
@@ -98,6 +98,10 @@ async def picture(visit: Visit) -> Response:
 
 
 def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
+    """Build the card of one broker name from `view`, the statuses of its replicas.
+
+    In the view and its verdict, `owner` is the master, and `whole` means healthy.
+    """
     name = view.broker_name
     brokers = {one.address: one for one in seen.brokers if one.name == name}
     if not is_pair(view, list(brokers)):
@@ -136,7 +140,11 @@ def _build_registered_box(broker: BrokerSeen) -> ReplicaBox:
 
 
 def _failovers(view: PairView) -> list[FailoverRow]:
-    """The replicas' automatic actions, and other changes of the master from the epoch list."""
+    """List a pair's failovers.
+
+    Each replica remembers its own automatic actions (`takeover.orders`) with time and cause. Other
+    changes of the master are derived from the master's list of past epochs, which has neither.
+    """
     reasons = {str(cause): reason for cause, (_, reason) in CAUSES.items()}
     names = {
         kept_of(status).store_id: replica_on_host(label(status), address)

@@ -1,4 +1,4 @@
-"""Shows the timeline of all servers, the newest event first."""
+"""The console's page of events: starts, failovers and changes at all servers, the newest first."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Consumer groups, the worst first; one group with its diagnosis; and their dead letters."""
+"""The console's pages of consumer groups: their list, one group's diagnosis, and dead letters."""
 
 import re
 import shlex

@@ -1,4 +1,4 @@
-"""The pages that are one list each: timers, transactions, clients, accounts, and the search."""
+"""The console's simple list pages: timers, transactions, clients, accounts, and the search."""
 
 import re
 from collections import Counter

@@ -1,4 +1,9 @@
-"""Browses, tails and searches the messages of a topic, and shows one with its trace."""
+"""The console's pages that browse, tail and search a topic, and show one message with its trace.
+
+A topic is read in *steps*, one for each HTTP request. Each response links to the next step with the
+offsets that remain (the parameter `at`), so the console keeps no state for a search. A *lite topic*
+is a small ordered queue inside the topic, with offsets of its own.
+"""
 
 from collections.abc import Callable
 from functools import partial

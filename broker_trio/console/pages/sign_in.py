@@ -1,4 +1,4 @@
-"""Signs people in with an account of the cluster, and out."""
+"""The console's pages for signing in with an account of the cluster, and for signing out."""
 
 from hmac import compare_digest
 

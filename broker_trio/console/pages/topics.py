@@ -1,4 +1,4 @@
-"""The list of topics, and one topic with its queues and groups."""
+"""The console's pages of topics: their list, and one topic with its queues and groups."""
 
 from operator import attrgetter
 from typing import Final
