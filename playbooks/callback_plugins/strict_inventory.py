@@ -1,4 +1,8 @@
-"""Enables broker_trio.cluster.strict_inventory: only callbacks beside a playbook need no ansible.cfg."""
+"""Enables the callback broker_trio.cluster.strict_inventory for the neighbouring playbooks.
+
+Ansible loads a callback that lies beside a playbook by itself, so operators need no ansible.cfg.
+The callback's code is in playbooks/plugins/callback/.
+"""
 
 from ansible import constants
 from ansible_collections.broker_trio.cluster.plugins.callback import strict_inventory

@@ -1,4 +1,8 @@
-"""Runs the module rmq_failover in the steps of plugin_utils/failover_steps.py."""
+"""The controller's side of the module rmq_failover, which promotes a pair's slave.
+
+It runs the module on the host twice: first to read the pair's status, then to fence and promote. In
+between, plugin_utils/failover_steps.py chooses the new master.
+"""
 
 from ansible.plugins.action import normal
 

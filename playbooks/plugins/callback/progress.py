@@ -5,7 +5,8 @@ warnings and failures, and with --check or --diff each task that changes somethi
 shows the current task, in a line that is overwritten. The message of a task with the tag `summary`
 comes last, after the recap.
 
-A drill fits a screen: it has no recap, a failure takes one line, and the last line is the verdict.
+A drill, which is a playbook that injects a fault on purpose, fits a screen: it has no recap, a
+failure takes one line, and the last line is the verdict.
 
 An operator's own play shows its tasks:
 

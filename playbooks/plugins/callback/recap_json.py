@@ -1,17 +1,20 @@
-"""Writes the recap as JSON for programs, and lets one run at a time change a cluster.
+"""Writes Ansible's recap as JSON for programs, and lets one run at a time change a cluster.
 
     BROKER_TRIO_RECAP=FILE   {"playbook", "check", "seconds", "hosts": {host: {"ok", "changed", …}},
                               "changed": [[host, task], …], "failed": [[host, task, text], …],
-                              "unreachable": [[host, task, text], …],   also failed, unless the play goes on
-                              "told": {name: …}}   data of set_stats, such as `status` of status.yml
+                              "unreachable": [[host, task, text], …], "told": {name: …}}
 
-Each file of hosts (and lab) has a file lock on this controller, whether -i names it or its directory.
-The kernel frees it when the run ends in any way. Worker processes close it when they start: a worker that
-outlives a killed run may hang for ever, and would block all later runs. Against runs from other controllers,
-tasks/lock.yml takes a lock on the hosts.
+An unreachable host is listed in "failed" too, unless the play goes on without it. "told" has what
+the playbook reported with set_stats, such as the `status` of status.yml.
 
-An inventory without hosts ends the run with exit code 2. Ansible itself would skip everything and succeed.
-A run of drift.yml ends with its verdict, which is also its exit code.
+Each inventory file with hosts has a file lock on this controller, whether -i names it or its
+directory. The kernel frees the lock when the run ends in any way. Worker processes close it when
+they start: a worker that outlives a killed run may hang for ever, and would block all later runs.
+Against runs from other controllers, tasks/lock.yml takes a lock on the hosts.
+
+An inventory without hosts ends the run with exit code 2, where Ansible itself would skip everything
+and succeed. A run of drift.yml ends with its verdict, whether the hosts differ from the inventory,
+which also sets its exit code.
 """
 
 import fcntl

@@ -1,4 +1,4 @@
-"""Passes over certificates, keys and secrets in an inventory directory: they name no hosts.
+"""Skips certificates, keys and secrets in an inventory directory: they name no hosts.
 
 Ansible reads every file below the inventory directory. Its ignore patterns do not help with a
 subdirectory such as that of `tls_ca`: a directory whose files are all ignored counts as a source

@@ -1,7 +1,8 @@
 """Finds and runs a `broker-trio` that has the commands for backups in a directory.
 
-They are new in 0.11.0. A host that runs an older release has a newer one beside it for this
-(roles/common/tasks/backup_release.yml), and the controller has the package in Ansible's own Python.
+The modules rmq_backup and rmq_restore need these commands, which exist since 0.11.0. On a host that
+runs an older release, roles/common/tasks/backup_release.yml installs a newer one beside it. On the
+controller, the package is in Ansible's own Python.
 """
 
 import json
@@ -40,7 +41,7 @@ def find_command(module):
 
 
 def read_result(module, code, out, err):
-    """Pass on a command's warnings, and return its data. A failure ends the module."""
+    """Show a command's warnings in Ansible, and return its data. A failure ends the module."""
     pass_warnings(module, err)
     result = CommandResult(code, parsed(out), err.strip())
     if code or result.data is None:

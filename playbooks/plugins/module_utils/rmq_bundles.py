@@ -1,4 +1,8 @@
-"""Says which hosts a bundle serves, and which of its wheels a host takes."""
+"""Reads a bundle's manifest: which Pythons and CPUs it supports, and which wheels a host needs.
+
+A *bundle* is the tar file of wheels from which hosts install a release. `broker-trio bundle` builds
+it, preflight compares it with the hosts, and the module rmq_release installs it.
+"""
 
 import json
 import re

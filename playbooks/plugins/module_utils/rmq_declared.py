@@ -1,8 +1,11 @@
-"""Gives every broker a topic or a consumer group as the inventory declares it.
+"""Makes a topic or a consumer group match the inventory, for the modules rmq_topic and rmq_group.
 
 no broker has it ──▶ one creation for all
 some have it ──────▶ created on the others, changed on all where one differs
 state absent ──────▶ deleted, where any broker has it
+
+The *lite options* concern lite topics, which are small ordered queues inside a parent topic. They
+make a topic such a parent, or bind a group to one.
 """
 
 from . import rmq_cli
@@ -58,7 +61,10 @@ class Declared:
         return before, brokers
 
     def bring_about(self):
-        """Compare, change what differs, and end the module."""
+        """Compare the brokers with the declaration, change what differs, and end the module.
+
+        `coming` names brokers that the same run adds. Check mode plans as if they existed.
+        """
         check = self.module.check_mode
         is_absent = self.params["state"] == "absent"
         if check and not self.cli.is_installed:

@@ -1,7 +1,10 @@
 """Says what a release can do. No other file of the playbooks compares the numbers of releases.
 
-A release is called `<version>-<digest of its bundle>`, and "" stands for this checkout. The first
-release of each setting is in vars/settings.yml, which is generated from the settings' marks.
+The playbooks must also manage hosts that run an older release, for example during an upgrade.
+
+A release is called `<version>-<digest of its bundle>`, where the *bundle* is the tar file of its
+wheels, and "" stands for this checkout. The release that introduced each setting is not listed
+here, but in the generated file vars/settings.yml.
 """
 
 import re

@@ -1,7 +1,11 @@
 """Runs a module's long work in a child process, which goes on while the module reports progress.
 
+Ansible shows nothing until a module exits. So the module exits with its progress, and the action
+rmq_progress runs it again. The argument `wait` (a `Wait` of rmq_waiting.py) carries the state from
+one run to the next. The child process, the *job*, outlives these runs.
+
 The work is a function. It gets a text file for lines of progress, and returns JSON data. The child
-holds a lock on that file, so a later run of the module knows whether it still exists.
+holds a lock on that file, so a later run of the module knows whether the child still exists.
 """
 
 import fcntl

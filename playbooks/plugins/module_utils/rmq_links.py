@@ -1,7 +1,11 @@
-"""Switches the links `current` and `previous` between installed releases.
+"""Switches the links `current` and `previous` between a host's installed releases.
 
-A release must be on the disk before a link or a marker names it. Otherwise a host that loses its power soon
-afterwards has files without contents, and a program that the kernel cannot run.
+Each release has a directory below `root`, by default /opt/broker-trio. Servers start from
+`current`, and a rollback returns to `previous`. The modules rmq_release and rmq_service switch
+the links.
+
+A release must be on the disk before a link or its marker `.installed` names it. Otherwise a host
+that loses its power soon afterwards has empty files, and a program that the kernel cannot run.
 """
 
 import os

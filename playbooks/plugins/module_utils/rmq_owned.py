@@ -1,4 +1,9 @@
-"""Tells the files that the playbooks may replace from those of somebody else."""
+"""Finds files and data directories on a host that the playbooks must not overwrite.
+
+A file is *foreign* unless the playbooks wrote it or it is its Debian package's unchanged default. A
+data directory is *occupied* if it holds another user's files and no store. The modules rmq_host and
+rmq_foreign report or refuse these.
+"""
 
 import hashlib
 import os

@@ -1,4 +1,7 @@
-"""Runs a host's package manager without questions, and waits while another process has its lock."""
+"""Runs a host's package manager non-interactively, for the modules rmq_debs and rmq_updates.
+
+It waits while another process holds the package manager's lock.
+"""
 
 import time
 

@@ -3,6 +3,10 @@
 The modules trust the verdict of the host's own `broker-trio`. An older release lacks some JSON
 keys, so the functions here fall back to what it does report. Code on the controller calls the
 package instead.
+
+In that JSON, `owner` is the master and `instruction.verb` says what to do next. `witnesses` are the
+nameservers, which keep each pair's epoch record: the statement of who is master and who is in sync.
+A nameserver that has lost those records is marked `forgot`.
 """
 
 from typing import Any
@@ -22,7 +26,7 @@ def is_in_sync(status: Status) -> bool:
 
 
 def named(status: Status, pair: str) -> dict[str, Status]:
-    """The replicas that answered, as NAME/ID, in their order."""
+    """The replicas that responded, as NAME/ID, in their order."""
     replicas = status.get("replicas", {}).values()  # slaves of Apache's masters have no pair
     return dict(sorted(("%s/%d" % (pair, each["replica_id"]), each) for each in replicas))
 

@@ -1,4 +1,9 @@
-"""Reads a host's secrets, certificates and security modes, and fetches its servers' HTTP pages."""
+"""Reads a host's secrets, certificates and security modes, and fetches its servers' HTTP pages.
+
+The *cluster secret* (`inner` in paths and facts) authenticates servers to each other. A *pair key*
+authenticates the two replicas of a pair to each other. While either is rotated, a host has two
+values: servers accept both, and sign with the first.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +23,7 @@ from typing import Any
 
 ETC = "/etc/broker-trio"
 SECRETS = ETC + "/secrets"
-CREDENTIALS = ETC + "/credentials"  # of an open cluster, for LoadCredential=
+CREDENTIALS = ETC + "/credentials"  # pair keys without accounts and TLS, for LoadCredential=
 CLUSTER_SECRET_FILE = SECRETS + "/inner"
 CA_FILE = ETC + "/tls/ca.pem"
 CERTIFICATE_FILE = ETC + "/tls/server.pem"
@@ -42,7 +47,7 @@ def text_of(path: str) -> str:
 
 
 def known_as(secret: str) -> str:
-    """The digest by which a server names a secret in its access report."""
+    """The short digest by which a server reports which secret it uses, without revealing it."""
     return hmac.new(secret.encode(errors="surrogateescape"), b"known", "sha256").hexdigest()[:8]
 
 

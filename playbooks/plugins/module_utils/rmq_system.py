@@ -1,4 +1,8 @@
-"""Reads a host's operating system, Pythons, firewall manager and SELinux. Changes nothing."""
+"""Reads a host's operating system, Pythons, firewall and SELinux for the module rmq_host.
+
+It changes nothing. A *firewall manager* is firewalld or ufw. "Our table" is the nftables table that
+the playbooks install, which admits only some source addresses to the servers' ports.
+"""
 
 import glob
 import hashlib

@@ -1,4 +1,7 @@
-"""Names the causes for which `rmq_state` finds a server unfit, so that nobody compares its texts."""
+"""Codes for the reasons why the module rmq_state finds a server not ready, or not safe to stop.
+
+The module returns them in `causes`, so that the health check need not compare texts for people.
+"""
 
 NOT_INSTALLED = "not_installed"
 NO_RESPONSE = "no_response"  # of its HTTP port, to its own host

@@ -2,6 +2,9 @@
 
     module ── progress, resume ──▶ action rmq_progress prints ── resume ──▶ the module again
 
+Ansible shows nothing until a module exits. So `Wait.report` ends the module with its lines of
+progress and its state (`resume`), and the action plugin runs it again with that state.
+
 Work progresses when less of it remains than ever before. So a slave that falls further behind
 makes no progress, and neither does a recovery that crashes and begins again.
 """
@@ -28,7 +31,7 @@ class Wait:
 
     @property
     def can_report(self):
-        """Whether the action rmq_progress runs this module. It does not under a short name."""
+        """Whether the action rmq_progress runs this module. That needs the module's full name."""
         return "report_s" in self.state
 
     @property

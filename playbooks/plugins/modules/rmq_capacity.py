@@ -172,7 +172,7 @@ def main():
     except JobFailed as error:
         module.fail_json(msg="the measurement has failed: %s" % error)
     except FileNotFoundError:
-        module.fail_json(msg="the load was stopped, as no task had looked for %d s" % ABANDONED_S)
+        module.fail_json(msg="the load was stopped, as no task had polled for %d s" % ABANDONED_S)
     report = parsed(result["stdout"]) or {}
     needs_consent = result["rc"] == REFUSED and report.get("done") is False
     module.exit_json(

@@ -1,5 +1,10 @@
 #!/usr/bin/python
-"""Counts messages that would be lost with a broker: unread and delayed ones, dead letters."""
+"""Counts messages that would be lost with a broker: unread and delayed ones, dead letters.
+
+The playbook decommission uses it to wait until a pair may be removed. In the output of `cluster
+holdings`, `unowned` are messages that no group reads, and `promised` are topics whose own retention
+has not passed.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_holdings

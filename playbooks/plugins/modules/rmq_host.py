@@ -1,5 +1,10 @@
 #!/usr/bin/python
-"""Reads the facts of a host that preflight judges, in one round trip."""
+"""Reads in one round trip the facts of a host, by which preflight and other playbooks decide.
+
+RETURN below lists the facts. An *instance* is one broker process, such as broker-a-1, and a
+*bundle* is the tar file of wheels from which a release is installed. The fact `witness` says that a
+nameserver's file of epoch records, which name each pair's master, is on the host.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_host
@@ -105,7 +110,7 @@ STARTED = "/run/broker-trio/%s/started"
 OURS = re.compile(r"broker-trio-(nameserver|broker@[^.]+)\.service")
 # Not among `units`: nothing waits for them.
 STATELESS = {"broker-trio-%s.service" % kind: kind for kind in ("console", "proxy", "canary")}
-PROBE = "broker-trio-try"  # rmq_reach, left by an interrupted run; the next one ends it
+PROBE = "broker-trio-try"  # rmq_reach's test listener, which an interrupted run may leave behind
 
 
 def file_system_of(path, mounts):

@@ -1,5 +1,11 @@
 #!/usr/bin/python
-"""Waits until servers report that they have read their secrets or certificates."""
+"""Waits until servers report that they have read their secrets or certificates.
+
+The playbook rotate runs it after each step, because servers reload these files without a restart.
+Each server's *access report* (`account gaps --json`) has, in `known`, a short digest of each secret
+and certificate that it uses. The kinds are `inner` (the cluster secret), `pair` (a pair's key),
+`ca` and `certificate`.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_known

@@ -1,5 +1,8 @@
 #!/usr/bin/python
-"""Documents the action rmq_lock, which runs on the controller."""
+"""Documents the action rmq_lock, which keeps two playbook runs from changing a cluster at once.
+
+The code is in action/rmq_lock.py, and runs on the controller.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_lock

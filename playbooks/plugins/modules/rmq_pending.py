@@ -1,5 +1,12 @@
 #!/usr/bin/python
-"""Names the pending work, lite topics and damage that an earlier release could not handle."""
+"""Refuses a rollback if the cluster holds data that the earlier release could not handle.
+
+The playbook rollback runs three checks through this module:
+
+    pending messages   acknowledged, but delivered later, such as timers and open transactions
+    lite topics        small ordered queues inside a parent topic
+    damage             parts of a commit log that await a repair, or were declared lost (*given up*)
+"""
 
 DOCUMENTATION = r"""
 module: rmq_pending

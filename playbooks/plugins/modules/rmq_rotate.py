@@ -1,5 +1,5 @@
 #!/usr/bin/python
-"""Takes the secret files of a host one step towards a new secret."""
+"""Runs one step of replacing the cluster secret or the pairs' keys in a host's secret files."""
 
 DOCUMENTATION = r"""
 module: rmq_rotate

@@ -1,5 +1,5 @@
 #!/usr/bin/python
-"""Starts, restarts or stops a unit, and compares its running files with those on disk."""
+"""Starts, restarts or stops a unit, and reports whether its files have changed since its start."""
 
 DOCUMENTATION = r"""
 module: rmq_service

@@ -1,5 +1,10 @@
 #!/usr/bin/python
-"""Makes the surviving replica of each pair its master, when most nameservers are lost."""
+"""Makes the surviving replica of each pair its master, when most nameservers are lost.
+
+The playbook recover_majority runs it. An ordinary promotion needs a majority of the nameservers, so
+this one is forced, and may lose messages. In the output of `pair status`, `witnesses` are the
+nameservers, and `kept.settled.members` are the replicas that a replica last knew to be in sync.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_survivors

@@ -1,5 +1,10 @@
 #!/usr/bin/python
-"""Creates, changes and deletes a topic as the inventory declares it."""
+"""Creates, changes and deletes a topic as the inventory declares it.
+
+A broker deletes all messages after one retention time. So a topic with a retention of its own is
+placed on brokers that keep messages at least that long. A *lite topic* is a small ordered queue
+inside a parent topic. The comparison with the inventory is in module_utils/rmq_declared.py.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_topic
@@ -92,11 +97,15 @@ UNDECLARED = (
 )
 UNCHECKED = "topic %s: this release does not check or change a retention; 0.11.0 does"
 EXPIRES_SOONER = "lite topics of %s would expire after %d minutes, read or not. At worst: %s"
-SILENT = "topic %s: not every broker has told its retention; see broker-trio cluster list"
+SILENT = "topic %s: not every broker has reported its retention; see broker-trio cluster list"
 
 
 def kept_hours(row):
-    """The topic's retention on one broker; 0 for none, and for one that the broker does not keep."""
+    """The topic's retention on one broker; 0 if it has none, or if the broker's own is shorter.
+
+    In a row of `topic describe`, `promised_hours` is the topic's retention, and `hours` is the
+    broker's.
+    """
     promised = row["promised_hours"] or 0
     return promised if promised <= row["hours"] else 0
 

@@ -1,4 +1,8 @@
-"""Decides from the results of a dry run whether the hosts differ from the inventory."""
+"""Decides the verdict of the playbook drift: whether the hosts differ from the inventory.
+
+That playbook is a dry run of site. The callback recap_json passes its results here, and ends the
+run with the verdict's exit code.
+"""
 
 from collections.abc import Sequence
 from typing import Final, NamedTuple

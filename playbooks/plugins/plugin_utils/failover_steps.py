@@ -1,8 +1,10 @@
-"""Runs the module rmq_failover twice, and lets the package decide in between.
+"""Fails a pair over for the action rmq_failover, and chooses the new master on the controller.
 
     host: pair status ──▶ controller: plan_failover ──▶ host: fence, promote
 
-A host may run an older release, so it only observes and acts.
+The module rmq_failover runs twice on the host. A host may run an older release, so it only observes
+and acts, and the controller's own broker_trio package decides in between. To *fence* the old master
+is to bar it from being master again.
 """
 
 from collections.abc import Callable, Mapping

@@ -1,11 +1,12 @@
-"""Connects the two halves of a run's lock: the callback `recap_json` and the action `rmq_lock`.
+"""Holds the state of the lock that lets only one playbook run at a time change a cluster.
 
     ansible-playbook ── locks the inventory's file on the controller, and sets `current`
       └─ a worker ───── takes the lock on a nameserver's host, and forks
            └─ a keeper ─ renews that lock, and frees it when ansible-playbook ends in any way
 
-Workers and keepers inherit `current`. Its pair of sockets works in both directions: a keeper sees
-the end of the run as the end of the stream, and writes into it why the run must stop.
+The first line is the callback `recap_json`, and the other two are the action `rmq_lock`. Workers
+and keepers inherit `current`. Its pair of sockets works in both directions: a keeper sees the end
+of the run as the end of the stream, and writes into it why the run must stop.
 """
 
 import getpass

@@ -4,6 +4,9 @@
 the nameservers and brokers of the hosts; `servers` writes their settings and `firewall` their
 rules. `preflight`, `cluster` and `hosts` refuse what cannot work. The rest belongs to single
 playbooks.
+
+Most functions take Ansible's `hostvars` and `groups`, or the `variables` of one host. Importing
+this package also makes the matching broker_trio package importable.
 """
 
 from .package import provide

@@ -1,4 +1,10 @@
-"""Applies `prometheus_alerts` to our rules and routes, and reads `prometheus_rule_files`."""
+"""Applies an operator's changes to our Prometheus alerts, and adds the operator's own rule files.
+
+The inventory's `prometheus_alerts` changes an alert's threshold, duration or severity, or disables
+it: for example `{HostDown: {severity: page, for: 5m}}`. The `tuned_…` filters write those changes
+into the shipped rule files and into Alertmanager's routing. `prometheus_rule_files` lists the
+operator's own files.
+"""
 
 import difflib
 import functools

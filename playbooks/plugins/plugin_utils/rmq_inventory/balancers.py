@@ -1,4 +1,10 @@
-"""Checks the variables of pairs' load balancers, and computes the firewall's rule for them."""
+"""Checks the variables of pairs' load balancers, and computes the firewall's rule for them.
+
+A pair may have a TCP load balancer (`broker_balancer`) that leads clients to its current master.
+The alternative is a floating IP address (`broker_address`). `broker_balancer_sources` are the
+addresses from which the balancer connects. With *direct return*, packets arrive with the balancer's
+address as their destination, as on Google Cloud.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import Any

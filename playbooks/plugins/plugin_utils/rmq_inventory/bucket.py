@@ -1,4 +1,8 @@
-"""Checks the inventory's bucket, and decides what recover.yml restores from it."""
+"""Checks the inventory's S3 bucket for backups, and decides what recover.yml restores from it.
+
+With `broker_backup_bucket`, each broker is backed up continuously to that bucket. The other kind of
+backup is *scheduled* (`broker_backup_schedule`), and goes into a directory.
+"""
 
 import json
 import re
@@ -58,7 +62,7 @@ def backup_warnings(hostvars: HostVars, groups: Groups) -> list[str]:
             )
         if has_schedule and given == ["broker_backup_keep_days"]:
             found.add(
-                "broker_backup_keep_days holds only for a bucket, and the schedule keeps "
+                "broker_backup_keep_days applies only to a bucket, and the schedule keeps "
                 f"{option(variables, 'broker_backup_keep')} backups: set broker_backup_keep"
             )
     return sorted(found)

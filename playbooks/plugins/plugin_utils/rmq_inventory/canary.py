@@ -1,4 +1,8 @@
-"""Computes the canary's secret file and its section `[auth]`. It never gets the cluster secret."""
+"""Computes the canary's secret file and the section `[auth]` of its settings.
+
+The *canary* is a monitoring client that keeps sending and consuming test messages. It signs in with
+an account of its own, and never gets the cluster secret with which servers authenticate each other.
+"""
 
 import hashlib
 from typing import Any

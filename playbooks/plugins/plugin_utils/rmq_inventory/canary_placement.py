@@ -1,7 +1,8 @@
-"""Decides which hosts get a canary.
+"""Decides which hosts get a canary, the monitoring client that sends and consumes test messages.
 
-A monitor gets one by default. Nobody has asked for it there, so a monitor that cannot run it is
-left out and named in the summary. The same obstacle on a host of the group `canaries` is an error.
+Without a group `canaries`, each *monitor* (a host of Prometheus) gets one by default. Nobody has
+asked for it there, so a monitor that cannot run it is left out and named in the summary. The same
+obstacle on a host of the group `canaries` is an error.
 """
 
 from typing import Any

@@ -1,7 +1,10 @@
-"""Finds mistakes in an inventory without asking a host: groups, pairs, stores, addresses, keys.
+"""Finds for preflight the mistakes that an inventory shows without any host being read.
 
-values that cannot be read ──▶ refused at once, for nothing can be computed from them
+values that cannot be read ──▶ refused at once, because nothing can be computed from them
 all other mistakes ─────────▶ reported together with those that the hosts' facts show
+
+It checks groups, pairs, stores, addresses and keys, and collects the checks of the other modules.
+An *instance* is one broker process, as a dict with its name, id, host, address and directory.
 """
 
 import difflib

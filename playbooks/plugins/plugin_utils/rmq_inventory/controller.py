@@ -1,4 +1,7 @@
-"""Finds files on the controller, whether the collection is a checkout's or was installed."""
+"""Finds files on the Ansible controller, for playbooks in a checkout or an installed collection.
+
+Among them are *bundles*, the tar files of wheels from which hosts install a release.
+"""
 
 import hashlib
 import os

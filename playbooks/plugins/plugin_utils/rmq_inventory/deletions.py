@@ -1,4 +1,9 @@
-"""Says what an inventory lets brokers delete, and what keeps a pair from being decommissioned."""
+"""Says when an inventory lets brokers delete unread messages, and which topics block a removal.
+
+The *guard* is `broker_deletion_guard: refuse`. With it, site.yml stops instead of warning if a
+shorter retention or a disk limit would delete unread messages. A topic is *stranded* if only the
+pair that decommission.yml is to remove has it.
+"""
 
 import json
 import shlex
@@ -78,7 +83,7 @@ def _is_refusing(store: Mapping[str, Any]) -> bool:
 
 
 def is_deletion_guarded(hostvars: HostVars, groups: Groups) -> bool:
-    """Whether any broker has the guard, which then holds for the topics of all."""
+    """Whether any broker has the guard, which then applies to the topics of all brokers."""
     hosts = groups.get("brokers", [])
     return any(option(hostvars[host], "broker_deletion_guard") == "refuse" for host in hosts)
 
@@ -108,13 +113,14 @@ def stranded_topic_problems(
 ) -> list[str]:
     """Say what to do about each topic that only this pair has, by `cluster holdings --json`."""
     others = {name: one for name, one in pair_retentions(hostvars, groups).items() if name != pair}
-    promised = {one["topic"]: one["hours"] for one in holdings.get("promised", ())}
-    promised |= holdings.get("retention_hours", {})  # 0.11.0 lacks it
+    # `promised` lists the topics whose own retention has not passed.
+    retentions = {one["topic"]: one["hours"] for one in holdings.get("promised", ())}
+    retentions |= holdings.get("retention_hours", {})  # 0.11.0 lacks it
     problems = []
     for topic in holdings["only_here"]:
         if topic in abandon:
             continue
-        hours = promised.get(topic, NO_TOPIC_RETENTION)
+        hours = retentions.get(topic, NO_TOPIC_RETENTION)
         way_out = _advise_on_move(topic, hours, place_topic(hours, others))
         give_up = shlex.quote(json.dumps({"decommission_abandon": [*abandon, topic]}))
         problems.append(

@@ -1,6 +1,12 @@
 """Computes the hosts and the arguments of fault.sh for each step of a drill.
 
 drill's steps + master and slave of the pair + inventory ──▶ steps with hosts and arguments
+
+A *drill* injects a fault on purpose, and measures the recovery. Each step has an action (`do`) and
+a target (`whom`): the master, the slave, a proxy, or the `last`, the `others` (all but the first)
+or `all` of the nameservers. playbooks/drills/files/fault.sh injects the fault on a host. The
+*conductor* is the program that takes the steps in order, and the *ledger* sends numbered messages
+meanwhile, to prove that none is lost.
 """
 
 import base64

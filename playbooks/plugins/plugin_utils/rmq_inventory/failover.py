@@ -1,4 +1,9 @@
-"""Finds the pairs with automatic failover or a floating address, and their mistakes."""
+"""Finds the pairs with automatic failover or a floating address, and their mistakes.
+
+A *floating address* (`broker_address`) is an IP address that moves to the host of a pair's current
+master. In the settings, `takeover` chooses automatic or manual failover, and `alone` says whether a
+master without its slave runs degraded or refuses sends.
+"""
 
 from collections.abc import Mapping, Sequence
 from importlib import resources

@@ -1,6 +1,9 @@
 """Says why a cluster is not healthy, by the results of tasks/check_servers.yml.
 
 health.yml fails with these reasons, and status.yml shows them.
+
+Those tasks run the module rmq_state for each server. Its result has a sentence for each unmet
+condition in `missing`, and a code for each sentence in `causes`.
 """
 
 import json
@@ -54,7 +57,7 @@ def find_problems(hostvars: HostVars, hosts: Sequence[str], groups: Groups) -> I
         for result in (variables.get("health_brokers") or {}).get("results", []):
             broker = result["broker_each"]
             who = f"{broker['replica']} on {host}"
-            configured = read.get("facts", {}).get("told")
+            configured = read.get("facts", {}).get("told")  # the instances with a settings file
             if configured is not None and broker["instance"] not in configured:
                 yield Problem(NOT_CONFIGURED, f"{who}: {NO_SETTINGS}", host)
             else:
@@ -64,7 +67,7 @@ def find_problems(hostvars: HostVars, hosts: Sequence[str], groups: Groups) -> I
 def read_result(
     result: TaskResult, host: str, unit: str, who: str, instances: Sequence[Instance]
 ) -> Iterator[Problem]:
-    """The problems in one result of `rmq_state`. A result without `missing` is one."""
+    """The problems in one result of `rmq_state`. A failed task is a problem too."""
     if result.get("skipped"):
         return
     if result.get("unreachable") or "missing" not in result:

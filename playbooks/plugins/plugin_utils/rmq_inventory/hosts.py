@@ -3,7 +3,12 @@
     rmq_host on each host ──▶ facts ──▶ problems_of_hosts ──▶ preflight refuses
                                   └──▶ host_cautions ──▶ refused on a new host, else a warning
 
-So a cluster that runs can be restarted and repaired, whatever is wrong with its monitoring.
+A *caution* is a finding that need not stop a running cluster, such as an unsupported system or any
+problem of a host without a broker or nameserver. So a cluster can be restarted and repaired,
+whatever is wrong with its monitoring.
+
+Preflight keeps the result of rmq_host in the variable `host_now`. `bundle` describes the tar file
+of wheels that the run installs: its release, Pythons and CPUs.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -156,7 +156,10 @@ def _find_missing_brokers(hostvars: HostVars, groups: Groups) -> Iterator[str]:
 
 
 def restart_obstacles(hostvars: HostVars, groups: Groups) -> list[str]:
-    """Why servers whose files have changed cannot restart while hosts are down, and what to do."""
+    """Why servers cannot restart while hosts are down, and what to do.
+
+    Only *stale* servers need a restart: those whose files have changed since they started.
+    """
     down = groups.get(DOWN, [])
     brokers = all_instances(hostvars, groups["brokers"])
     lost_replicas = {each["name"]: each["host"] for each in brokers if each["host"] in down}

@@ -1,8 +1,9 @@
 """Computes the nameservers and brokers of hosts, with their addresses, ports and directories.
 
-An instance is called `<broker name>-<replica id>`; its replica id is the inventory's broker_id + 1.
-The broker_id 0 is the master of a new cluster. Afterwards the pair's own epoch record says which
-replica is.
+An *instance* is one broker process, described by the dict of `instances_of`. It is called
+`<broker name>-<replica id>`, where the replica id is the inventory's broker_id + 1. In a new
+cluster, broker_id 0 is the master. After a failover it may be the slave, so the inventory does not
+tell the present roles.
 """
 
 from collections.abc import Mapping, Sequence

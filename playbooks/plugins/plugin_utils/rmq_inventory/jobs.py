@@ -1,6 +1,12 @@
-"""Lists and checks the jobs that run beside a broker: its hook, its backups and their drill.
+"""Lists and checks the jobs, the systemd units that run beside a broker.
 
-A job is called KIND@INSTANCE, and its unit broker-trio-KIND@INSTANCE.service.
+    ship            continuous backups to an S3 bucket
+    backup          scheduled backups into a directory
+    restore-drill   a scheduled trial restore of the newest backup
+    hook            the operator's script, run each time the broker becomes the master
+
+A job is called KIND@INSTANCE, such as ship@broker-a-1, and its unit
+broker-trio-KIND@INSTANCE.service.
 """
 
 import re

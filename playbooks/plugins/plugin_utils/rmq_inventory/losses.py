@@ -6,10 +6,13 @@
         has lost its store, or is fenced ───────────────▶ rejoin
         is on a bare host ──────────────────────────────▶ site
 
-The first line that holds decides, because each playbook needs those above it to be done. A server
-that the cluster sees with its store is not lost, whatever ssh says, nor one whose host has its files.
-The package judges each pair; this module adds what only ssh and the inventory can tell.
-Nobody can observe that a silent host is lost for good, so the advice leaves that to the operator.
+A *fenced* replica is barred from being master, and a *bare* host has nothing of the server on it.
+
+The first line that applies decides, because each playbook needs those above it to be done. A server
+is not lost if the cluster sees it with its store, whatever ssh says, or if its host has its files.
+The broker_trio package judges each pair, and this module adds what only ssh and the inventory can
+tell. Nobody can observe that a silent host is lost for good, so the advice leaves that to the
+operator.
 """
 
 from collections.abc import Mapping, Sequence
@@ -106,6 +109,7 @@ class Observations:
         if facts := self.read_host(replica["host"]).get("facts"):
             if replica["data"] in facts["stores_begun"]:
                 return Condition.STOPPED
+            # `told` has the instances whose settings file is on the host.
             return Condition.EMPTY if replica["instance"] in facts["told"] else Condition.BARE
         if view is not None:
             is_heard = stores.is_silent_replica_heard(view)
@@ -177,7 +181,10 @@ def advise_on_brokers(seen: Observations) -> Advice | None:
 
 
 def advise_on_replica(seen: Observations, view: PairView) -> Advice | None:
-    """Advise on the replica beside a pair's master. Without a master, the pair's line does."""
+    """Advise on the replica beside a pair's master (`view.owner`).
+
+    A pair without a master gets no advice here, because its own line in the status has it.
+    """
     master = view.owner
     if master is None:
         return None

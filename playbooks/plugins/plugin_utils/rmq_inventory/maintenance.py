@@ -1,4 +1,8 @@
-"""Plans patch.yml, and lists the alerts that planned work silences."""
+"""Plans patch.yml, which updates and reboots hosts, and lists the alerts to silence meanwhile.
+
+To *degrade* a master is to let it acknowledge sends with one copy while its slave is down. A pair
+with automatic failover (`is_auto`) does that by itself, and `broker_alone: refuse` forbids it.
+"""
 
 from collections.abc import Sequence
 

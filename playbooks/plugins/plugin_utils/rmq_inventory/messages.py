@@ -1,4 +1,7 @@
-"""Writes a line for each mistake, with the hosts that have it, or with the name of their group."""
+"""Formats the playbooks' error messages, so that a mistake which many hosts share takes one line.
+
+The line begins with those hosts, or with the name of their group if all of its hosts are affected.
+"""
 
 from collections.abc import Iterable
 

@@ -1,7 +1,9 @@
-"""Decides who monitors a cluster, and computes the files for a Prometheus that is not ours.
+"""Decides who monitors a cluster, and computes the files for an operator's own Prometheus.
 
-That Prometheus has other targets, alerts and maybe clusters. So our jobs carry the cluster's name,
-and our rules, route and inhibitions match only series with the cluster's label.
+A *monitor* is a host on which the playbooks install Prometheus and Alertmanager. An operator who
+has a Prometheus already can ask for an *export*: a directory with our scrape jobs, rules and
+routing. That Prometheus has other targets, alerts and maybe clusters. So our jobs carry the
+cluster's name, and our rules, route and inhibitions match only series with the cluster's label.
 """
 
 import grp

@@ -1,6 +1,11 @@
-"""Computes what restart, decommission, destroy, restore and support_bundle need of hosts.
+"""Small filters for the playbooks restart, decommission, destroy, restore and support_bundle.
 
-Each function reads what an earlier task of the playbook registered in the hosts' variables.
+Most of them read the facts of the module rmq_host, which an earlier task has registered:
+
+    told       by broker instance that has a settings file, the nameservers in that file
+    draining   by instance, when an earlier run of decommission began to drain it
+    emptied    the instances that an earlier run of decommission found empty
+    stores     the data directories that have a commit log
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,8 @@
-"""Asks the package about the output of `pair status`, for backup, restore, switchover and failback.
+"""Judges the output of `pair status` for the playbooks backup, restore, switchover and failback.
 
-The hosts may run an older release. So the playbooks take only the servers' statuses from them, and
-the controller's package judges those.
+The hosts may run an older release. So the playbooks take only the servers' statuses from that
+output, as a `PairView`, and the controller's own broker_trio package judges them. In a view,
+`witnesses` are the nameservers. Each keeps the pair's *epoch record*, which names its master.
 """
 
 import json
@@ -33,7 +34,7 @@ def parsed(text: str) -> dict[str, Any]:
 def view_of(text: str, pair: str, instances: Sequence[Instance] = ()) -> PairView:
     """The view that `pair status --json` printed, with the hosts of the inventory's `instances`.
 
-    Without such output it is a view in which nobody has responded, and `silent` says why.
+    Without such output it is a view in which no server has responded, and `silent` says why.
     """
     hosts = {each["replica"]: each["host"] for each in instances}
     try:

@@ -1,7 +1,14 @@
 """Reads each pair's retention from the inventory, and places the inventory's topics on the pairs.
 
-The rule is the commands' own, `place_topic`. They apply it to the running brokers; here it finds
-mistakes before a host is changed, and knows the pairs that do not run yet.
+A broker deletes all messages after one retention time. So a topic with a retention of its own goes
+to the pairs with the shortest retention that is long enough. A topic without one goes to every pair
+that is not *reserved* (`broker_reserved`). A topic that no pair fits is *unplaced*.
+
+That rule is `place_topic`, which the commands apply to the running brokers. Here it finds mistakes
+before a host is changed, and covers pairs that do not run yet.
+
+Release 0.10.0 ignored a topic's `retention`. So an unplaced topic that exists already, in an
+inventory that may be that old, is *ignored*: it causes a warning instead of an error.
 """
 
 import json

@@ -1,4 +1,8 @@
-"""Reads the bundle of a run, tells a new cluster from a running one, and writes preflight's notes."""
+"""Filters for preflight.yml, which checks the inventory and the hosts before anything is changed.
+
+They read the run's *bundle* (the tar file of wheels from which hosts install a release), tell a new
+cluster from a running one, and write the notes that preflight prints.
+"""
 
 import tarfile
 from collections.abc import Sequence

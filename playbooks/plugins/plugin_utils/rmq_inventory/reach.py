@@ -1,7 +1,9 @@
-"""Lists the connections that hosts need, for preflight to try, and the ports for firewall managers.
+"""Lists the connections that hosts need, for preflight to try, and the ports to open in firewalls.
 
 a new host has no servers ───────────▶ it listens on their ports for a moment
 the run will open a host's firewall ─▶ its ports are tried after that, in hosts.yml
+
+The module rmq_reach does the listening and connecting. A *firewall manager* is firewalld or ufw.
 """
 
 from collections.abc import Iterator, Sequence

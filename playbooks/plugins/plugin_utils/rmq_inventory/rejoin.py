@@ -5,9 +5,10 @@
                                                 ├─ text       what is going to happen, for the plan
                                                 └─ answered   the replicas that gave a status
 
-A new store never replaces a counted one by itself: the counted one may only be offline, and may be the
-only one with acknowledged messages. So the operator names the replica to rebuild, and a new
-epoch record stops its old store from counting as in sync before the empty one starts.
+A replica that returns with an empty store never replaces its old store automatically, while the
+pair counts that one as in sync. The old store may only be unmounted, and may be the only one with
+some acknowledged messages. So the operator names the replica to *rebuild*. The master is then
+*degraded*, which stops the old store from counting as in sync, before the empty one starts to copy.
 """
 
 from collections.abc import Sequence
@@ -74,6 +75,7 @@ def rejoin_plan(
     replaced = find_replaced(view, source, others, without_store(members, hostvars, rebuild))
     if not replaced:
         return plan
+    # `settled` is the master's epoch record in force, whose other member is the old store.
     lost = view.name_store(kept_of(source).settled.other(kept_of(source).store_id))
     if rebuild not in replaced:
         problem = (

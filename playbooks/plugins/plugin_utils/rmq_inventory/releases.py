@@ -4,7 +4,9 @@ runs a release ───────────▶ keeps it: only upgrade.yml a
 is new, others run one ───▶ gets the release of most of them
 is new in a new cluster ──▶ gets the newest bundle's
 
-A release is called `<version>-<digest of its bundle>`.
+A *bundle* is the tar file of wheels from which hosts install a release. A release is called
+`<version>-<digest of its bundle>`. The variable `host_now` has what the module rmq_host read of a
+host.
 """
 
 import functools
@@ -22,7 +24,7 @@ from .messages import playbook_command
 from .shipped_yaml import read_yaml
 
 TaskResult = Mapping[str, Any]
-"""What `rmq_host` answered of a host: `facts`, or an error."""
+"""What `rmq_host` returned for a host: `facts`, or an error."""
 
 
 @functools.cache
@@ -71,7 +73,7 @@ def newest_bundle(paths: Sequence[str]) -> str:
 
 
 def deployed_release(read: TaskResult | None) -> str:
-    """The release of a host that has servers of ours; "" for a new host."""
+    """The release of a host with our units or a broker's settings (`told`); "" for a new host."""
     facts = (read or {}).get("facts") or {}
     release: str = facts.get("release", "")
     return release if facts.get("units") or facts.get("told") else ""

@@ -1,4 +1,9 @@
-"""Builds the command of a restore drill for its playbook and its timer, and reads its results."""
+"""Builds the command of a restore drill for its playbook and its timer, and reads its results.
+
+A *restore drill* (`broker-trio backup drill`) proves that a backup works: it restores the newest
+one into a scratch directory, and reads every message back. In a pair it runs on the slave's host,
+unless `on_master` is set.
+"""
 
 import json
 from collections.abc import Iterable, Mapping

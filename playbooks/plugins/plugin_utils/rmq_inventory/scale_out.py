@@ -2,6 +2,12 @@
 
 instances of the inventory ─┬─ a unit on their host ──▶ running
                             └─ none ──────────────────▶ added, where others run
+
+It also checks changes of the list of nameservers. A failover is recorded by a majority of them, so
+no change may allow a majority that lacks those records.
+
+Of a host's facts, `told` has the nameservers in each broker's settings file, and `late` lists the
+brokers whose files have changed since they started.
 """
 
 import json

@@ -1,7 +1,8 @@
 """Describes the servers that keep no data, for their roles: console, gRPC proxy and canary.
 
-All follow the cluster's release. A host that runs nothing else is checked just before it is
-deployed, so that its loss blocks no work on the cluster.
+The *canary* is a monitoring client that keeps sending and consuming test messages. All three run
+the cluster's release. A host that runs nothing else is checked just before it is deployed, so that
+its loss blocks no work on the cluster.
 """
 
 import re

@@ -4,6 +4,8 @@
     cluster list --json ────────┼─▶ status_report┤
     pair status --json ─────────┘                └─▶ status_lines: a table each, a line a pair
 
+`told` is the part of the run's JSON recap in which a playbook reports data.
+
 A server that did not respond has a row with its error. A broker is shown with the host and replica
 that the inventory has for its address, because its broker id says only whether it is the master now.
 """
@@ -46,6 +48,7 @@ def pair_statuses(
 
 
 def pair_status(result: TaskResult, instances: Sequence[Instance]) -> dict[str, str]:
+    """Build one pair's row. `owner` is its master, and `word` the verdict's heading, such as ok."""
     row = {"pair": result["pair_name"], "owner": "", "host": "", "word": "", "next": ""}
     if not result.get("stdout"):
         return {**row, "text": why_not(result)}

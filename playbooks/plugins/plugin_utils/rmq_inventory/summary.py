@@ -1,4 +1,8 @@
-"""Writes the last lines of a deployment: the addresses, and what production still lacks."""
+"""Writes the last lines of a deployment: the addresses, and what production still lacks.
+
+Each thing that is lacking, such as a slave, a backup or an alert receiver, is a *gap*, and is
+printed with its remedy.
+"""
 
 import shlex
 from collections.abc import Iterator

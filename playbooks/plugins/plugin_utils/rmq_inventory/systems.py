@@ -3,6 +3,9 @@
 runtime_python is set ──────────────▶ that interpreter runs the servers
 Ansible's Python is 3.11 or newer ──▶ that one
 else ───────────────────────────────▶ the distribution's package of a newer one
+
+A *bundle* is the tar file of wheels from which hosts install a release. It *serves* the Pythons and
+CPUs for which it has wheels.
 """
 
 import functools

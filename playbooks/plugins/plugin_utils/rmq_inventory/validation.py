@@ -1,4 +1,4 @@
-"""Finds mistakes in the variables of hosts: unknown names, unreadable values, refused settings."""
+"""Finds for preflight the unknown variables, unreadable values and refused settings of hosts."""
 
 import difflib
 import functools

@@ -1,4 +1,7 @@
-"""Finds what the failure of one zone would stop, by the `base_zone` of each host."""
+"""Warns if the failure of one availability zone would stop a pair or prevent a failover.
+
+The inventory names each host's zone in `base_zone`.
+"""
 
 import re
 from collections import Counter

@@ -1,8 +1,14 @@
 """Refuses changes of a running cluster's modes and secrets that would lock somebody out.
 
-disabled ◀──▶ permissive ◀──▶ enforcing, one step a run
-to enforcing ──────▶ no denials, no plaintext clients, and a day in which servers could note them
-TLS to disabled ───▶ no TLS clients
+`auth_mode` and `tls_mode` each move one step a run: disabled ◀──▶ permissive ◀──▶ enforcing. With
+`permissive`, servers still admit clients without an account or without TLS. They record each
+request that `enforcing` would refuse, as a *would-be denial* (`account gaps`).
+
+to enforcing ──────▶ needs no would-be denials, no plaintext clients, and a day of such records
+TLS to disabled ───▶ needs no TLS clients
+
+A secret may change only through rotate.yml. `inner` is the cluster secret, with which servers
+authenticate to each other, and `pair` is the key of a pair's replicas.
 """
 
 import json

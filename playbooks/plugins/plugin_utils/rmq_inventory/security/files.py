@@ -1,5 +1,9 @@
 """Computes the secrets and certificates of a host. Keys are made here, on the controller.
 
+The playbooks issue each host's certificate from the inventory's private CA (`tls_ca`), unless the
+operator brings one (`tls_certificate`, `tls_key`). `trust` is the file of the CAs that servers
+trust.
+
 Ansible reads the files of `tls_sources`, because they may be encrypted, and passes them as `texts`.
 """
 
@@ -87,8 +91,9 @@ def secret_files(
 ) -> list[dict[str, Any]]:
     """`files` for rmq_files. A certificate of the private CA is among them only if it is due.
 
-    `moment`: `deploy` has all files, `trust` the CAs, `renew` the certificate too, and `restarted`
-    one without the leaving addresses.
+    `moment` selects the files. `deploy` gives all, `trust` only the trusted CAs, and `renew` the
+    CAs and the certificate. `restarted` is like `renew`, but its certificate omits the floating or
+    balancer addresses that the inventory has dropped.
     """
     files = {}
     if security_mode(variables, "auth") != "disabled" and moment == "deploy":

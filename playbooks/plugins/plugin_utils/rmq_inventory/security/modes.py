@@ -1,4 +1,10 @@
-"""Reads the modes, accounts and secrets of an inventory, and writes `[auth]` and `[tls]`."""
+"""Reads the modes, accounts and secrets of an inventory, and writes `[auth]` and `[tls]`.
+
+`auth_mode` and `tls_mode` are each `disabled`, `permissive` (offered, but not required) or
+`enforcing`. A host is *secured* if either is not disabled, *closed* if both are enforcing, and
+*open* if both are disabled. `inner` is the cluster secret, with which servers authenticate to each
+other.
+"""
 
 import hmac
 import json

@@ -1,4 +1,12 @@
-"""Computes what rotate.yml changes on a host, why it may not, and what servers must then report."""
+"""Computes what rotate.yml changes on a host, why it may not, and what servers must then report.
+
+A rotation replaces a secret without a restart: servers first accept the new one, then use it, and
+then drop the old one. `what` names it:
+
+    inner   the cluster secret, with which servers authenticate to each other
+    pair    the key with which a pair's replicas do
+    ca      the certificate authority, and with it every certificate
+"""
 
 import hashlib
 import ssl
