@@ -49,7 +49,8 @@ class AskCluster(Protocol):
 class SourceState(NamedTuple):
     """The state of the replica from which a backup is taken.
 
-    `slave_begin` is where the log of a master's slave begins, if that is in sync.
+    `members` are the store ids in the pair's epoch record. `slave_begin` is set only for a master
+    with an in-sync slave: it is the offset at which that slave's log begins.
     """
 
     replica: str

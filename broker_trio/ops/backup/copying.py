@@ -3,8 +3,12 @@
     offsets ─▶ the log's confirmed end ─▶ topics and groups ─▶ (the backup's time) ─▶ the log
             ─▶ is the epoch still the same? ─▶ the manifest
 
-So no group is ahead of the copied log, each message has its topic, and nothing is newer than the
-backup's time.
+With this order no group's offset is ahead of the copied log, each message has its topic, and
+nothing is newer than the backup's time. The *confirmed end* is the offset up to which the log is on
+this replica's disk and confirmed by the pair's master. A new epoch means that a failover may have
+truncated the log during the copy.
+
+Backups to a directory and to a bucket both call `take_backup`, each with its `BackupDestination`.
 """
 
 import hashlib
@@ -33,6 +37,8 @@ class ConfirmedEnd(NamedTuple):
 
 
 class BackupSource(NamedTuple):
+    """The replica that is backed up. `settings` is the path of its configuration file."""
+
     cluster: str
     broker: str
     replica: str

@@ -1,5 +1,8 @@
 """Reads the files of a running broker, and checks each byte before it goes into a backup.
 
+Every backup reads the tables (topics, groups, offsets) with `read_tables`. A backup to a bucket
+also reads the commit log with `LiveStore`, in *pieces*: ranges that consist of whole records.
+
 No file stays open between two calls, so a slow bucket never keeps a deleted segment on the disk.
 """
 
@@ -41,7 +44,7 @@ class SourceDamaged(Failure):
 
 
 def require_own_store(disk: Disk, store_id: str) -> None:
-    """Refuse the store id that a replica has reported, unless it is the one on this disk.
+    """Raise `SafetyRefusal` unless the replica that reported `store_id` is the one on this disk.
 
     After a recovery with the same DNS names, an old host's own address leads to its successor.
     """

@@ -1,4 +1,4 @@
-"""Opens the backups that a path names."""
+"""Opens the backups that a command's path argument names: a directory, or a bucket's settings."""
 
 import sys
 from pathlib import Path
@@ -14,7 +14,7 @@ from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import one_line
 
 PATIENCE_S: Final = 300.0
-# For interactive queries, and for a shipper's round, which is repeated anyway.
+# For interactive queries, and for a periodic upload, which is repeated anyway.
 SHORT_PATIENCE_S: Final = 10.0
 
 

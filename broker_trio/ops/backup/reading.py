@@ -1,4 +1,8 @@
-"""Lists and reads backups, wherever they are."""
+"""Defines how backups are listed and read, in a directory or a bucket, and restores one as a store.
+
+`Backups` is the interface that both kinds of storage implement, and `Backup` is one open backup.
+Its manifest lists its files: the broker's tables, and the commit log in ranges called *pieces*.
+"""
 
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
@@ -50,7 +54,8 @@ class OtherCluster(Failure):
 class BackupEntry(msgspec.Struct, frozen=True, kw_only=True):
     """One complete backup in a listing.
 
-    Offsets are comparable only within a lineage (bucket/layout.py). In a directory `lineage` is 0.
+    `begin` and `end` are offsets of the commit log. They are comparable only within a *lineage*: in
+    a bucket, the series of one pair's backups between two recoveries. In a directory it is 0.
     """
 
     broker: str
@@ -97,7 +102,10 @@ class Backup:
         owner: str = "",
         accept_loss: bool = False,
     ) -> list[ManifestFile]:
-        """Write a store into a directory without one. Return the pieces that were given up."""
+        """Restore this backup into a data directory that has no store.
+
+        With `accept_loss`, damaged pieces do not fail the restore, and are returned.
+        """
         lost = []
 
         def read_or_give_up(file: ManifestFile) -> bytes:
@@ -184,10 +192,10 @@ def _read_ahead(
 
 
 class Backups(Protocol):
-    """The backups in a directory or a bucket. Its `str` names the place."""
+    """The backups in a directory or a bucket. Its `str` is their location."""
 
     def select_clusters(self, clusters: Collection[str]) -> "Backups":
-        """Leave out the backups of other clusters, where several may share the place."""
+        """Leave out the backups of other clusters, where several may share a location."""
         ...
 
     def list_brokers(self) -> list[str]: ...

@@ -1,5 +1,6 @@
 """Writes the files of a backup as a store, and keeps what an interrupted run has written.
 
+A backup holds the commit log in ranges called *pieces*, which are written into segment files here.
 The store grows in a directory of its own, and is moved into place when it is complete. A later run
 reads back the pieces that are there and keeps those that match their hashes, so it needs no
 journal, and may even restore another backup of the same log.
@@ -118,7 +119,7 @@ class UnfinishedStore:
             content = content[size:]
 
     def finish(self, *, name: str, digest: str, owner: str) -> None:
-        """Move the store into place, the marker last."""
+        """Move the store into place. The marker file, which names the backup, moves last."""
         marker = {key: getattr(self._manifest, key) for key in MARKER_KEYS}
         marker.update(backup=name, manifest_sha256=digest)
         (self._root / MARKER).write_text(json.dumps(marker))

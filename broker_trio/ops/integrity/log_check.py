@@ -1,7 +1,11 @@
 """Lists the damaged and the lost records of a commit log that no broker has open. It only reads.
 
-Clean chunks go through the scrubber's fast walk. In the others each record is graded as a repair
-would grade it, so the list is what a broker without another copy would give up.
+`verify --dir` uses it for stopped stores and for backups. A *damaged* record fails its checks. A
+*lost* one was given up earlier by a broker, which left a placeholder record in its stead.
+
+The log is read in chunks. One that matches its checksums is only walked quickly, as a running
+broker's background check does. In any other chunk, each record is *graded* (judged usable or
+damaged) as a repair would grade it. So the list is what a broker without another copy would lose.
 """
 
 from collections.abc import Awaitable, Callable
@@ -27,11 +31,11 @@ from broker_trio.wire.records.record import RecordInfo
 LISTED_MAX: Final = 1_000
 
 NoteRead = Callable[[int, int], Awaitable[None]]
-"""Is awaited after each read, with its size and that of all the work."""
+"""A progress callback, awaited after each read with the bytes read and the total to be read."""
 
 
 class DirectoryResult(msgspec.Struct, kw_only=True):
-    """What a stopped store or a backup has. The counts include findings beyond `LISTED_MAX`."""
+    """The findings in a stopped store or a backup. The counts include those beyond `LISTED_MAX`."""
 
     kind: Literal["store", "backup"]
     directory: str
@@ -69,7 +73,7 @@ class DirectoryResult(msgspec.Struct, kw_only=True):
 
 
 class ClosedLog(Protocol):
-    """The files of a log."""
+    """Read access to a commit log that no broker has open: a stopped store's, or a backup's."""
 
     segment_bytes: int
 

@@ -1,4 +1,7 @@
-"""Describes the state of a store, and the damage found in it, for people."""
+"""Formats a store's integrity report as text, for `verify`, `doctor`, `pair status` and others.
+
+A *pass* is one verification of a store, and a *finding* is one damaged range or file.
+"""
 
 from collections.abc import Sequence
 from typing import Final

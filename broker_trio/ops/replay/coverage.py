@@ -1,7 +1,8 @@
 """Finds out how many of a running topic's messages the backups have, before it is deleted.
 
-Messages are counted by their offsets in the commit log. The newest one that a backup should have is
-then read from it, because a backup of another cluster or of an earlier store has such offsets too.
+A message counts as saved if its offset in the commit log is within the newest backup's range. But a
+backup of another cluster or of an earlier store has such offsets too. So the newest of these
+messages is also read from the backup, and compared with the broker's.
 """
 
 from functools import partial

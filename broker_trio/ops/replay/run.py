@@ -1,4 +1,9 @@
-"""Runs `topic replay`: resends a topic's messages from backups, and accounts for each of them."""
+"""Runs `topic replay`: resends a topic's messages from backups, and accounts for each of them.
+
+It first reads each broker's backups (a *survey*), and lists the topic's messages by a hash of their
+content (the *selection*). It drops those that the destination topic already has, creates that topic
+if needed, and gives its groups offsets. Then it reads the backups again, and sends the rest.
+"""
 
 from functools import partial
 from typing import final

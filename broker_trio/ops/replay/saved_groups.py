@@ -3,8 +3,9 @@
     log       m0 m1 m2 m3 m4 │ the topic is deleted │ m5 m6
     backups       A        B                               C
 
-The offsets of a queue go on after a deletion. A group that stands at 7 in C may never have got m3,
-so only B says what was consumed before the deletion.
+`topic replay` needs this to give the groups their offsets back. A queue's offsets keep counting
+when its topic is deleted and created again. A group whose offset is 7 in backup C may never have
+got m3, so only B says what was consumed before the deletion.
 """
 
 from bisect import bisect_right

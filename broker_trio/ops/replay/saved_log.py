@@ -1,11 +1,13 @@
-"""Reads the messages of one broker's commit log from its backups.
+"""Reads the messages of one broker's commit log from its backups, for `topic replay`.
 
     oldest backup   [=======-----)
     …                       [=======-----)          = is read
     newest backup                   [==========)
 
 Each backup has the log that the broker had then, so what retention has deleted is in older ones.
-Only one manifest and one piece of the log are in memory at a time.
+A backup stores the log in ranges called *pieces*, which its manifest lists. Only one manifest and
+one piece are in memory at a time. An entry's `lineage` is 0 for a backup in a directory, and
+positive for one in a bucket.
 """
 
 from bisect import bisect_left, bisect_right

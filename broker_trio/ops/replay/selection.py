@@ -1,6 +1,7 @@
 """Lists the messages that `topic replay` is to send from backups.
 
-The list is in a temporary file, so that memory does not limit it.
+The list is a temporary SQLite database, so that memory does not limit it. A message's key is its
+*fingerprint*, a hash of its id and content that is the same for the original and a replayed copy.
 """
 
 import sqlite3

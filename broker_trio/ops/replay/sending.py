@@ -1,9 +1,9 @@
 """Sends messages from backups to one broker, for `topic replay`.
 
-They keep the order of each queue and of each lite topic.
+The messages keep the order of each queue and of each lite topic.
 
-Queues are served side by side, but each has only one batch on its way. So whenever a replay ends,
-each queue has the first of its messages, and the next run can append the others.
+Queues are served concurrently, but each has only one batch in flight. So wherever a replay is
+interrupted, each queue has a prefix of its messages, and the next run can append the rest.
 """
 
 from collections import defaultdict

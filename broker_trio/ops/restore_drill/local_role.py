@@ -1,4 +1,7 @@
-"""Asks the broker on this host for its role, so that a drill can leave a master's host alone."""
+"""Asks the broker on this host for its role, so that `backup drill` can spare a master's host.
+
+That command restores a backup as a test, and its load on disk and CPU would slow a master down.
+"""
 
 from typing import Final
 

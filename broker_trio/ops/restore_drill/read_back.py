@@ -1,4 +1,8 @@
-"""Works out from a backup's log what consumers must get, and compares a broker's pulls with it."""
+"""Checks for `backup drill`, a trial restore, that the restored broker serves the right messages.
+
+`ExpectedQueues` works out from the backup's commit log what consumers must get from each queue.
+`read_queue_back` pulls a queue from the restored broker, and compares the two by their checksums.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Mapping

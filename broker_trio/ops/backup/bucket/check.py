@@ -1,4 +1,4 @@
-"""Tries each kind of request that backups need, on one small object."""
+"""Checks that a bucket is usable for backups, by trying each kind of request on a small object."""
 
 import secrets
 from contextlib import suppress
@@ -8,7 +8,10 @@ from broker_trio.ops.errors import Failure
 
 
 def check_bucket(bucket: BucketBackups) -> None:
-    """Write, read, list and delete an object, and try the key. Raises the first `Failure`."""
+    """Write, read, list and delete an object. Raises the first `Failure`.
+
+    If the bucket has a backup, also check that the encryption key decrypts its manifest.
+    """
     objects = bucket.objects
     directory = f"{CHECK_DIRECTORY}/{secrets.token_hex(8)}"  # Other hosts check at the same time.
     name = f"{directory}/object"

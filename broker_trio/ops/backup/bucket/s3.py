@@ -1,4 +1,7 @@
-"""Speaks S3, in the ways that all providers accept. Only this module knows obstore."""
+"""Reads, writes, lists and deletes the objects of backups in an S3-compatible bucket.
+
+It uses only requests that all providers accept. No other module imports the S3 library, obstore.
+"""
 
 import os
 import re

@@ -24,7 +24,7 @@ class ListedObject(NamedTuple):
 
 
 class ObjectStore(Protocol):
-    """The objects below a prefix. Calls block and raise `Failure`, and `str` names the place."""
+    """The objects below a prefix. Calls block and raise `Failure`, and `str` is the location."""
 
     def put(self, name: str, data: bytes) -> None:
         """Store all of the object, or nothing."""

@@ -69,7 +69,7 @@ class ShippingStatus(msgspec.Struct):
 
 
 class ShipperHost(NamedTuple):
-    """What a shipper uses of the machine that it runs on."""
+    """A shipper's access to its store, cluster, clock and randomness. A simulation replaces it."""
 
     store: LiveStore
     ask: AskCluster
@@ -170,6 +170,7 @@ class Shipper:
         return max(entries, key=lambda entry: entry.name, default=None) or lineage.find_entry()
 
     def _is_slaves_turn(self, lineage: Lineage, state: SourceState, overdue_s: float) -> bool:
+        """Whether this master should leave the round's upload to its slave."""
         newest = self.status.newest
         if newest is None:  # The first upload may take hours.
             return state.slave_begin == state.begins.pair
@@ -180,6 +181,7 @@ class Shipper:
         previous_begin = self.status.newest.end if self.status.newest else 0
 
         def take_turn(piece: ManifestFile) -> None:
+            """Before a large piece, a slave marks it; a master stops if its slave is uploading."""
             nonlocal previous_begin
             if piece.size < turns.MARKED_BYTES:
                 return
@@ -208,6 +210,7 @@ class Shipper:
         self.status.newest = upload.result.entry
 
     def _load_base(self, lineage: Lineage) -> UploadedBackup:
+        """Load the newest backup, whose pieces of the log the next backup reuses."""
         newest = self.status.newest
         if newest is None:
             return UploadedBackup()

@@ -1,8 +1,9 @@
 """Decides whether a master uploads backups to the bucket, or leaves that to its slave.
 
-The master steps in when the slave's backup is overdue. On a slow link it is overdue although the
-slave is at work, and a second upload of the same log would take half of a shared uplink. So the
-slave marks each large piece before it uploads it, and the master waits while new marks appear.
+Normally the slave uploads, and the master steps in when the slave's backup is overdue. On a slow
+link a backup is overdue although the slave is at work, and a second upload of the same log would
+take half of a shared uplink. So before the slave uploads a large *piece* (a range of the commit
+log), it writes an empty object, a *mark*, to the bucket. The master waits while new marks appear.
 """
 
 from typing import Final, final
@@ -15,7 +16,7 @@ PIECE_S_MAX: Final = 300.0  # the upload time of a full piece at 224 kbit/s
 
 
 class SlavesTurn(Exception):
-    """Ends a master's round, because its slave uploads the same log."""
+    """Aborts a master's upload, because its slave is uploading the same log."""
 
 
 @final

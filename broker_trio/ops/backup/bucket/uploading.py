@@ -2,8 +2,12 @@
 
     pieces of the log   [ a list ][ a list ][ named by the manifest ][ new ]
 
-A round compares the last pieces with the store, which shows whether a failover has rewritten the
-log's end. It then uploads the new records, the changed tables and a manifest of bounded size.
+A *piece* is an object with one range of the commit log, and a backup's *manifest* lists its files.
+To keep the manifest small, older pieces are named in chained lists, which backups share.
+
+A *round* takes one backup; shipping.py runs one at each interval. It compares the last pieces with
+the store, which shows whether a failover has rewritten the log's end. It then uploads the new
+records, the changed tables (topics, groups, offsets) and the manifest.
 """
 
 import hashlib

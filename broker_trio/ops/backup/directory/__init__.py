@@ -5,6 +5,8 @@
     config/, broker_trio/    the tables
     about/                   the broker's settings and the status of its pair, for people
 
-listing.py    finds and reads backups; writing.py: takes one from the replica of source.py
-schedule.py   adds one to a directory and deletes the oldest; steps.py: serves the playbooks
+listing.py    finds and reads backups; origins.py tells those of two clusters apart
+writing.py    takes one backup; source.py queries the replica that is copied
+schedule.py   adds a backup to a directory, and deletes the oldest
+steps.py      does the playbooks' part of a backup
 """

@@ -1,4 +1,9 @@
-"""Finds and reads the backups in a directory, which several brokers and clusters may share."""
+"""Finds and reads the backups in a directory, which several brokers and clusters may share.
+
+Each backup is a subdirectory BROKER-TIME, whose manifest lists its files with their hashes. Two
+clusters may even have the same name. They are told apart by their *families*: a family is a set of
+stores (replicas' data directories) that have had the same log (origins.py).
+"""
 
 import hashlib
 import json
@@ -62,7 +67,7 @@ def read_manifest(directory: Path) -> tuple[BackupManifest, str]:
 
 
 def describe_damage(directory: Path, file: ManifestFile, *, reads: bool) -> str:
-    """Return how a file differs from its manifest, or "". Only `reads` compares its content."""
+    """Return how a file differs from its manifest, or "". Without `reads`, check only its size."""
     path = directory / file.path
     try:
         if (size := path.stat().st_size) != file.size:

@@ -1,4 +1,8 @@
-"""Asks the replica that is copied how far its log is confirmed, and has it verify that log."""
+"""Queries the running replica that is being backed up to a directory.
+
+The backup asks it how far its log is confirmed, which is where the copy ends, and has it verify and
+repair the log before the copy.
+"""
 
 from typing import Final, NamedTuple, final
 

@@ -1,6 +1,14 @@
 """Does the work of the playbooks' module rmq_backup, whose page describes requests and results.
 
-A fetched backup is taken on a host while its base is on the controller, so it needs several steps.
+A backup shares the unchanged ranges of the log (*pieces*) with the previous one, its *base*. If
+backups are fetched to Ansible's controller, the base is there while the store is on a host. So the
+work is split into steps, which a request's `state` selects:
+
+    latest      find the base
+    taken       copy what the base lacks from the store
+    linked      hard-link the shared pieces into the new backup
+    verified    check a backup's files against its manifest
+    described   decode a manifest
 """
 
 from contextlib import closing

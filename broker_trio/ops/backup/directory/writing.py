@@ -1,11 +1,11 @@
 """Copies the log of a running broker into a directory.
 
-A backup is incremental and still complete: a piece of the log that the previous backup (the base)
-has is not copied again, but becomes a hard link to that file.
+The log is stored in *pieces*, files with one range each. A backup is incremental and still
+complete: a piece that the previous backup (the *base*) has becomes a hard link to that file.
 
-The replica first verifies and repairs what is to be copied. The manifest keeps its count of
-repairs. Once that has changed, the base may have a piece from before a repair, and so the bytes
-are compared.
+The replica first verifies and repairs what is to be copied, and the manifest records how many
+repairs the replica has made so far. If that count has changed since the base, the base may have a
+piece from before a repair, so each piece's hash is compared before it is reused.
 """
 
 import hashlib
@@ -51,7 +51,8 @@ SHARED_SPARE_RATIO: Final = 0.2
 class BaseBackup(msgspec.Struct, frozen=True, kw_only=True):
     """The previous backup, with the intact pieces that the next one may share.
 
-    `families` has all backups in its directory with the same names of cluster and broker.
+    `families` has all backups in its directory with the same names of cluster and broker, grouped
+    by the stores that they came from. It reveals a second cluster that uses the same names.
     """
 
     folder: str = ""
