@@ -1,9 +1,9 @@
-"""Paces any number of tasks at one steady rate. A turn is the time when one send is due.
+"""Gives the tasks of a load generator the times at which their sends are due, at one steady rate.
 
     rate 100/s     due 0.00  0.01  0.02  0.03  …
 
-Two kinds of load differ in what they do after a stall. One that *catches up* keeps every turn that
-was due, so that the wait during the stall shows in its measurements (a load that skips those turns
+Two kinds of load differ in what they do after a stall. One that *catches up* makes every send that
+was due, so that the wait during the stall shows in its measurements (a load that skips those sends
 measures the fast ones only: "coordinated omission"). One that *skips* goes on at its rate from now,
 so that a cluster that has just recovered gets no burst.
 """
@@ -13,7 +13,7 @@ from typing import final
 
 @final
 class Pace:
-    """Turns of `rate` a second from `begin` on; at rate 0 a turn is always due."""
+    """A schedule of `rate` sends a second from `begin` on. At rate 0 a send is always due."""
 
     def __init__(self, rate: float, begin: float, *, catch_up: bool) -> None:
         assert rate >= 0
@@ -23,11 +23,11 @@ class Pace:
 
     @property
     def interval(self) -> float:
-        """Seconds between two turns; 0 where there is no rate."""
+        """Seconds between two sends; 0 where there is no rate."""
         return self._interval
 
     def take(self, now: float) -> float:
-        """The time of the next turn: in the future, or `now` or earlier where it is late."""
+        """Claim the next send, and return when it is due: `now` or earlier if it is late."""
         if not self._interval:
             return now
         due = self._next
@@ -37,7 +37,7 @@ class Pace:
         return due
 
     def missed(self, now: float) -> int:
-        """The turns that were due before `now` and were not taken."""
+        """Count the sends that were due before `now` and have not been claimed."""
         if not self._interval or self._next >= now:
             return 0
         return int((now - self._next) / self._interval)

@@ -1,9 +1,9 @@
 """Sends to one master at a fixed rate, and consumes the messages: one step of `bench capacity`.
 
-The load is that of ordinary services: single sends on several connections, with a consumer that
-waits. Sends are built and signed in advance, as in the drills' flood, so that a message costs this
-process less than it costs the master. They leave when they are due, whether earlier ones have
-their responses or not, and their latency counts from that time.
+A *step* holds one rate for a few seconds. The load is that of ordinary services: single sends on
+several connections, with a long-polling consumer. Sends are built and signed in advance, so that a
+message costs this process less than it costs the master. They leave when they are due, whether
+earlier ones have their responses or not, and their latency counts from that time.
 """
 
 from collections.abc import AsyncGenerator

@@ -1,6 +1,7 @@
 """Draws the latency of each pair over its rates as one SVG file, without scripts.
 
-The latency's axis is logarithmic, because a step beyond the limit is many times slower.
+This is the plot of `bench capacity`. Each dot is a *step*: one rate, held for a few seconds. The
+latency's axis is logarithmic, because a step beyond the limit is many times slower.
 """
 
 import math

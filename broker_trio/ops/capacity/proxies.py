@@ -1,4 +1,4 @@
-"""Finds the gRPC proxies of a cluster, and reads the CPU time of their workers."""
+"""Finds the gRPC proxies for `bench capacity`, and reads the CPU time of their worker processes."""
 
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
@@ -68,7 +68,11 @@ def inspect_proxy(view: ProxyView, *, is_local: bool) -> LoadedProxy:
 
 
 def open_account(cluster: Cluster) -> AbstractAsyncContextManager[Credentials | None]:
-    """Return the command's own account, or in place of the cluster identity one for the load."""
+    """Return the account with which the load signs in at a proxy: normally the command's own.
+
+    A command that signs with the servers' cluster secret gets a temporary account instead, because
+    proxies refuse that secret.
+    """
     own = cluster.calls.credentials
     if own is None or own.user != CLUSTER_USER:
         return nullcontext(own)

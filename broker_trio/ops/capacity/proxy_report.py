@@ -1,7 +1,8 @@
-"""Computes the workers that a rate needs from a proxy's CPU time, as lines and as JSON.
+"""Reports how many worker processes a gRPC proxy needs for a rate, for `bench capacity`.
 
-The highest step that passed gives the CPU time of a message, and so the rate of a whole core. One
-Python process seldom saturates a proxy, so that rate is often extrapolated, and the report says so.
+A *step* holds one rate for a few seconds, and passes if its latency is within the limit. The
+highest step that passed gives the CPU time of a message, and so the rate of a whole core. The load
+generator seldom saturates a proxy, so that rate is often extrapolated, and the report says so.
 """
 
 import math

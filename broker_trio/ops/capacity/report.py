@@ -1,4 +1,8 @@
-"""Turns the plan and the measurements of `bench capacity` into lines for people and into JSON."""
+"""Turns the plan and the measurements of `bench capacity` into lines for people and into JSON.
+
+A *step* holds one rate of sends for a few seconds. It passes if the p99 is within the limit, no
+send fails, and nothing falls behind. The *planned* rate is 70 % of the highest that passed.
+"""
 
 import math
 from collections import Counter

@@ -1,7 +1,9 @@
 """Runs `bench capacity`: measures each pair and then each proxy, on a temporary topic.
 
-Pairs are measured one at a time, because one process could not saturate several. A step begins only
-if it fits into the remaining time and bytes, and the disks are watched while it runs.
+A measurement is a search for the highest rate within the latency limit. It consists of *steps*,
+each of which holds one rate for a few seconds. A step begins only if it fits into the remaining
+time and bytes, and the disks are watched while it runs. Pairs are measured one at a time, because
+one process could not saturate several.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -304,7 +306,11 @@ async def check_roles(cluster: Cluster, pair: LoadedPair) -> None:
 
 
 async def set_up(cluster: Cluster, pair: LoadedPair) -> None:
-    """Create the topic and the group. A reserved pair takes only a topic with a retention."""
+    """Create the temporary topic and group on a pair.
+
+    A pair that is reserved for topics with a retention of their own refuses any other, so there the
+    topic gets one.
+    """
     settings = await cluster.admin.statistics.settings(pair.replicas[0].address)
     attributes = f"+{RESERVE_TIME}=1" if settings.get(RESERVED_SETTING) == "true" else ""
     topic = TopicConfig(NAME, QUEUES, QUEUES)

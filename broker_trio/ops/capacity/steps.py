@@ -64,7 +64,7 @@ class LoadStep:
     master: ReplicaFigures
     slave: ReplicaFigures | None = None
     proxy: ProxyFigures | None = None  # Only for a load through a proxy.
-    saturation: float = 0.0
+    saturation: float = 0.0  # The master's own measure of its load; 1 at its limit.
     waits_for_flush: bool = True
 
     @property

@@ -1,7 +1,9 @@
 """Lists all drills as data: the steps of each, and the requirements that it must meet.
 
-conductor/sequence.py takes the steps, on a local cluster and on hosts. A step is an action and its
-target, such as `Step("kill", "master")`.
+A drill injects a fault into a running cluster and measures the recovery. Meanwhile a test client,
+the *ledger*, sends numbered messages to prove that none is lost. conductor/sequence.py takes the
+steps, on a local cluster and on hosts (a *fleet*). A step is an action and its target, such as
+`Step("kill", "master")`.
 
 The actions in `BREAKS` inject a fault, and `heal` reverts all faults. `block` closes the master's
 client ports to all but its slave, and `shut` closes all its ports to everyone. `flood` lasts for
@@ -13,7 +15,7 @@ check must refuse. The steps below are those for manual failover. For automatic 
 drops the commands, and adds `await` where the drill must wait for a replica to act.
 
 `whole` waits until the slave is in sync again and every nameserver shows the pair. `page` waits
-until the canary's alert fires.
+until the alert of the canary, a monitoring client that keeps sending test messages, fires.
 """
 
 from dataclasses import dataclass
@@ -39,7 +41,7 @@ BREAKS: Final = frozenset({
     "kill", "poweroff", "cut", "isolate", "fill", "slow", "hang", "stall", "forget", "key",
     "restart", "corrupt", "block", "readonly", "flood", "shut",
 })  # fmt: skip
-"""The actions that inject a fault. A revert is scheduled before the first, which is T0."""
+"""The actions that inject a fault. A timer that reverts them is started before the first."""
 
 OF_THE_HOST: Final = frozenset({"poweroff", "cut", "isolate", "fill", "slow", "hang"})
 """The faults that also hit other processes on the host."""
@@ -71,9 +73,9 @@ class Drill:
     allow any. With `reads`, reads must succeed throughout the fault. With `moved`, the former slave
     must be the master afterwards.
 
-    `automatic` is the action that a pair with automatic failover must take by itself. `by_hand`
-    pauses automatic failover, to prove what happens without it. A drill with `needs_root` runs only
-    on a fleet.
+    `automatic` is the action that a pair with automatic failover must take by itself: "takeover"
+    is a failover, and "handover" a switchover before the master stops. `by_hand` pauses automatic
+    failover, to prove what happens without it. A drill with `needs_root` runs only on a fleet.
     """
 
     name: str

@@ -1,6 +1,7 @@
-"""Defines a check of a drill, and the words in which people read each one.
+"""Defines the pass/fail checks in a drill's report, and the text that the report shows for each.
 
-The keys of `CHECK_TEXTS` are the released names in report.json.
+verdict.py makes a `Check` for each requirement of a drill, such as "no message is lost". The keys
+of `CHECK_TEXTS` are the checks' released names in report.json, and the titles say what they mean.
 """
 
 from dataclasses import dataclass

@@ -3,7 +3,9 @@
     python -m broker_trio.ops.drill.corruption NOTE STORE POSITION    flips it
     python -m broker_trio.ops.drill.corruption NOTE                   reverts that
 
-The file NOTE is durable before the bit changes, so a revert works after a reboot too.
+This is the fault of the drill `corrupt_disk`. STORE is a broker's data directory, and POSITION the
+message's offset in the commit log. The file NOTE records which bit is flipped. It is durable before
+the bit changes, so a revert works after a reboot too.
 """
 
 import os  # noqa: TID251 - it changes a store behind its broker's back

@@ -1,4 +1,6 @@
-"""Says who took which action during a drill, when and why. Pure.
+"""Lists the failover actions taken during a drill, with who took each, when and why. No I/O.
+
+The drill's report shows them. They are recorded as *marks*, the timestamped events of a drill:
 
 statuses of replicas ─▶ ActionWatch ─▶ marks `automatic` ┐
 the drill's own actions, a person's ─▶ marks `decided`   ┴─▶ decisions_in
@@ -20,7 +22,10 @@ def action_text(order: str) -> str:
 
 
 class Decision(NamedTuple):
-    """One action. Only an automatic one has a `cause`, and NAME/ID as its `who`."""
+    """One failover action, which `order` names.
+
+    Only an automatic one has a `cause`, and the replica's NAME/ID as its `who`.
+    """
 
     at_ms: int
     who: str
@@ -76,6 +81,6 @@ def decisions_in(run: DrillRun, marks: Iterable[DrillMark]) -> list[Decision]:
 
 
 def decisive(decisions: Iterable[Decision], verb: str | None, fault_ms: int) -> Decision | None:
-    """Return the action against the fault: the first with this verb, or else an operator's."""
+    """Return the first action since the fault that is named `verb`; for None, an operator's."""
     since = (one for one in decisions if one.at_ms >= fault_ms)
     return next((one for one in since if (one.order == verb if verb else not one.cause)), None)

@@ -1,7 +1,8 @@
 """Sends more than a master can store, for the drill `overload`.
 
 A block of sends is encoded and signed once. Each connection writes it, reads its responses, and
-writes it again. So a send costs this process far less than it costs the master.
+writes it again. So a send costs this process far less than it costs the master. The drill's test
+client (the *ledger*) runs in the same process, and its sends must succeed throughout the flood.
 """
 
 from contextlib import aclosing

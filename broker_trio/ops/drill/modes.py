@@ -1,4 +1,7 @@
-"""Fits a drill to its pair: under automatic failover the drill only waits. Pure.
+"""Adapts a drill's steps and requirements to its pair's kind of failover. No I/O.
+
+The catalogue has the steps for manual failover. A run has one of three modes, which is stored as
+`DrillRun.takeover`:
 
 manual   the pair does not act by itself, so the drill runs an operator's commands
 auto     the drill only breaks and heals, and demands the action that the pair must take by itself

@@ -3,7 +3,7 @@
 outcome_of ─▶ document ─┬─▶ report.json      compared with the last run's
                         ├─▶ report.md
                         ├─▶ report.html      page.py
-                        └─▶ metrics.prom     read by the alert on old proofs
+                        └─▶ metrics.prom     for the alert that a drill is overdue
 """
 
 from collections.abc import Iterable, Sequence

@@ -1,6 +1,8 @@
-"""Checks the conditions for a drill, each with the fact behind it. Pure.
+"""Decides from the cluster's state whether it is safe to run a drill. No I/O.
 
-A safety check that fails refuses the drill (exit code 3) before anything is changed.
+Each safety check has a name, a result, and the fact that was found. One that fails refuses the
+drill (exit code 3) before anything is changed. The *ledger* is the drill's test client, and a
+*freeze* is a time window in which the operator allows no drills.
 """
 
 from collections.abc import Sequence

@@ -1,6 +1,8 @@
 """Prepares the data of a drill's plot: sends by time and outcome, and the states of the pair.
 
-Buckets of equal width over the drill; the x axis has seconds since the fault.
+The drill's time is cut into buckets of equal width, and times are seconds since the fault. The
+inputs are the servers' polled states (*samples*) and the test client's sends (`Evidence`). plot.py
+draws the resulting `Series`.
 """
 
 from collections import Counter

@@ -1,6 +1,7 @@
 """Judges a running drill by the newest samples of its replicas and nameservers.
 
-Pure functions say whether the pair is healthy, a person has acted, or the fault has spread.
+A *sample* is the state that a server reported at one poll. The functions here do no I/O. They say
+whether the pair is healthy, an operator has acted, or the fault has spread to other servers.
 """
 
 from collections.abc import Mapping

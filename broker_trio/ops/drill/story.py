@@ -1,4 +1,4 @@
-"""Tells a drill's outcome in plain words, for the terminal and for both reports. Pure.
+"""Describes a drill's outcome in plain words, for the terminal and the Markdown and HTML reports.
 
 Every time counts from T0, the moment of the first fault. What did not happen is left out.
 """

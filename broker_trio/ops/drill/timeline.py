@@ -1,8 +1,12 @@
 """Finds the nine moments of a drill in its recorded events, server states and sends. Pure.
 
+The verdict and the report compute the recovery times from these moments. The inputs are *marks*
+(the drill's timestamped events), *samples* (the servers' polled states) and `Evidence` (the test
+client's sends).
+
     T0 fault            something was broken        T5 sends recovered  they succeed for good
     T1 first failure    of a send                   T6 fault reverted
-    T2 action started   it was requested            T7 servers back     silent ones respond again
+    T2 action started   such as a promotion         T7 servers back     silent ones respond again
     T3 promoted         the slave is the master     T8 in sync          as all servers show
     T4 routes updated   every surviving nameserver shows it
 
@@ -193,7 +197,7 @@ def _find_last_return(
     found = []
     for who, last in silent.items():
         if who not in hit and last < healed - HEALING_MS:
-            continue  # it had answered long before
+            continue  # it was responding again long before the revert
         later = (s for s in samples if s.who == who and s.at_ms > last)
         reported = next((s.at_ms for s in later if s.state != SILENT), None)
         if reported is None:

@@ -4,11 +4,13 @@
     marks, samples ─▶ T0 … T8              ├─▶ DrillOutcome: verdict, reasons, RTO, RPO, moments
     drill ─▶ its demands                   ┘
 
-The ledger records the numbered messages that were sent and read back. T0 to T8 are the moments from
-the fault until the pair is in sync again, which timeline.py lists.
+The *ledger* records the numbered messages that were sent and read back. *Marks* are the drill's
+timestamped events, such as `healed` (the fault was reverted) and `whole` (the pair is healthy).
+*Samples* are the servers' polled states. T0 to T8 are the moments from the fault until the pair is
+in sync again, which timeline.py lists.
 
-A broken promise fails the drill. Missing proof leaves it inconclusive: no fault was recorded, the
-cluster was not well before, the drill was aborted, or not all queues were read.
+A violated requirement fails the drill. Missing proof leaves it inconclusive: no fault was recorded,
+sends were not steady before it, the drill was aborted, or not all queues were read.
 """
 
 from collections import Counter
@@ -82,9 +84,9 @@ class DrillOutcome:
     person_s: float | None = None  # in a practice drill: from the fault to the first action
     hints: int = 0  # that the person got
     alerts: list[Alert] = field(default_factory=list)
-    alerts_missed: bool = False  # Prometheus did not always answer
+    alerts_missed: bool = False  # Prometheus did not always respond
     decisions: list[Decision] = field(default_factory=list)
-    decided: Decision | None = None  # the one that answered the fault
+    decided: Decision | None = None  # the failover action taken against the fault
     marks: Sequence[DrillMark] = ()
     outages: Sequence[Outage] = ()
 

@@ -1,9 +1,9 @@
 """Lists the packages and steps that make the root file system (*base*) of `lab`'s test hosts.
 
-Hosts have no way out of the lab, so that every package they will need is in the base from the
-start. Services of the packages are installed and disabled, as in an image that is built once for
-all roles. The tree is read-only for hosts, and cached under a name with the digest of this recipe:
-another recipe makes another tree. It is built in a directory beside it and renamed when complete.
+The hosts have no network access outside the lab, so the base must have every package that they will
+need. The packages' services are installed but disabled, as in an image that is built once for all
+roles. Hosts share the base read-only. base_cache.py builds it, and caches it under the digest of
+these lists (the *recipe*), so a change here leads to a new build.
 """
 
 from typing import Final

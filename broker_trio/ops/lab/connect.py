@@ -1,4 +1,7 @@
-"""Connects ssh to a host of a lab: opens a socket in the lab's network, and passes it on.
+"""Connects ssh to a test host of `lab`: opens a socket in the lab's network, and hands it to ssh.
+
+The hosts are containers in a network namespace of their own, which the lab's process 1 (the
+*holder*) keeps alive.
 
     ssh -F DIR/ssh_config broker-a1
       └─ connect.py DIR 10.86.0.14 22     (ProxyCommand with ProxyUseFdpass: no copying of bytes)

@@ -126,7 +126,7 @@ class Faults:
     def stall(self, name: str, unit: str = "") -> None:
         """Stop a host, or the processes of one of its units, in the middle of their work."""
         if unit:
-            self._watch(name, on=False)  # or systemd would kill it for not answering
+            self._watch(name, on=False)  # or systemd's watchdog would kill it
             self._signal(name, unit, "STOP")
             return
         self._freeze(self._require_running_host(name), frozen=True)

@@ -1,7 +1,7 @@
 """Writes the files of a test host of `lab` before it boots, and those for reaching it by ssh.
 
-A host differs from the base only by its name, keys, address, mounts and limits: Ansible finds a
-bare Debian.
+A host differs from the shared root file system only by its name, keys, address, mounts and limits,
+so Ansible finds a bare Debian.
 """
 
 from collections.abc import Mapping
@@ -33,7 +33,7 @@ LIKE_A_VM: Final = {
         "net.ipv4.tcp_wmem = 4096 16384 4194304\n"
     ),
 }
-"""What Debian's kernel and initramfs give a VM with 2 GB, where a container would be kinder."""
+"""The limits that Debian has on a VM with 2 GB. A container's defaults would be more generous."""
 
 
 def host_files(
@@ -152,7 +152,7 @@ def host_vars(host: Host) -> dict[str, Any]:
 
 
 def script_form(tree: dict[str, Any]) -> dict[str, Any]:
-    """The inventory as an inventory script answers `--list`."""
+    """The inventory as an inventory script prints it for `--list`."""
     top = tree["all"]
     groups = {name: list(group["hosts"]) for name, group in top["children"].items()}
     variables = {

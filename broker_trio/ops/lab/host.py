@@ -1,4 +1,4 @@
-"""Mounts a host's disks, writes its files, and runs the systemd-nspawn that boots it.
+"""Boots one test host of `lab`: mounts its disks, writes its files, and runs systemd-nspawn.
 
 Run by file name with Python's own library alone, in a mount namespace of its own within the lab:
 
@@ -7,10 +7,10 @@ Run by file name with Python's own library alone, in a mount namespace of its ow
            └─ systemd-nspawn     started again when the host reboots
                 └─ systemd       process 1 of the host
 
-Each host has its own mount namespace, because nspawn keeps a copy of all mounts of the time when it
-started: in a shared one a disk would stay in use, and in memory, until every host that booted after
-it is off too, and no power cut would lose a page. So nothing needs unmounting either: a host's
-disks are free when its last process has exited.
+Each host has its own mount namespace, because nspawn keeps a copy of all mounts that exist when it
+starts. In a shared namespace, a disk would stay mounted and cached until every host that booted
+later is off too, so a simulated power cut would lose no page. Nothing needs unmounting either: a
+host's disks are free when its last process has exited.
 
     host.py SPEC --machine=NAME      SPEC is JSON; the second argument is how `list` finds it
 """

@@ -329,7 +329,7 @@ class Lab:
         self.wait(hosts)
 
     def wait(self, hosts: Sequence[Host]) -> None:
-        """Wait until sshd of each host answers and its systemd has tried to start all units."""
+        """Wait until sshd of each host responds and its systemd has tried to start all units."""
         wanted = {host.address: host for host in hosts}
         late = in_network(
             self.holder,

@@ -1,4 +1,4 @@
-"""Translates network faults into nftables rules and tc commands for the lab's bridge.
+"""Translates network faults between the test hosts of `lab` into nftables rules and tc commands.
 
       broker-a0 ──vb-broker-a0──┐
                                 ├── br0 (bridge, rules) ── controller

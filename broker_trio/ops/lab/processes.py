@@ -1,4 +1,4 @@
-"""Runs programs, finds processes in /proc, and polls for conditions."""
+"""Runs commands, finds and kills processes, and polls for conditions, for `broker-trio lab`."""
 
 import contextlib
 import fcntl

@@ -1,4 +1,4 @@
-"""Waits until sshd answers on all booting hosts."""
+"""Waits until sshd responds on all the test hosts that `broker-trio lab` is booting."""
 
 import contextlib
 import socket
@@ -17,9 +17,10 @@ GONE_POLLS: Final = 10
 def wait_for_ssh(
     addresses: Sequence[str], timeout: float, lives: Callable[[str], bool]
 ) -> list[str]:
-    """Addresses that did not respond in `timeout` seconds, or whose host has ended.
+    """Wait for sshd at these addresses, and return those that did not respond in `timeout` seconds.
 
-    Call it in the lab's network.
+    If `lives` shows that hosts have exited, return just those at once. Call this in the lab's
+    network namespace.
     """
     limit = time.monotonic() + timeout
     waiting = list(addresses)

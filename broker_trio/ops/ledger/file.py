@@ -2,8 +2,8 @@
 
 A *ledger* lists the numbered messages that were sent or read back, to prove that none was lost.
 
-    add(record) ──▶ one write to the page cache, before anything else happens       kill −9 safe
-    keep_flushed ──▶ fdatasync once a second and at the end                         power: 1 s
+    add(record)    writes to the page cache at once, so the record survives a kill -9
+    keep_flushed   calls fdatasync once a second, so a power cut loses at most that second
 
 The file is only ever appended to, with one exception: a half-written record of a killed writer is
 cut off before the next writer appends.

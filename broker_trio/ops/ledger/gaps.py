@@ -3,10 +3,12 @@
     ack ack ack │············ 4.2 s ·············│ ack ack ack
                 the last before                  the first after          a gap
 
+A *writer* is one run of `ledger write` or of a drill's test client, which records each send.
+
 The longest gap is the recovery time as a client saw it (RTO). It is measured on each writer's
 monotonic clock, so that no step of a wall clock makes or hides one; of several writers the longest
 counts. A gap may be open: before the first acknowledgement, or after the last one. At a slow rate
-there is time between any two messages, so that a gap is reported only if it is longer than three
+there is time between any two messages, so a gap is reported only if it is longer than three
 intervals between sends.
 """
 
@@ -18,7 +20,7 @@ from typing import Final
 from broker_trio.ops.ledger.evidence import Writer
 from broker_trio.ops.ledger.records import SendOutcome
 
-TURNS: Final = 3.0
+TURNS: Final = 3.0  # the shortest gap that is reported, in intervals between sends
 QUIET_S: Final = 5.0  # without any failure, before a cluster counts as recovered
 
 

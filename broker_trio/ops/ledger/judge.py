@@ -6,14 +6,16 @@
     unknown outcome     fine, counted apart         fine, counted apart
     never sent          phantom                     –
 
-A message that was read back at two offsets is duplicated; one whose bytes changed is damaged; one
-that lies behind a message of the same queue which was *sent only after it was acknowledged* is out
-of order. Two messages at one offset, by two receipts, two readings or one of each, are a conflict:
-two brokers gave the same offset away.
+A *writer* is one run that sent messages, and a *reading* is one run that read the topic back.
 
-A loss is claimed only where it is proved: a queue that was not read to its end, a message older
-than the first of its queue, and one acknowledged only after the reading began are not judged, and
-leave the verdict *inconclusive*. A broken promise makes it *fail* all the same.
+A message that was read back at two offsets is duplicated, and one whose bytes changed is damaged.
+A message is out of order if its queue has it behind one that was sent only after it was
+acknowledged. Two messages at one offset, by receipts or readings, are a conflict: two brokers
+assigned the same offset.
+
+A loss is claimed only where it is proved. A missing message is not judged if its queue was not read
+to its end, if it is older than the queue's first, or if it was acknowledged after the reading
+began. The verdict is then *inconclusive*, unless another violation makes it *fail*.
 """
 
 from collections import Counter

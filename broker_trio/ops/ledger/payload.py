@@ -3,7 +3,9 @@
     btl1 3f9a61c0d2e84b77 000000042 256 9d1c03fa
     ....................................................
 
-One line of ASCII that people can read with `message peek`, then padding up to the size. The first
+`ledger write` and drills send such messages, and read them back to prove that none was lost.
+
+A body is one line of ASCII, readable with `message peek`, then padding up to the size. The first
 five characters mark a ledger's message; the checksum covers all other bytes. The message's key
 holds the same identity, so that a body which was damaged beyond recognition is still attributed,
 and `message query TOPIC KEY` finds a message that `ledger check` names.

@@ -2,11 +2,14 @@
 
     queue ─ bounds ─▶ pull, pull, … ─▶ FoundMessage │ Damaged │ foreign │ hole ─▶ QueueRead
 
-No offset is committed: the result depends on the store alone, and reading twice does no
-harm. A queue's end is taken when its reading begins. A broker that does not respond is asked again
-until it was silent for `patience_s`; then the queue is recorded as incomplete, which the judge
-respects. A broker that *answers* and has no message at an offset that it counts has a hole there:
-the reader skips it, and the judge misses the message.
+This is `ledger read`, and the end of a drill. It records the numbered messages that it finds in a
+file (a *ledger*), which judge.py compares with what was sent. Other messages are *foreign*.
+
+No offset is committed: the result depends on the store alone, and reading twice does no harm. A
+queue's end is taken when its reading begins. If a broker is silent for `patience_s`, the queue is
+recorded as incomplete, and its missing messages do not count as lost. If a broker responds but has
+no message at an offset within the queue, that is a *hole*: the reader skips it, and an acknowledged
+message that belongs there counts as lost.
 """
 
 from collections.abc import Sequence

@@ -41,7 +41,7 @@ class WritingBegun(Base, frozen=True, kw_only=True, tag="writing"):
     t: float
     wall_ms: int
     version: int = VERSION
-    rate: float = 0.0  # messages a second; 0: as fast as they are answered
+    rate: float = 0.0  # messages a second; 0: as fast as the responses come
     tasks: int = 1
     attempts: int = 1  # how often the client itself may try to send one message
     resend: bool = False  # also after a try that may have been stored
@@ -59,9 +59,9 @@ class Attempt(Base, frozen=True, kw_only=True, tag="a"):
 class SendOutcome(Base, frozen=True, kw_only=True, tag="o"):
     """How attempt `n` ended, and when. Broker, queue, offset and epoch are the receipt's.
 
-    ok       acknowledged: the promise holds
+    ok       acknowledged: it must not be lost
     fail     refused, or never sent: not stored
-    unknown  no response, or stored less durably than promised: stored, or not
+    unknown  no response, or stored less durably than configured: it may or may not be read back
     """
 
     n: int

@@ -1,6 +1,6 @@
 """Defines the limits and the report of `ledger check`, which looks for lost messages.
 
-    Demands   limits beside the promises: messages that may be lost, the longest gap, …
+    Demands   the user's limits: how many messages may be lost, the longest gap between acks, …
     Report    counts, examples as text, gaps, and the verdict
 
 Both are plain data: the command line prints them, drills compare them.

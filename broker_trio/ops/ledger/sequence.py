@@ -1,4 +1,4 @@
-"""Frames records in a file, as a CBOR sequence that may be cut off anywhere.
+"""Frames the records in the files of `ledger`, as a CBOR sequence that may be cut off anywhere.
 
     82 1a <crc32: 4> 58 <length> <record> │ 82 1a <crc32: 4> 59 <length: 2> <record> │ …
     [      checksum,       'record'       ]

@@ -1,7 +1,10 @@
 """Sends and reads the numbered messages of `ledger` and of drills, by the ordinary client.
 
+Each send is recorded with one of three outcomes. `ok` must be read back later, `fail` must not, and
+`unknown` may be.
+
     SEND_OK                                    ok
-    stored, less durably than promised         unknown    FLUSH_DISK_TIMEOUT, SLAVE_NOT_AVAILABLE, …
+    stored, less durably than configured       unknown    FLUSH_DISK_TIMEOUT, SLAVE_NOT_AVAILABLE, …
     no response                                unknown
     refused, unreachable, no route             fail       unless an earlier try may have stored it
     SYSTEM_ERROR                               unknown    the broker failed somewhere inside
@@ -115,7 +118,7 @@ def sender(mq: Client, plan: WritingPlan) -> Send:
 
 
 def sent_of(receipt: Receipt) -> SendResult:
-    """The result of a send by its receipt: only a complete one is a promise."""
+    """The result of a send by its receipt: only a complete one guarantees durability."""
     durability = receipt.durability
     return SendResult(
         "ok" if receipt.complete else "unknown",

@@ -1,6 +1,7 @@
-"""Sends the numbered messages of `ledger` and of drills by gRPC, through each proxy in turn.
+"""Sends the numbered messages of `ledger` and of drills by gRPC, rotating through the proxies.
 
-It calls the proxies as the official clients do.
+It calls the proxies as the official clients do. Each send is recorded with one of three outcomes:
+`ok` must be read back later, `fail` must not, and `unknown` may be.
 
     status 20000                                     ok         the proxy names no queue
     no proxy accepts a connection, status 4xxxx      fail

@@ -1,6 +1,9 @@
 """Sends numbered messages, and records each before it is sent and after its outcome.
 
-    N tasks:   turn of the rate ─▶ record Attempt n ─▶ send ─▶ record SendOutcome n ─▶ next turn
+    N tasks:   wait until a send is due ─▶ record Attempt n ─▶ send ─▶ record SendOutcome n ─▶ …
+
+This is `ledger write`, and the test client of a drill. The records go to a file (a *ledger*), which
+judge.py compares with what was read back, to prove that no acknowledged message was lost.
 
 The numbers of one run rise in the order of the attempts. A task sends one message at a time, so
 that at most N are in flight. `Send` returns how a send ended, and raises for no fault of a cluster.
@@ -56,7 +59,7 @@ class WritingPlan:
     seconds: float | None = None
     attempts: int = 1
     resend: bool = False
-    proxies: tuple[str, ...] = ()  # send by gRPC through these, in turns
+    proxies: tuple[str, ...] = ()  # send by gRPC through these, in rotation
     pair_addresses: bool = False  # send to each pair's floating or balancer address
 
     def __post_init__(self) -> None:
@@ -191,7 +194,7 @@ class LedgerWriter:
                 await self._pause()
 
     async def _turn(self, pace: Pace) -> bool:
-        """Wait for the next turn; False where there is none any more."""
+        """Wait until this task's next send is due. Return False if the run has no more sends."""
         if self._has_begun_all():
             return False
         due = pace.take(self._clock.monotonic())

@@ -1,7 +1,7 @@
 """Takes the steps of a drill on a fleet, and has the playbook inject and undo its faults.
 
-This process is the *conductor*. It runs on the same host as the *ledger*, which sends the drill's
-numbered messages.
+A *fleet* is a cluster on real hosts. This process is the *conductor*. It runs on the same host as
+the *ledger*, which sends the drill's numbered messages. It talks to the playbook through two files:
 
     conductor ─▶ DIRECTORY/.request ─▶ playbooks/drills/tasks/serve.yml ─▶ fault.sh on the hosts
               ◀─ DIRECTORY/.reply   ◀─

@@ -2,7 +2,12 @@
 
 To *heal* is to undo the faults. The *revert* is a timer that does so even if the drill is killed.
 
-    steady? ─▶ arm the revert ─▶ T0 steps … heal ─▶ healthy? ─▶ quiet ─▶ disarm
+The `Conductor` does not poll the cluster itself. The *watchers* (ops/drill/run/watchers.py) do,
+beside the *ledger*, a test client that sends numbered messages. Conductor and watchers signal each
+other with *marks*: named, timestamped events in a shared file, such as `fault`, `ready` (sends are
+steady), `whole` (the pair is healthy) and `beyond` (a server is down that the drill did not break).
+
+    steady? ─▶ arm the revert ─▶ faults … heal ─▶ healthy? ─▶ disarm ─▶ sends succeed?
        │ no: nothing is broken        │ any error: heal all the same, aborted
        ▼                              ▼
    inconclusive                   inconclusive or fail
@@ -35,9 +40,10 @@ REFUSED: Final = 3  # the exit code of a command that a safety check refused
 TIMED_FROM_THE_HIT: Final = frozenset(
     {"await", "page", "promote", "refused", "switchover", "degrade"}
 )
-"""A drill with one of these steps counts from the fault on its host, which is later than the mark.
+"""A drill with one of these steps is timed from the moment when the fault took effect on its host.
 
-Other drills keep the mark: a disk refuses sends before its host has finished filling it.
+Other drills are timed from the mark `fault`, which is written before the injection. For example, a
+disk refuses sends before its host has finished filling it.
 """
 
 

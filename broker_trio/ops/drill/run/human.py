@@ -1,8 +1,9 @@
 """Times an operator who recovers a pair from an unknown fault, in a practice drill.
 
-    "something is wrong"  ─▶ the person looks and acts; Enter gives a hint ─▶ sends succeed again
+    "something is wrong"  ─▶ the operator investigates and acts ─▶ sends succeed again
 
-The first act is read from the pair's records. Hints are counted; the one that helps most is last.
+A new epoch of the pair shows that the operator has run a failover command. Pressing Enter gives the
+next hint. Hints are counted, and the one that helps most is last.
 """
 
 import sys

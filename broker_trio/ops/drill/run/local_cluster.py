@@ -1,4 +1,6 @@
-"""Breaks the processes of a running `broker-trio up`, found by their command lines, without root.
+"""Injects a drill's faults into a local cluster of `broker-trio up`, without root.
+
+It finds the cluster's processes by their command lines. These are the faults:
 
     kill        SIGKILL; `up` starts a replica again after --restart-after
     stall       SIGSTOP, later SIGCONT
@@ -7,8 +9,8 @@
     restart     SIGTERM; `up` starts it again
 
 A nameserver that is to be lost is stalled here: that is harder on clients than a closed connection.
-Before the first fault a separate process is started that heals after a while, even if the drill is
-killed; healing twice does no harm.
+To *heal* is to undo the faults. Before the first fault a separate process is started that heals
+after a while, even if the drill is killed; healing twice does no harm.
 """
 
 import functools

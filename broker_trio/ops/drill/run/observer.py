@@ -8,7 +8,11 @@
     prometheus, if any ▶ alerts.jsonl     what begins and ends to fire
     then: reader ──────▶ read.cbor        every queue to its end
 
-Each server has its own task, so a silent one delays no other. Nothing here breaks or heals.
+These files are in the drill's directory, and the report is made from them. The two `.cbor` files
+are the *ledger*, which shows whether a message was lost. A *mark* is a named, timestamped event.
+
+Each server is polled by its own task, so a silent one delays no other. Nothing here injects or
+reverts a fault.
 """
 
 from collections.abc import AsyncIterator

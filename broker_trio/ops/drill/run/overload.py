@@ -5,7 +5,8 @@
     not_ready                    a replica failed its health check
     flooded, not_flooded         the reply to the conductor's `flood`
 
-The flood runs in the ledger's process, so it cannot outlast the drill.
+The *conductor*, which takes the drill's steps, requests the flood with the mark `flood`. The flood
+runs in the process of the drill's test client (the *ledger*), so it cannot outlast the drill.
 """
 
 from collections.abc import Mapping

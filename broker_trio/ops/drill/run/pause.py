@@ -1,4 +1,4 @@
-"""Pauses a pair's automatic actions during a drill that proves what an operator does."""
+"""Pauses a pair's automatic failover during a drill that tests manual recovery."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -22,7 +22,7 @@ async def paused(
 ) -> AsyncIterator[None]:
     """Pause while the block runs, if the run needs that. Raises the errors of `Calls.ask`.
 
-    If this process is killed, the pause ends by itself, later than the fault.
+    If this process is killed, the pause expires by itself, after the fault has been reverted.
     """
     if run.takeover != "paused":
         yield

@@ -43,7 +43,7 @@ OWN: Final = frozenset(
         "SendsStopped",
     }
 )
-"""These alerts do not prevent a drill: they always fire, or tell of the past."""
+"""These alerts do not prevent a drill: they always fire, or report a past event."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,7 +52,7 @@ class DrillOptions:
 
     confirm: str
     pair: str = ""
-    where: str = "laptop"
+    where: str = "laptop"  # "laptop" for a local cluster, "fleet" for a cluster on hosts
     rate: float = 100.0
     timeout_s: float = 2.0
     steady_s: float = 10.0
@@ -60,10 +60,10 @@ class DrillOptions:
     prometheus: str = ""
     freeze: tuple[str, ...] = ()
     revert_s: float = 0.0  # 0: as the drill has it
-    human: bool = False
-    running: str = ""
+    human: bool = False  # a practice drill, in which an operator must recover the pair
+    running: str = ""  # describes another drill that holds the lock
     nameservers: tuple[str, ...] = ()
-    ledger_host: str = ""
+    ledger_host: str = ""  # where the drill's test client runs
     pair_address: bool = False
 
 

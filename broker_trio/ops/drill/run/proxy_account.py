@@ -1,4 +1,7 @@
-"""Gives a drill a temporary account for its sends, since proxies refuse the cluster identity."""
+"""Gives a drill a temporary account for its sends through gRPC proxies.
+
+A drill on a host of the cluster signs with the servers' cluster secret, which proxies refuse.
+"""
 
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager

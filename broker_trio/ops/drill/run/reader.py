@@ -1,7 +1,8 @@
-"""Reads a topic throughout a drill: clients that know a route must read while sends are refused.
+"""Reads the drill's topic throughout a drill, to check that reads succeed during the fault.
 
-One message at a time, one queue after the other: the newest message that an earlier poll had seen,
-so that it exists. Each poll is a sample: `read`, or the cause of the failure.
+Each poll reads one message, from the queues in rotation. It asks for the newest message that an
+earlier poll has seen, which must therefore exist. The result is recorded as a `StatusSample`, whose
+state is `read` or the cause of the failure.
 """
 
 from collections.abc import Callable

@@ -1,6 +1,9 @@
 """Watches the drill `corrupt_disk`: chooses its message, verifies both copies, proves the repair.
 
-the conductor marks   this replies
+The *conductor*, which takes the drill's steps and damages the message, requests this work with
+*marks*: named events in a shared file. The replies are marks too.
+
+request               reply
 verify                verified POSITION, or not_verified
 repair                repaired, or not_repaired
 """
@@ -41,7 +44,7 @@ async def prove_repair(admin: Admin, run: DrillRun, marks: MarkFile) -> None:
 
 
 async def _choose_message(admin: Admin, run: DrillRun) -> range:
-    """Return the log offsets of a message of this run, which the ledger will read back."""
+    """Return the log offsets of a message of this run, which is read back at the end."""
     address = run.replicas[run.master]
     for queue in await admin.offsets.queues(run.topic):
         if queue.broker_name == run.pair:

@@ -1,6 +1,10 @@
 """Runs one drill from its safety checks to its report, for `drill run` and `drill observe`.
 
 lock ─▶ state, checks ─▶ directory ─▶ topic ─▶ conduct │ wait for SIGTERM ─▶ read back ─▶ report
+
+To *conduct* is to take the drill's steps, which inject and revert its faults. `drill run` does that
+itself, on a local cluster of `broker-trio up`. On a cluster of hosts (a *fleet*) a playbook's
+process conducts, and `drill observe` only sends messages and records until it is signalled.
 """
 
 import functools

@@ -4,7 +4,8 @@ It does so with these *marks*, which are named events in a shared file:
 
     ready, unsteady      sends have been steady; one has failed since
     beyond               a server is down that the drill does not break
-    whole, not_whole     the reply to `healed` or `awaited`: whether the pair became healthy
+    whole, not_whole     whether the pair became healthy; the reply to the marks `healed` (the
+                         fault was reverted) and `awaited` (a step waits for a healthy pair)
     quiet                sends have succeeded for long enough at the end
     served, given_up     whether a drilled operator made sends succeed again
 
