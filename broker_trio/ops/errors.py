@@ -19,7 +19,7 @@ class SafetyRefusal(Failure):
 
 
 class NobodyReached(Failure):
-    """No server answered, and nothing that was asked for can have been done."""
+    """No server responded, and nothing that was asked for can have been done."""
 
 
 class OutcomeUnknown(Failure):

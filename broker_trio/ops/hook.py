@@ -1,7 +1,10 @@
 """Runs the operator's command each time the broker on this host becomes the master of its pair.
 
-This is a process of its own because a broker starts no command. The command comes from this
-process's arguments, and only the epoch's number comes from the network.
+The hook is a process of its own that polls the broker, because a broker never starts a command. The
+command comes from this process's arguments, and only the epoch's number comes from the network.
+
+An *epoch* is a number that grows with each change of the pair's master or in-sync replicas. Its
+*epoch record* names that master and the previous epoch.
 """
 
 import contextlib
@@ -35,9 +38,9 @@ log = structlog.get_logger()
 def continues(record: EpochRecord, last: Epoch | None) -> bool:
     """Whether no other replica can have been the master between the epoch `last` and this record.
 
-    A master also starts a new epoch when it degrades, restores or restarts. A gap in the epochs
-    counts as a change of master, because an extra run of the hook is harmless and a missed one is
-    not.
+    A master also starts a new epoch when it loses its slave, regains it, or restarts. A gap in the
+    epochs counts as a change of master, because an extra run of the hook is harmless and a missed
+    one is not.
     """
     if last is None:
         return False

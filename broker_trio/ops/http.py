@@ -1,4 +1,4 @@
-"""Sends one HTTP request: to the servers of this host, to Prometheus or to Grafana."""
+"""Sends single HTTP requests for commands: to the cluster's servers, Prometheus or Grafana."""
 
 import http.client
 import urllib.error

@@ -1,4 +1,8 @@
-"""Attempts a change that may lose messages, and returns its refusal as a value."""
+"""Attempts a change that may lose messages, and returns its refusal as a value.
+
+An admin call such as a topic's deletion raises `LossRefused` if it would lose messages, unless the
+operator has consented with `accept_loss`. `attempt` lets a caller show that loss and ask first.
+"""
 
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypedDict, TypeVar

@@ -1,4 +1,8 @@
-"""Selects a group's dead letters, plans how they are sent back, and sends them at a set rate."""
+"""Selects a group's dead letters, plans how they are sent back, and sends them at a set rate.
+
+This is the engine of `dlq send-back` and `dlq export`. A dead letter is *waiting* until it has been
+sent back or dismissed. After that it stays stored, and only `everything` selects it.
+"""
 
 import shlex
 from collections import Counter
@@ -182,7 +186,7 @@ async def apply_send_back(
     tally: SendBackTally,
     advance: Callable[[], None] = lambda: None,
 ) -> None:
-    """Send the dead letters back. `tally` stays true after a failure or a cancellation."""
+    """Send the dead letters back. `tally` is accurate even after a failure or a cancellation."""
     request = plan.request
     dead_letters = cluster.admin.dead_letters
     attempts = await dead_letters.attempts_max(request.group)

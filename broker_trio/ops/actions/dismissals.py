@@ -1,6 +1,7 @@
 """Plans which of a group's dead letters are dismissed, and dismisses exactly those.
 
-A dismissed dead letter stays stored and readable, but no longer counts as waiting.
+A dead letter is *waiting* until an operator sends it back or dismisses it with `dlq dismiss`. A
+dismissed one stays stored and readable.
 """
 
 from collections.abc import Callable
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 class DismissPlan(NamedTuple):
     """The dead letters that a dismissal will cover.
 
-    `runs` has the offsets in each queue, so a letter that arrives later goes on waiting.
+    `runs` has the ranges of offsets in each queue, so a letter that arrives later is not dismissed.
     """
 
     dead: "DeadGroup"

@@ -1,4 +1,9 @@
-"""Plans and applies the reset of a group that consumes lite topics."""
+"""Plans and applies the offset reset of a group that consumes lite topics.
+
+A lite topic is a small ordered queue inside a *parent* topic. A group that consumes them has an
+offset in each lite topic instead of each of the parent's queues, so offsets.py delegates to this
+module. A `Place` is the target of a reset: "first", "last", an offset or a time.
+"""
 
 from typing import Any, NamedTuple
 
@@ -13,7 +18,8 @@ from broker_trio.ops.text import time_text
 class LiteReset(NamedTuple):
     """The plan of a reset in lite topics.
 
-    `name` is None for all lite topics. `backlog` is the group's in those, before the reset.
+    `name` is None for all lite topics. `backlog` counts the group's unconsumed messages in the
+    selected lite topics, before the reset.
     """
 
     group: str
@@ -50,7 +56,7 @@ class LiteReset(NamedTuple):
 
 
 async def is_lite_group(cluster: Cluster, group: str, topic: str) -> bool:
-    """Whether the group is bound to this parent."""
+    """Whether `topic` is a parent, and the group is configured to consume its lite topics."""
     if not any(map(is_lite_parent, (await cluster.admin.topics.configs(topic)).values())):
         return False
     return (await cluster.admin.offsets.lag(group, topic)).lite_parent == topic

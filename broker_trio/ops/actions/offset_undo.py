@@ -1,5 +1,8 @@
 """Finds a group's last offset reset in the brokers' timelines, and plans its undo.
 
+This is the engine of `offset undo`. A broker's *timeline* is its record of recent events, in which
+a reset appears with each queue's previous offset.
+
 One reset consists of several requests. Those of our tools carry a common operation id. Requests of
 other tools count as one reset if one sender made them within `SAME_COMMAND_MS`. An undo has the
 operation id `UNDO`, so running it twice does not undo the undo.

@@ -1,4 +1,8 @@
-"""Plans the reset of a group's offsets, and applies exactly that plan."""
+"""Plans the reset of a group's offsets, and applies exactly that plan.
+
+`offset reset` and the console show the plan to the operator before they apply it. A `Place` is the
+target of a reset: "first", "last", an offset or a time.
+"""
 
 from typing import Any, NamedTuple
 

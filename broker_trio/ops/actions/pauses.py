@@ -1,7 +1,9 @@
 """Plans and applies the pause of a consumer group, and its resumption.
 
-Slaves get the settings of groups up to a second after their master. So a change waits for them:
-otherwise a failover right after it would undo it.
+A paused group gets no messages, but its consumers see no errors, unlike those of a disabled group.
+
+Slaves get the settings of groups up to a second after their master. So `apply_pause` waits for the
+slaves: otherwise an immediate failover would undo the change.
 """
 
 import shlex

@@ -1,4 +1,4 @@
-"""Sends one message, and describes its receipt."""
+"""Sends one message for an operator, and formats its receipt (the send result) as text or JSON."""
 
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any

@@ -1,4 +1,4 @@
-"""Cancels pending timers."""
+"""Cancels pending timers (messages scheduled for later), for `timer cancel` and the console."""
 
 import shlex
 from collections.abc import Callable, Iterable

@@ -1,4 +1,7 @@
-"""Creates a topic, and describes the result."""
+"""Creates or updates a topic for `topic create`, and describes the result as JSON and text.
+
+A *parent* is a topic that holds lite topics: small ordered queues that producers create by name.
+"""
 
 import shlex
 from contextlib import suppress
@@ -100,7 +103,7 @@ async def create_topic(
 async def _read_retention(
     admin: "Admin", name: str, changed: dict[str, TopicConfig]
 ) -> dict[str, Any]:
-    """The retention after the change, also of a dry run, with the brokers that it leaves alone."""
+    """The topic's retention on all its brokers after the change, even if that is a dry run."""
     configs = changed
     with suppress(NoRoute):
         configs = await admin.topics.configs(name) | changed

@@ -1,4 +1,8 @@
-"""Plans and applies an operator's decision on a transaction that its broker has given up."""
+"""Plans and applies an operator's commit or rollback of a transaction that its broker has given up.
+
+A broker asks the producer group about an undecided transaction only a limited number of times. Then
+the transaction is *given up*: its half message stays undelivered until an operator decides.
+"""
 
 import shlex
 from typing import TYPE_CHECKING, Any, NamedTuple

@@ -4,10 +4,10 @@
                                              broker-a-1.toml   nameservers = […]
                                              nameserver.toml   listen, witness.others
 
-A profile's nameservers come before the host's (identity.py).
-
-So on a deployed host `broker-trio cluster list` shows the cluster that the host belongs to. A file
-that cannot be read ends nothing: the next source is used, and the message says why if that fails.
+The first source that names any is used, so on a deployed host `broker-trio cluster list` shows the
+cluster that the host belongs to. The nameservers of a profile (a user's saved connection settings)
+come before the host's. A file that cannot be read is skipped, and is mentioned in the error only if
+the next source fails too.
 """
 
 import os
@@ -28,7 +28,7 @@ ANY_ADDRESS: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noqa: S104 - c
 
 
 class HostNameservers(NamedTuple):
-    """The nameservers of this host's files, and its files; `problem`: why one is unreadable."""
+    """The nameservers that this host's files name, those files, and why others are unreadable."""
 
     addresses: tuple[str, ...]
     files: tuple[str, ...]

@@ -2,6 +2,9 @@
 
     options and variables  ─▶  profile  ─▶  this host's servers (for whoever may read their files)
 
+A profile is a user's saved connection settings. From the servers' files a command takes their
+certificate, and the cluster secret (`auth.inner_file`) with which they authenticate to each other.
+
 The account and TLS are each taken from the first source that names them. The default profile and
 the host's files count only for their own nameservers, so no signature goes to another cluster.
 """

@@ -1,6 +1,6 @@
 """Runs a coroutine on a cluster, in a Trio loop of its own, and raises what went wrong.
 
-    run(target, work)                      one connection a server, for queries and changes
+    run(target, work)                      an admin client, for queries and changes
     run_connected(target, work, options)   a client as applications use it, to send and consume
 
 An error of the client becomes the `Failure` that a command ends with: see advice.py.

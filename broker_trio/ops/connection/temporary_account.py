@@ -1,4 +1,7 @@
-"""Creates an account for the length of a run, because proxies refuse the cluster identity."""
+"""Creates a temporary account, with which a drill or a benchmark can sign in at a gRPC proxy.
+
+On a host of the cluster, commands sign with the servers' cluster secret, which proxies refuse.
+"""
 
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager

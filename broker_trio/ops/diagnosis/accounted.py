@@ -1,7 +1,8 @@
 """Judges a group by its balances: what it has lost or given up, and what shows that it works.
 
 A balance counts the messages of one topic by their state in the group, such as waiting, in flight,
-done, dead or skipped.
+done, dead or skipped. Brokers report the balances, and they are part of `GroupFacts`. For `group
+why`, judge.py calls the checks here, each of which yields the causes that it finds.
 """
 
 from collections.abc import Iterator, Sequence
@@ -172,7 +173,7 @@ def _topics_without_progress(facts: GroupFacts) -> list[str]:
 
 
 def health_evidence(facts: GroupFacts) -> str:
-    """What shows that messages arrive and are acknowledged, or that none waits; else empty."""
+    """Describe the evidence that the group consumes or has nothing to consume, or return ""."""
     if facts.is_broadcast:
         return "every member has consumed every message" if _have_all_caught_up(facts) else ""
     knows_queues = any(not is_retry(queue.topic) for queue in facts.offsets)

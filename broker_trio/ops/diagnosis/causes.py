@@ -50,7 +50,8 @@ class Diagnosis(NamedTuple):
     """The causes of one group, the worst first.
 
     `unchecked`: what could not be checked, and why. `holders`: the client id that holds each queue.
-    `evidence`: what shows that the group consumes, if anything does.
+    `evidence`: what shows that the group consumes, if anything does. `balances`: for each topic,
+    its messages counted by their state in the group, such as waiting, done or dead.
     """
 
     group: str

@@ -1,4 +1,7 @@
-"""Diagnoses one consumer group, or those of a cluster that are furthest behind."""
+"""Finds out why a consumer group gets no messages: gathers the facts, and has them judged.
+
+`group why` diagnoses one group, and `doctor` the groups of a cluster that are furthest behind.
+"""
 
 from collections.abc import Callable
 from functools import partial

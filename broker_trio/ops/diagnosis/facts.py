@@ -1,4 +1,13 @@
-"""The facts about one consumer group, from which `group why` finds out why it gets no messages."""
+"""The facts about one consumer group, from which `group why` finds out why it gets no messages.
+
+gather.py fills a `GroupFacts`, and judge.py reads it. Terms:
+
+    balance    a broker's count of one topic's messages by their state in the group
+    progress   the group's offsets and lag in one queue, or in one lite topic
+    report     a member's own description of its subscriptions and queues
+    lease      a popped message that is not acknowledged yet
+    stuck      a queue has messages for the group, and has not advanced for `stuck_s`
+"""
 
 from collections import Counter
 from collections.abc import Mapping
@@ -123,15 +132,18 @@ class GroupFacts:
     stalled_s: dict[MessageQueue, float] = field(default_factory=dict)
     """The queues that are stuck, and for how long they are known not to have advanced."""
     uncommitted: set[MessageQueue] = field(default_factory=set)
-    """The queues that stand while the application may be waiting for its next checkpoint."""
+    """Stalled queues whose consumer may simply not have reached its next checkpoint."""
     damage: dict[str, tuple[DamageFinding, ...]] = field(default_factory=dict)
     """By broker name, the damage at its master that waits for a repair."""
     leases: dict[MessageQueue, LeaseList] = field(default_factory=dict)
     """The oldest lease, in some of the popped queues that have one."""
     lite: LiteFacts | None = None
     unordered_fifo: list[str] = field(default_factory=list)
+    """The FIFO topics that the group pops although it is not an ordered group."""
     refusals: list[WouldBeDenial] = field(default_factory=list)
+    """Recent requests for the group or its topics that access control has refused."""
     barred: list[str] = field(default_factory=list)
+    """The topics with stuck queues that the group is forbidden to read."""
 
     failures: Failures | None = None
     """Set only if at least `RETRIED_SHARE` of the deliveries failed."""
@@ -163,7 +175,7 @@ class GroupFacts:
         for topic, balance in self.balances.items():
             if self.is_recent(balance.acknowledged_ago_ms):
                 topics.add(topic)
-        for queue, progress in self.offsets.items():  # brokers without balances tell only this time
+        for queue, progress in self.offsets.items():  # all that a broker without balances reports
             if progress.lag is None and self.is_recent(self.now_ms - progress.last_timestamp):
                 topics.add(queue.topic)
         return topics

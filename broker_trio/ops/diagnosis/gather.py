@@ -1,4 +1,6 @@
-"""Asks a cluster for the facts about one consumer group. It changes nothing.
+"""Asks a cluster for the facts about one consumer group, for `group why`, and changes nothing.
+
+These are the steps, in order:
 
     1  brokers    masters, and the group's settings, members and offsets
     2  members    their reports       │  topics     routes, bounds, matches of the filter
@@ -7,8 +9,11 @@
     4  refusals   only if nobody is online or a queue is stuck
        damage     only if messages wait
 
-Every step has a limit. A request that fails becomes a line of `unchecked`, because a diagnosis is
-wanted most when something is broken.
+A *report* is a member's own description of its queues, a *lease* is a popped message without an
+ack, and a *balance* is a broker's count of a topic's messages by their state in the group.
+
+Every step reads a limited amount. A request that fails becomes a line of `GroupFacts.unchecked`
+instead of an error, because a diagnosis is wanted most when something is broken.
 """
 
 from collections import Counter
@@ -76,7 +81,11 @@ async def together(*steps: Callable[[], Coroutine[Any, Any, None]]) -> None:
 
 @final
 class Gathering:
-    """Fills `facts`. `observe_s`: between two readings, where a broker reports no stalls."""
+    """Fills `facts` with what the cluster knows about one group.
+
+    If a broker does not report how long a queue has been stalled, the group's offsets are read
+    twice, `observe_s` apart.
+    """
 
     def __init__(self, cluster: Cluster, facts: GroupFacts, observe_s: float) -> None:
         self._cluster = cluster
@@ -400,7 +409,7 @@ class Gathering:
         facts = self._facts
         holders = facts.holders
         advancing = facts.advancing_topics
-        # Members that pop take turns at all queues, so one queue may wait while they are busy.
+        # Members that pop visit all queues in rotation, so one queue may wait while they are busy.
         is_busy = bool(advancing) or any(
             facts.is_recent(balance.delivered_ago_ms) for balance in facts.balances.values()
         )
@@ -542,6 +551,7 @@ class Gathering:
         ]
 
     async def _bars(self) -> None:
+        """Find the topics with stuck queues that the group is forbidden to read."""
         facts = self._facts
         if facts.stalled_s:
             with self._note_failed_check("barred topics"):

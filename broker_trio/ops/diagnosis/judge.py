@@ -1,4 +1,8 @@
-"""Finds out from the gathered facts why a group gets no messages, for `group why`. No I/O."""
+"""Finds out from the gathered facts why a group gets no messages, for `group why`. No I/O.
+
+`judge` runs all checks, those here and those of the neighbouring modules. Each check takes the
+`GroupFacts`, and yields a `GroupCause` for each problem that it finds.
+"""
 
 import math
 import re

@@ -1,4 +1,10 @@
-"""Gathers and judges the facts about a group of lite topics, each of which can stall on its own."""
+"""Finds out for `group why` what holds up a consumer group that consumes lite topics.
+
+A lite topic is a small ordered queue inside a *parent* topic, to which the group is *bound*. Each
+lite topic can stall on its own, and there may be very many. So `gather_lite` fetches a sample of
+those most likely stuck, and `lite_topics` yields the causes that it shows. A *balance* is a
+broker's count of the parent's messages by their state in the group.
+"""
 
 from collections.abc import Iterator
 from typing import Final, Literal

@@ -1,4 +1,4 @@
-"""Reports that a group is paused, in place of the causes that only follow from its pause."""
+"""Makes `group why` report an operator's pause of a group, instead of the pause's symptoms."""
 
 from typing import Final
 

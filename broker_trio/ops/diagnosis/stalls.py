@@ -1,4 +1,9 @@
-"""Judges the queues that do not advance, or too slowly, and names who holds them."""
+"""Explains for `group why` the queues in which a group advances too slowly or not at all.
+
+It names the *holder* of each: the member to which the queue is assigned, according to the report
+that each member gives of its own queues. popped.py covers the queues that have no holder because
+they are popped.
+"""
 
 import re
 from collections.abc import Iterator

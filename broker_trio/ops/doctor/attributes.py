@@ -1,4 +1,4 @@
-"""Reports for `doctor` the attributes of topics and groups that have no effect."""
+"""Reports for `doctor` the attributes that are set on topics or groups, but that brokers ignore."""
 
 from collections.abc import Iterator
 from typing import Final

@@ -1,4 +1,4 @@
-"""Finds the certificates that expire soon. Its limits are those of the alerts."""
+"""Reports for `doctor` the TLS certificates that expire soon, with the alerts' thresholds."""
 
 from collections.abc import Iterator, Mapping
 from typing import Final

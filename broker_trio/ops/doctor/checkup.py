@@ -54,7 +54,7 @@ async def check_cluster(cluster: Cluster, target: ClusterTarget, *, groups: bool
 
 
 def to_cluster(finding: Finding, target: ClusterTarget) -> Finding:
-    """The finding with advice for the same cluster, unless that names a nameserver itself."""
+    """Add this cluster's connection options to the advised command, unless it has its own `-n`."""
     if finding.check == "agreement" and " -n " in finding.advice:
         return finding
     return finding._replace(advice=next_command(finding.advice, target))

@@ -1,12 +1,13 @@
-"""Asks every server of a cluster for `doctor`, and tries every port.
+"""Collects what `doctor` needs from every server of a cluster, and tries every port.
 
-nameservers   table, facts, clock          each on its own
-brokers       of all nameservers:          request, VIP port, HTTP, replication port
-              runtime, settings, facts
-pairs         as `pair status` does:       each replica, its peer, their nameservers' records
-balancers     that masters name:           a request, which the master must respond to
-proxies       that nameservers list:      their port
-connections   from here to each port;      from each broker to each nameserver, by its own account
+`gather_facts` returns it all as a `ClusterSeen`, which judge.py turns into findings. A server's
+*facts* are its report on its host and process: clock, disk, open files, load and so on.
+
+    nameservers   each one's brokers and topics, its facts, and its HTTP port
+    brokers       each one's statistics, settings and facts; its VIP, HTTP and replication ports
+    pairs         the status of both replicas, and the nameservers' epoch records
+    balancers     a request through each pair's load balancer, which must reach the master
+    proxies       the gRPC port of each one that a nameserver lists
 """
 
 from collections import Counter
@@ -59,7 +60,7 @@ class NameserverSeen(NamedTuple):
 
 
 class BrokerSeen(NamedTuple):
-    """One broker replica, as registered and as it answered. `alone`: no other has its name.
+    """One broker replica, as registered and as it responded. `alone`: no other has its name.
 
     `replica_id` is 0 unless it reported one, as a replica of a pair does.
     """
@@ -79,7 +80,7 @@ class BrokerSeen(NamedTuple):
 
     @property
     def label(self) -> str:
-        """Its name in every line of the report. The broker id is none: it changes with the role."""
+        """The replica's name in the report. It omits the broker id, which changes with the role."""
         if self.replica_id:
             return replica_name(self.name, self.replica_id)
         return self.name if self.alone else f"{self.name} at {self.address}"
@@ -101,7 +102,7 @@ class ClusterSeen(NamedTuple):
     """All responses, in the order of addresses and names.
 
     `pairs`: the state of the pair of every broker name, also of names that are no pair.
-    `recorded`: broker names of which nameservers keep a pair record.
+    `recorded`: broker names for which nameservers keep an epoch record (who is the master).
     `drained`: drained broker names, with the nameservers that show them so.
     `balancer_errors`: by broker name, why a request through its load balancer failed, or "".
     """
@@ -237,7 +238,7 @@ async def _pairs(cluster: Cluster, brokers: list[BrokerSeen]) -> tuple[PairView,
 async def _fetch_recorded_pairs(
     cluster: Cluster, nameservers: list[NameserverSeen]
 ) -> frozenset[str]:
-    """Every broker name of which a nameserver keeps a pair record; Apache's keep none."""
+    """Every broker name for which a nameserver keeps an epoch record; Apache's keep none."""
 
     async def one(address: str) -> frozenset[str]:
         table = await records_of(cluster.calls, address)

@@ -1,4 +1,4 @@
-"""Finds the problems of a cluster in the responses of its servers, without I/O.
+"""Finds the problems of a cluster in the responses of its servers, for `doctor`, without I/O.
 
 Each function checks one thing and returns a finding for each subject, also for those without a
 problem, so that the report names every check. The limits are those at which brokers themselves act.
@@ -34,7 +34,7 @@ BEHIND_WARN: Final = 64 << 20
 
 
 def judge(seen: ClusterSeen) -> list[Finding]:
-    """All findings, in the order in which a person would look."""
+    """Run all checks, and return their findings in the order of the report."""
     answering = [each for each in seen.brokers if not each.error]
     findings = [*nameservers(seen), *brokers(seen), *proxies(seen)]
     if len(seen.nameservers) > 1:
@@ -54,7 +54,7 @@ def judge(seen: ClusterSeen) -> list[Finding]:
 
 
 def nameservers(seen: ClusterSeen) -> Iterator[Finding]:
-    """Does each nameserver answer, on each port?"""
+    """Does each nameserver respond, on each port?"""
     for each in seen.nameservers:
         if each.error:
             port = port_of(each.address)
@@ -69,7 +69,7 @@ def nameservers(seen: ClusterSeen) -> Iterator[Finding]:
 
 
 def brokers(seen: ClusterSeen) -> Iterator[Finding]:
-    """Does each registered replica answer, on each port?"""
+    """Does each registered replica respond, on each port?"""
     if any(not each.error for each in seen.nameservers) and not seen.brokers:
         yield Finding(
             "fail",

@@ -1,4 +1,4 @@
-"""Reports how close each broker is to its limit, and who causes the load of a busy one."""
+"""Reports for `doctor` how close each broker is to its limit, and who causes a high load."""
 
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,11 @@
-"""Reports pairs without a master or a second copy, by the verdict that `pair status` gives.
+"""Reports for `doctor` the health of each master-slave pair, and how well it would fail over.
 
-A healthy pair is `ok`. A problem that is not urgent, such as a fence, is `warn`; any other
-is `fail`.
+The health is the *verdict* that `pair status` derives from a `PairView`, the statuses of the pair's
+replicas and nameservers. A healthy pair is `ok`. A problem that is not urgent, such as a replica
+that is forbidden to become master, is `warn`; any other is `fail`.
+
+Released names: `owner` is the master, `whole` means healthy, `witnesses` are the nameservers,
+`takeover` is automatic failover, and `alone` means degraded (acknowledging with one copy).
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Finds the gRPC proxies that have fallen silent, or whose port cannot be reached from here."""
+"""Reports for `doctor` the gRPC proxies that send no heartbeats, or cannot be reached from here."""
 
 from collections.abc import Iterator
 

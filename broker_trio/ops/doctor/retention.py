@@ -1,8 +1,11 @@
-"""Finds messages on a broker that would delete them before their topic's retention ends.
+"""Finds for `doctor` the messages that a broker would delete before their topic's retention ends.
 
-Apache's tools and clients know nothing of a topic's retention. `mqadmin updateTopic` and automatic
-creation can put the topic on any broker, and so can a consumer its dead letters while the right
-broker is down. A `reserve.time` that its own broker does not keep is in attributes.py.
+A broker keeps all topics for the same time, so a topic with a longer retention (its attribute
+`reserve.time`) must be placed on brokers that keep messages that long. Apache's tools and clients
+do not know this. `mqadmin updateTopic` and automatic creation can put the topic on any broker. A
+consumer can also send its dead letters to another broker while the right one is down.
+
+attributes.py reports a `reserve.time` that is set on a broker that cannot honour it.
 """
 
 from collections import Counter

@@ -1,4 +1,7 @@
-"""Reports the stores that are damaged, were repaired, or have not been verified for too long."""
+"""Reports for `doctor` the stores that are damaged, were repaired, or are overdue for a check.
+
+Each broker verifies its store in periodic background *passes*, and reports the results.
+"""
 
 import shlex
 from collections.abc import Iterator

@@ -1,1 +1,1 @@
-"""What an operator needs without a checkout: the collection, our sources, a new inventory."""
+"""Provides what a deployment needs: the Ansible collection, our sources, and a new inventory."""

@@ -1,4 +1,7 @@
-"""Lays out the Ansible collection `broker_trio.cluster` that the wheel carries.
+"""Lays out the Ansible collection `broker_trio.cluster` when our wheel is built.
+
+The wheel carries the collection, so that an operator needs no checkout. Files are copied from the
+checkout (left) into the collection (right):
 
     galaxy.yml, plugins, roles…  ──▶ the top
     the rest of playbooks/       ──▶ playbooks/

@@ -1,4 +1,4 @@
-"""Writes a new inventory with a CA, secrets and an operator's account.
+"""Writes a new Ansible inventory with a CA, secrets and an operator's account, for `init`.
 
 It needs no ansible.cfg: the CA and the operator's secret have hidden names, because Ansible takes
 every other file of an inventory's directory for a list of hosts.
@@ -151,7 +151,7 @@ def read_pair_count(text: str) -> int:
 
 
 def crosswise(brokers: tuple[tuple[str, ...], ...], count: int) -> tuple[tuple[str, ...], ...]:
-    """Lay out `count` pairs on each pair of hosts, which take turns as the master."""
+    """Lay out `count` pairs on each pair of hosts, with the master on each host alternately."""
     laid_out: list[tuple[str, ...]] = []
     for hosts in brokers:
         if len(hosts) == 1:

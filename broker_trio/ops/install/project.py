@@ -1,6 +1,7 @@
-"""Gathers the sources of the hosts' wheel, from a checkout or from the installed package.
+"""Gathers the sources from which `broker-trio bundle` builds the wheel for a cluster's hosts.
 
-Both give the same files, so the same release. The playbooks are not among them: hosts need none.
+They come from a checkout or from the installed package. Both give the same files, and therefore the
+same release. The playbooks are left out, because hosts do not need them.
 """
 
 import shutil

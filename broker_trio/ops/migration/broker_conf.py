@@ -1,7 +1,7 @@
 """Turns the `broker.conf` of Apache's broker into our configuration file.
 
 The result is for a broker that replaces Apache's at its address and on its store, or for one that
-follows it from another place. Every setting of the file is either translated or named in a note.
+replicates it from elsewhere. Every setting of the file is either translated or named in a note.
 """
 
 import json

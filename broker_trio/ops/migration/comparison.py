@@ -2,8 +2,9 @@
 
     read Apache ─▶ wait for the copy ─▶ read ours ─▶ read Apache again
 
-So the comparison works while clients are busy. A value that changed at Apache meanwhile is
-`changing`: an offset here must lie between its two readings, and other such values are not judged.
+During a migration our broker replicates Apache's as a slave. Apache's is read twice so that the
+comparison works while clients are busy. A value that differs between those two readings counts as
+`changing`. If it is an offset, ours must lie between the two; other such values are not judged.
 """
 
 from collections import Counter

@@ -8,6 +8,7 @@
     pending   delay, timer, transaction
     message   orders/0 at 17         id and checksum; also what a search by key and by time finds
 
+comparison.py compares two such readings, to check a migration from Apache's broker to ours.
 Nothing is changed at the broker: messages are pulled as TOOLS_CONSUMER, without a commit.
 """
 
@@ -191,7 +192,7 @@ class _Reading:
     async def _open_transactions(self, offsets: ConsumerOffsetTable) -> int:
         """Count half messages without an op record, as a broker does that takes them over.
 
-        Apache's broker does not tell that number, and a slave of ours knows only an upper limit.
+        Apache's broker does not report that number, and a slave of ours knows only an upper limit.
         """
 
         async def unchecked(topic: str) -> range:

@@ -1,4 +1,7 @@
-"""Makes the CA and the secrets that an inventory lacks, and replaces nothing."""
+"""Makes the CA and the secrets that an Ansible inventory lacks, for `secure` and `init`.
+
+It never overwrites a file. The secrets go into `vault*.yml` files, for ansible-vault to encrypt.
+"""
 
 import re
 import secrets

@@ -1,4 +1,8 @@
-"""Finds an inventory's files with secrets, and lets git see only those that are encrypted."""
+"""Finds an Ansible inventory's files with secrets, and keeps the unencrypted ones out of git.
+
+The inventory's `.gitignore` ignores all such files by pattern, and gets an *exception* (a line
+`!/PATH`) for each one that ansible-vault has encrypted.
+"""
 
 import re
 from pathlib import Path

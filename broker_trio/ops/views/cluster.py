@@ -1,4 +1,4 @@
-"""Lists the brokers with their figures, and compares the nameservers."""
+"""Lists the brokers with their figures, and compares the nameservers, as rows of JSON."""
 
 from typing import TYPE_CHECKING, Any
 

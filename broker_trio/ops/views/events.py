@@ -1,4 +1,7 @@
-"""Asks all servers for their events, and merges them into one timeline.
+"""Asks all servers for their events, and merges them into one timeline, for `broker-trio events`.
+
+Each server records notable events, such as an operator's changes with the values before and after.
+A *gap* is something that the timeline lacks, as when a server does not respond.
 
 nameservers ─▶ their events, the registered brokers, and those that left meanwhile
 brokers     ─▶ their events
@@ -50,9 +53,9 @@ class ServerTimeline:
     broker_name: str = ""  # empty for a nameserver
     state: str = "recording"  # Or "not_recording", or "no_response".
     problem: str = ""
-    hidden: int = 0
-    lost: int = 0
-    unsaved: int = 0
+    hidden: int = 0  # events that the account may not see
+    lost: int = 0  # events that are damaged or missing in the server's files
+    unsaved: int = 0  # events that the server has only in memory
     dropped_before_ms: int | None = None
     events: list[ServerEvent] = field(default_factory=list)
 

@@ -88,7 +88,7 @@ def configs_to_json(name: str, found: Mapping[str, SubscriptionGroupConfig]) -> 
 
 
 def dead_group_to_json(dead: "DeadGroup") -> dict[str, Any]:
-    """One group as JSON."""
+    """A group's dead letters as JSON. In each queue, all below offset `place` were sent back."""
     return {
         "group": dead.group,
         "waiting": dead.waiting,

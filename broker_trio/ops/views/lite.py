@@ -1,4 +1,9 @@
-"""Lists lite topics and their parents, and turns them into JSON and into words."""
+"""Lists lite topics and their parents, and turns them into JSON and into words.
+
+A lite topic is a small ordered queue inside a *parent* topic. A consumer group that is *bound* to
+the parent has a `LiteProgress` in each: its offset, its subscribers, and its *lease*, which is the
+delivered message that is not acknowledged yet.
+"""
 
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
@@ -112,7 +117,7 @@ def state_level(backlog: int, progress: "LiteProgress") -> str:
 
 
 async def read_expiration_minimum(admin: "Admin", broker: str) -> int:
-    """The minutes before which a broker lets nothing expire; the default if it does not tell."""
+    """The minutes before which a broker lets no lite topic expire; the default if not reported."""
     try:
         text = (await admin.statistics.settings(broker)).get("minLiteTTl", "")
     except ClientError:  # reading the settings needs a right on the cluster

@@ -98,7 +98,7 @@ def state_to_json(name: str, state: "TopicState") -> dict[str, Any]:
 
 
 class TopicSettings(NamedTuple):
-    """A topic's configuration by broker, and the retention of those brokers that have told it."""
+    """A topic's configuration by broker, and the retention of the brokers that reported one."""
 
     configs: dict[str, TopicConfig]
     retentions: dict[str, BrokerRetention]
@@ -129,7 +129,11 @@ def list_ignored(name: str, settings: TopicSettings) -> list[str]:
 
 
 def retention_to_json(settings: TopicSettings) -> dict[str, Any]:
-    """The topic's retention, and that of each of its brokers, as JSON. None is none, or unknown."""
+    """The topic's retention, and that of each of its brokers, as JSON.
+
+    `promised_hours` is the topic's own retention, or None if it has none. `hours` is a broker's, or
+    None if it is unknown. A `reserved` broker takes only topics with a retention of their own.
+    """
     topic_hours = [retention_hours_of(config.attributes) for config in settings.configs.values()]
     brokers = []
     for name, config in settings.configs.items():
@@ -148,7 +152,7 @@ def retention_to_json(settings: TopicSettings) -> dict[str, Any]:
 
 def retention_lines(tree: dict[str, Any]) -> list[str]:
     """Describe `retention_to_json` in words, with a line for each broker that may not meet it."""
-    promised = tree["promised_hours"]
+    topic_hours = tree["promised_hours"]
     by_hours: dict[str, list[str]] = {}
     warnings = []
     is_kept = True
@@ -156,22 +160,22 @@ def retention_lines(tree: dict[str, Any]) -> list[str]:
         name = row["broker"]
         kept = "unknown" if row["hours"] is None else retention_text(row["hours"])
         by_hours.setdefault(kept, []).append(f"{name} (reserved)" if row["reserved"] else name)
-        if promised is None or (row["hours"] is not None and row["hours"] >= promised):
+        if topic_hours is None or (row["hours"] is not None and row["hours"] >= topic_hours):
             continue
         if not row["takes_messages"]:
             warnings.append(f"{name} takes no new messages, and those it has do not move")
             continue
         is_kept = False
         if row["hours"] is None:
-            warnings.append(f"{name} did not tell its retention, so nothing shows that it fits")
+            warnings.append(f"{name} did not report its retention, so nothing shows that it fits")
         else:
             warnings.append(f"warning: {name} takes new messages, and keeps them only for {kept}")
     where = "; ".join(f"{kept} on {', '.join(names)}" for kept, names in by_hours.items())
-    if promised is None:
+    if topic_hours is None:
         return [f"retention: that of its brokers, {where}"]
-    own = retention_text(promised)
-    promise = f"at least {own}, unless a disk fills up" if is_kept else f"{own} is wanted"
-    return [f"retention: {promise}; its brokers' is {where}", *warnings]
+    own = retention_text(topic_hours)
+    summary = f"at least {own}, unless a disk fills up" if is_kept else f"{own} is wanted"
+    return [f"retention: {summary}; its brokers' is {where}", *warnings]
 
 
 def route_to_json(name: str, found: TopicRouteData) -> dict[str, Any]:

@@ -1,4 +1,10 @@
-"""Finds a message by any of its ids, and follows it from its producer to each group."""
+"""Finds a message by any of its ids, and follows it from its producer to each group.
+
+This serves `message get` and `message track`. An *offset id* names a message's position at a
+broker. The producer's id, its *unique key*, can be looked up only within a topic. A *trace* is what
+clients with tracing have reported about the message, in *steps* such as its send and each delivery.
+A *verdict* is its state in one group, such as "consumed".
+"""
 
 import shlex
 from contextlib import suppress
@@ -59,7 +65,7 @@ async def by_any_id(
 ) -> list[MessageExt]:
     """The messages with that id: one, or several copies of one unique key. Raises `Failure`.
 
-    `verb` is the command that the advice repeats.
+    `verb` is the subcommand of `message` that an error's advice suggests running again.
     `trace_problem` says why the trace, which would name the topic, could not be read.
     """
     if topic is not None:
