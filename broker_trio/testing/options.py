@@ -52,7 +52,7 @@ LIMITS: Final = RemotingLimits(stop_grace_s=0.5)
 
 
 def read_cluster_secret(_path: str) -> bytes:
-    """The `ReadFile` of a test's servers, whose only file is `inner_file`."""
+    """The `ReadFile` of a test's servers, whose only file holds the cluster secret."""
     return b"the inner secret of a test's cluster"
 
 
@@ -344,6 +344,7 @@ class Duplicates:
             return append_batch(draft)
 
         def append_burst_twice(burst: BurstMessages) -> AppendedBurst:
+            """A *burst* is several single sends of one connection, which are stored together."""
             if count := min(self.left, len(burst.bodies)):
                 self.left -= count
                 fields = msgspec.structs.astuple(burst)

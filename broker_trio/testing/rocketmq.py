@@ -330,7 +330,9 @@ class RocketMQ:
     def _fill(self, name: str, *, full: bool) -> None:
         self.machines.fill_disk(name, full=full)
         try:
-            self.parts(name).store.retention.check_space()  # now, not at its next turn in a second
+            self.parts(
+                name
+            ).store.retention.check_space()  # at once, not at its next periodic check
         except NotRunning:
             return
 

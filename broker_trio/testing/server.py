@@ -82,7 +82,7 @@ class EmbeddedServer:
             if not self._killed:
                 raise
             if _is_cancellation(error):
-                # The whole test is cancelled: pass that on, without the server's errors.
+                # The whole test is cancelled: propagate that, without the server's errors.
                 raise cancelled_part(error) from None
         finally:
             self._die()

@@ -58,7 +58,7 @@ class _ClusterLoop:
         self._options = options
         self._token: trio.lowlevel.TrioToken | None = None
         self._nursery: trio.Nursery | None = None
-        self._calls: set[Future[Any]] = set()  # not answered yet
+        self._calls: set[Future[Any]] = set()  # not finished yet
         self._started = threading.Event()
         self._error: BaseException | None = None
         # A daemon: an interpreter that is leaving must not wait for a cluster.

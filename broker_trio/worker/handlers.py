@@ -1,8 +1,8 @@
 """Joins the handlers of one consumer group, and calls the right one for each message.
 
-A client can be only one member of a group, so the handlers of a group share one subscription. It
-has their topics, the tags of all of them, and their options, which must be equal. Only
-`retry_delay` is each handler's own.
+A *handler* is an application's function that is declared with `Worker.handler`. A client can be
+only one member of a group, so the handlers of a group share one subscription. It has the topics and
+tags of all of them, and their options, which must be equal. Only `retry_delay` may differ.
 """
 
 import inspect

@@ -1,4 +1,9 @@
-"""Runs a worker as a process: imports it, stops it on a signal, and reports to a supervisor."""
+"""Runs a worker as a process: imports it, stops it on a signal, and reports to a supervisor.
+
+A *worker* is an application's set of message handlers, which `broker-trio worker module:app` runs.
+To *drain* is to let the running handlers finish before the process exits. There is a supervisor
+(supervisor.py) only with several processes, or with --reload.
+"""
 
 import faulthandler
 import importlib

@@ -1,4 +1,8 @@
-"""Reads a handler's signature: the argument of each parameter, and the codec of the payload."""
+"""Reads a message handler's signature, to decide what a worker passes to each parameter.
+
+The annotations decide: `Delivered` gets the message, and `Client` the client. One other parameter
+may take the payload, and its type chooses the codec. This runs once, when the handler is declared.
+"""
 
 import inspect
 from collections.abc import Callable
