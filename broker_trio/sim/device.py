@@ -1,9 +1,10 @@
 """Simulates the device below a SimDisk: latency, errors, free space, crashes and restarts.
 
-`SimDisk` adds the Disk seam to this class; `SimFile` uses it for everything but its own bytes. It
-belongs to the machine and not to a process, so it stays over restarts, with all that survived a
-crash. Each call of a process goes through `alive` or `enter` first and `done` after its effect,
-which is where kills, planned errors and power losses happen.
+`SimDisk` extends `SimDevice` with the file system calls that servers use, and `SimFile` relies on
+the device for everything but its own bytes. The device belongs to the machine and not to a process,
+so it stays over restarts, with all that survived a crash. Each call of a process goes through
+`alive` or `enter` first and `done` after its effect, which is where kills, planned errors and power
+losses happen.
 """
 
 import errno

@@ -2,7 +2,8 @@
 
 A cut link loses no bytes: as TCP sends them again, they arrive when the link is healed. To end a
 connection, the network resets it. A link has no task of its own: `due(at)` computes when bytes that
-would arrive at `at` really do, and a heal only wakes the waiting tasks.
+would arrive at `at` really do, and a heal only wakes the waiting tasks. These wait in a `Lot`, a
+set of parked tasks. `SimNetwork` makes the links, and its connections send over them.
 """
 
 from math import inf

@@ -6,9 +6,9 @@
 
 After a power loss a file has a part of its dirty operations 1…n (`Inode.lose_power`):
 
-* Each 512-byte sector is whole: it has its content after the first k operations that touch it, with
-  its own k. So two distant writes may be kept in either order (reordered) and a long write in part
-  (torn), but a sector never mixes a later write with a lost earlier one.
+* Each 512-byte sector is atomic: it has its content after the first k operations that touch it,
+  with its own k. So two distant writes may be kept in either order (reordered) and a long write in
+  part (torn), but a sector never mixes a later write with a lost earlier one.
 * The size is that after the first m operations: data beyond it is gone, a gap inside reads as zero.
 * If a shrink was lost, no later write beyond its size is kept.
 * Half of the draws are plain cases (all lost, all kept, all up to one operation), which independent

@@ -1,4 +1,4 @@
-"""Simulates a network of named hosts: the Network seam of their processes, and faults.
+"""Simulates a network of named hosts, on which real servers listen and connect, and its faults.
 
     network = SimNetwork(random.Random(seed))
     a, b = network.host("a"), network.host("b")     each implements runtime.seams.Network

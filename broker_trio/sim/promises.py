@@ -1,4 +1,7 @@
-"""Notes which cells of the table in docs/operating/promises.md a simulated run reaches.
+"""Notes which cells of the table of durability guarantees a simulated run reaches.
+
+That table, in docs/operating/promises.md, says what each mode guarantees under each fault. The
+cells in a run's result show which of these guarantees it has exercised.
 
     strike ─▶ the master and its row right before the fault  ─▶ kill −9, power loss, disk failure,
                                                                 slave loss, clock step

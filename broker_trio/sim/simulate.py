@@ -37,7 +37,7 @@ class SimResult(Generic[T]):
     """The result of a run: the scenario's value, and a hash of all events.
 
     `seconds` is the virtual time that passed, `events` the number of events, `struck` lists the
-    faults in their order, and `reached` the cells of the promises that the run reached.
+    faults in their order, and `reached` each combination of durability mode and fault in the run.
     """
 
     seed: int

@@ -2,8 +2,10 @@
 
     client   0x16, its certificate or null ─▶       ◀─ 0x16, its certificate; null refuses   server
 
-Plain bytes follow. A certificate is a line of JSON, in files and on the wire. It is refused by the
-rules of the real seam, with the same words, but by the simulated clock.
+The Tls *seam* is the interface through which servers use TLS; simulated ones get `load` from here.
+After the handshake above, plain bytes follow. A certificate is a line of JSON, in files and on the
+wire. It is refused for the same reasons as a real one and with the same error texts, but it expires
+by the simulated clock.
 """
 
 from collections.abc import Callable, Iterable

@@ -15,7 +15,8 @@ changes no other. `world.log` feeds a hash, which must be equal for equal seeds:
 never an `id`, a `repr` of an object, or the order of a set.
 
 `world.struck` lists the faults with their virtual times. Deaths, cuts and disk errors are noted
-automatically, all others by `world.strike`, until the world is calm again.
+automatically, all others by `world.strike`, until the scenario sets `world.calm` after its last
+fault.
 """
 
 import errno
@@ -66,7 +67,7 @@ class World:
         self.nodes: dict[str, Node] = {}
         self.broker_settings: dict[str, object] = {}  # a scenario's own fields of `BrokerConfig`
         self.struck: list[Struck] = []
-        self.cells: Cells | None = None  # which cells of the promises this run reaches
+        self.cells: Cells | None = None  # notes which faults strike in which durability mode
         self.calm = False  # after the last fault: kills for the checks are not noted
         self.network = SimNetwork(self.rng("network"), trace=self._of_network)
         self._trace = hashlib.sha256()

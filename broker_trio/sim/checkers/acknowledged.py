@@ -1,10 +1,12 @@
-"""Checks I1 and I20: acknowledged messages are there in the end, refused ones never are.
+"""Checks that acknowledged messages are stored after a simulated run, and refused ones are not.
 
     SEND_OK with durability "disk"      survives everything
     SEND_OK with durability "memory"    survives kill −9; a power loss may take messages that were
                                         acknowledged less than `flush_s` before
 
-A refused message must not be stored, because its producer may send it again.
+A refused message must not be stored, because its producer may send it again. Scenarios pass these
+checkers to `judge`, which calls each with the run's `History`: every send, and the final contents
+of all queues. I1 and I20 are the invariants' numbers in docs/internals/promises-proved.md.
 """
 
 from typing import Final, final

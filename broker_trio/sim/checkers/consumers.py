@@ -1,4 +1,9 @@
-"""Checks consumers: group offsets (I7), delays (I12), held pulls (I14), all messages read (I19)."""
+"""Checks, at the end of a simulated run, that consumers got every message, and in time.
+
+Each class checks one invariant against the run's `History`, the record of all sends, deliveries and
+final queue contents, and raises `Violation`. Scenarios choose the checkers that apply. Numbers such
+as I7 are those of docs/internals/promises-proved.md.
+"""
 
 from collections.abc import Sequence
 from typing import Final, final

@@ -1,4 +1,9 @@
-"""Checks the messages in queues: their content (I2), copies (I3), offsets (I5) and order (I6)."""
+"""Checks the messages in a simulated run's queues: their content, duplicates, offsets and order.
+
+Each class checks one invariant against the run's `History`, the record of all sends, deliveries and
+final queue contents, and raises `Violation`. An *attempt* is one try to send a message; its body is
+unique. Numbers such as I2 are those of docs/internals/promises-proved.md.
+"""
 
 from typing import Final, final
 

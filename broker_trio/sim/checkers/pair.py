@@ -1,4 +1,8 @@
-"""Checks a pair of brokers: it loses only messages that its mode allows, and both logs are equal.
+"""Checks that a simulated pair lost only what its mode allows, and that both logs are equal.
+
+The checkers run at the end of each scenario of a master and its slave. Modes A and B replicate
+asynchronously, C and D synchronously; B and D also fsync before they acknowledge. Each change of
+master makes an *epoch record*, which names the new master and the log offset at which it starts.
 
     mode    SEND_OK     a message that was acknowledged or read may be lost
     C, D    two copies  only if an operator accepted a loss (a forced record)
@@ -24,7 +28,7 @@ from broker_trio.sim.cluster.pair_watch import PairWatch
 
 @final
 class Promised:
-    """Decides by the table above which messages may be lost."""
+    """The durability guarantee of a mode: decides by the table above which messages may be lost."""
 
     def __init__(self, mode: Mode, watch: PairWatch) -> None:
         self._mode = mode
@@ -61,7 +65,10 @@ class Promised:
 
 @final
 class PairKeepsAcknowledged:
-    """I1 for pairs. A delayed message may be at any offset of its own topic."""
+    """I1: an acknowledged message is at the offset in its receipt, unless its loss is allowed.
+
+    A delayed message may be at any offset of its own topic.
+    """
 
     def __init__(self, promised: Promised) -> None:
         self._promised = promised

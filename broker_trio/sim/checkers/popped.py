@@ -1,4 +1,8 @@
-"""Checks what the consumers of one popped group see.
+"""Checks what the consumers of a group see when they pop messages in a simulated run.
+
+A pop *leases* a message to one consumer: it is invisible to the others for some time, and comes
+again unless it is acknowledged by then. The scenarios of pop and of gRPC proxies report each
+response to a `PopBook`, which checks these invariants:
 
     I39  each acknowledged message is acknowledged by a consumer, or becomes a dead letter
     I40  a message comes again on time: not early, not after its ack, and not late
@@ -77,7 +81,7 @@ class PopBook:
             fate.delivered_s = now
 
     def _follows_repeat(self, one: PoppedMessage) -> bool:
-        """Whether an ordered message's predecessor was delivered again, which repeats it too."""
+        """Whether the previous offset of an ordered queue was redelivered, so this one is too."""
         before = self.fates.get((one.handle.queue_id, one.handle.offset - 1))
         if not self.is_ordered or before is None:
             return False
@@ -115,4 +119,5 @@ class PopBook:
                 raise Violation("I39", f"offset {offset} is committed, and {before} has no ack")
 
     def settled(self) -> set[bytes]:
+        """Return the bodies of the messages for which an ack was sent."""
         return {fate.body for fate in self.fates.values() if fate.is_ack_sent}

@@ -1,7 +1,10 @@
 """Checks I4: messages that a consumer sends back come again until their retries are used up.
 
-after n retries, n < retries_max    in %RETRY%<group> with n + 1, after the delay
-                 n >= retries_max   in %DLQ%<group>
+A simulated consumer *sends back* a message whose handler failed. At the end of the run, a message
+that was sent back after n retries must have appeared:
+
+    n < retries_max     in %RETRY%<group> with n + 1 retries, after the delay
+    n >= retries_max    in %DLQ%<group>
 """
 
 from typing import Final, final

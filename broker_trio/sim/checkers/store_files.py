@@ -4,7 +4,9 @@
     compare with the history                the same messages, topic by topic, offset by offset
     delete all derived files, open again    the same queues, rebuilt from the commit log alone
 
-It opens the real store on the machine's disk after the broker has exited.
+The check opens the real store on the simulated disk after the broker has exited. *Derived* files
+are those that a store can rebuild, such as consume queues and the key index. The *history* holds
+the messages that a client read from the running broker at the end of the run.
 """
 
 from typing import Final

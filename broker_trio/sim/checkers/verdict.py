@@ -2,8 +2,9 @@
 
     for checker in checkers: checker.check(history)    raises Violation for the first broken rule
 
-A checker reads nothing but a `History`, so that unit tests can give it one made by hand. The
-numbered invariants are in docs/internals/promises-proved.md.
+A checker reads nothing but a `History`, the record of what a run's clients sent and received, so
+that unit tests can give it one made by hand. The numbered invariants are in
+docs/internals/promises-proved.md.
 """
 
 from collections.abc import Sequence
@@ -21,7 +22,7 @@ class Violation(AssertionError):
 
 
 class WrongFigure(Violation):
-    """All messages were delivered as promised, but the product has reported a wrong figure."""
+    """All messages were delivered correctly, but the product has reported a wrong figure."""
 
 
 class Checker(Protocol):

@@ -1,7 +1,11 @@
 """Checks I23: the floating address is on the host of a working master, and leaves any other.
 
-The simulated network cannot move addresses. So this feeds the real decision, `AddressGrant`, with
-the statuses of both replicas, and compares it with their true leases and disks.
+A pair's *floating address* is an IP address that moves to the master's host, so that clients need
+no new route after a failover. In production `AddressGrant` decides from a replica's status whether
+its host may claim or keep that address. The simulated network cannot move addresses, so the
+failover scenarios run one `AddressWatch` per host. It feeds a real `AddressGrant` with statuses,
+and compares the decisions with the true state of the replica's disk and its lease (a master's
+time-limited permission to write).
 """
 
 from typing import Final, final

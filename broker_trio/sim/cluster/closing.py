@@ -5,7 +5,9 @@
        ─▶ power loss, kill or clean stop of all brokers ─▶ start ─▶ read all queues, find keys
        ─▶ stop or kill ─▶ the files open, and derived ones can be rebuilt ─▶ checkers
 
-The messages of the proof are in the history, and judged like all others.
+Scenarios without a pair call `conclude` after their last fault. The *proof* is a few more sends,
+which show that the cluster works again. They join the run's history of sends and deliveries, and
+the checkers judge them like all others.
 """
 
 from collections.abc import Sequence

@@ -75,7 +75,7 @@ class SimCluster:
         tolerates: tuple[type[Exception], ...] = (),
         plant: Plant = sound,
     ) -> None:
-        """`cold`: share of reads that wait for the device, until the last fault is over.
+        """`cold`: share of reads that miss the page cache, until the last fault is over.
 
         `brokers`: their number, or their host names.
         `tolerates`: exceptions that may stop a broker; the scenario checks them.

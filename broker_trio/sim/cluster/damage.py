@@ -1,6 +1,8 @@
 """Chooses random damage to a file of a store, and applies it from outside the broker.
 
-Files are chosen by listing the disk, so a new kind of file is damaged without being named here.
+Simulated scenarios call `draw_damage` and then `apply_damage`, to test that brokers find and repair
+bit rot and lost files. Files are chosen by listing the disk, so a new kind of file is damaged
+without being named here.
 """
 
 from collections import defaultdict

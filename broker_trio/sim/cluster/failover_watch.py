@@ -1,12 +1,18 @@
-"""Checks the actions that a simulated pair takes by itself, at every poll.
+"""Checks that a simulated pair fails over by itself when it must, and only then.
 
     I21   sends are acknowledged within 10 s of the last fault or repair, if a member may lead
     I22   no replica takes over from a healthy master, or degrades unheard
 
-"Unheard" means without reaching a majority of the nameservers. The watch judges by the true state
-of links, disks and processes, which no replica knows. It trusts the replicas only about pauses (T9)
-and the cool-down after a failover (T7), whose lengths sim/scenarios/failover/courses.py checks.
-While a firewall is in place, the scenario decides whether and when sends must succeed.
+A *member* is a replica that counts as in sync. A master *degrades* when it drops its slave and
+acknowledges with one copy; *unheard* means without reaching a majority of the nameservers. A
+replica takes either action by *proposing* an epoch record, which names the next master and members.
+The proposal is *settled* once it is in force. The *autopilot* is the part of a broker that decides.
+
+The failover scenarios call `poll` many times a second. The watch judges by the true state of links,
+disks and processes, which no replica knows. It trusts the replicas only about an operator's pause
+of automatic failover (rule T9) and the cool-down after a failover (T7), whose lengths
+sim/scenarios/failover/courses.py checks. While a firewall is in place, the scenario decides whether
+and when sends must succeed.
 """
 
 from typing import Final, final

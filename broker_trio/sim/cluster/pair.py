@@ -1,7 +1,7 @@
 """Simulates a pair of two brokers with three nameservers, in one of four modes.
 
     pair = Pair(world, mode_of(world))         b0 (first master), b1 (first slave), ns0 ns1 ns2
-    await pair.wait_healthy()                  until one is master and the other follows, settled
+    await pair.wait_healthy()                  until one is master and the other is in sync
 
     mode   flush   replication   SEND_OK means
     A      ASYNC   async         in the master's page cache
@@ -9,8 +9,10 @@
     C      ASYNC   sync          in the page cache of both
     D      SYNC    sync          on the disks of both
 
-The seed chooses the mode, so four consecutive seeds cover all four. `watch` notes every epoch
-record that comes into force, and checks both replicas many times a second.
+The seed chooses the mode, so four consecutive seeds cover all four. `watch` checks both replicas
+many times a second, and notes every *epoch record* that comes into force. Such a record names the
+master and the *members*, the replicas that count as in sync. A member has *settled* the record once
+its log holds everything that was acknowledged before it.
 """
 
 from typing import ClassVar, Final, NamedTuple, final
@@ -34,7 +36,7 @@ from broker_trio.store.store import Store
 NAME: Final = "pair"
 BROKERS: Final = ("b0", "b1")
 HEALTHY_S: Final = 60.0
-RESTORE_MS: Final = 2_000  # a slave that caught up is restored soon, to keep runs short
+RESTORE_MS: Final = 2_000  # a slave that caught up soon counts as in sync, to keep runs short
 CHUNK_BYTES: Final = 2_000  # small, so that some acks end in the middle of a burst of sends
 LOGGED_BY_WORLD: Final = frozenset({"block", "cut", "stall", "reset", "nameserver"})
 """The world itself records these faults when they strike."""
@@ -199,7 +201,10 @@ class Pair(SimCluster):
         return self.other(name)
 
     def row(self, name: str) -> str:
-        """Return this replica's row in sim/promises.py, or "" unless it is master with a lease."""
+        """Return the mode in which this replica acknowledges: its letter, or "degraded".
+
+        That is its row in sim/promises.py. Returns "" unless it is the master with a lease.
+        """
         replica = self.replica(name)
         if replica is None or not self.node(name).alive:
             return ""

@@ -3,9 +3,11 @@
     healed ─▶ all that is down starts ─▶ a careful operator follows the instructions until the
     slave is in sync ─▶ proof: sends succeed ─▶ consumers reach the end ─▶ both logs are compared
        ─▶ both brokers end (power, kill or stop, at once) ─▶ start ─▶ healthy again ─▶ drain
-       ─▶ stop or kill ─▶ the files of both open and can be made anew ─▶ checkers
+       ─▶ stop or kill ─▶ the files of both open, and consume queues can be rebuilt ─▶ checkers
 
-After the last fault the pair has HEALTHY_S virtual seconds to recover, and each client 30 more.
+`pair status` is the operator's command that judges a pair and advises the next step. *Drain* means
+to read every queue into the run's history, which the checkers compare with what was sent. After the
+last fault the pair has HEALTHY_S virtual seconds to recover, and each client 30 more.
 """
 
 from collections.abc import Sequence
@@ -74,7 +76,8 @@ async def conclude_pair(
 async def until_healthy(pair: Pair, operator: Operator) -> None:
     """Have the operator follow the advice of `pair status` until the pair is healthy.
 
-    Also checks that the verdict says "healthy" then, and not before. Raises `Violation`.
+    Also checks that the command's verdict says healthy (`whole`) then and not before, and names the
+    right master (`owner`). Raises `Violation`.
     """
     deadline = trio.current_time() + HEALTHY_S
     if pair.is_automatic:

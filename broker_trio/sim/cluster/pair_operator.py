@@ -1,10 +1,12 @@
 """Simulates the operator of a pair, who works from another host, carefully or carelessly.
 
-    careful    STATUS of everybody ─▶ instruction ─▶ plan with its checks ─▶ actions, watched
+    careful    poll all servers ─▶ the advice of `pair status` ─▶ a checked plan ─▶ its actions
     careless   any action to any replica at any moment, without a status: the wrong one, twice, both
 
-Both send the command line's actions over the network, with the plans of client/admin/pairs/. The
-response to an action is not trusted: the next status shows what happened.
+An *action* is one failover request to a replica, such as promote or degrade; its `verb` says which.
+A *plan* is a command's safety checks and actions, made by the command line's own code in
+client/admin/pairs/. Scenarios use both kinds of operator to change a pair's roles over the
+simulated network. The response to an action is not trusted: the next status shows what happened.
 """
 
 from collections.abc import Callable

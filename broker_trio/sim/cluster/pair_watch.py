@@ -8,7 +8,11 @@
     I9    two replicas never settle different records of one epoch
     I10   each in-sync replica holds the log up to the confirm offset
 
-It also keeps every epoch record that came into force, for the checkers at the end of the run.
+An *epoch record* names the master of one epoch, the *members* (the stores that count as in sync),
+and `min`, the copies that an acknowledgement needs. A replica has *settled* the record that is in
+force for it. The *confirm offset* is the end of the log that consumers may see.
+
+The watch also keeps every epoch record that came into force, for the checkers at the run's end.
 
 A check only reads attributes. docs/internals/promises-proved.md lists the invariants by number.
 """
@@ -28,7 +32,7 @@ from broker_trio.sim.checkers.verdict import Violation
 POLL_S: Final = 0.05
 PEEK_BYTES: Final = 512  # how much of both logs is compared, before the shorter one's end
 
-Reign = tuple[str, Epoch]
+Reign = tuple[str, Epoch]  # a master's host name, and its epoch
 OffsetKey = tuple[str, str, int]
 
 
@@ -162,7 +166,7 @@ class PairWatch:
             raise Violation("I1", f"{text}, whose copy does not count")
 
     def _check_held(self, master: _Seen, other: _Seen) -> None:
-        """Check that the other member holds all confirmed messages, on disk if promised."""
+        """Check that the other member holds all confirmed messages, on disk in mode D."""
         confirm = master.parts.store.confirm_offset
         log = other.parts.store.log
         held = log.flushed_offset if self._two_disks else log.max_offset

@@ -1,6 +1,8 @@
 """Reads the final state of a simulated cluster into its history: messages and group offsets.
 
-It never retries: at the end of a run everything must work.
+The *history* is the record of a run that the checkers judge. closing.py and pair_closing.py call
+these functions after the last fault. They read as a client does, and never retry: at the end of a
+run everything must work.
 """
 
 from collections.abc import AsyncIterator, Sequence

@@ -2,6 +2,8 @@
 
     broker-trio sim power_loss --seed 4711
 
+A *scenario* runs a simulated cluster under one kind of load and faults, and checks the outcome.
+
 A failure shows its seed, the last events and this command. The servers' many log lines are off by
 default; a second run with the same seed gives them.
 """

@@ -1,4 +1,9 @@
-"""Takes a busy pair from open to secured and back, one server after the other."""
+"""Simulates turning accounts and TLS on and off again on a busy pair, by rolling restarts.
+
+Each server has one mode for accounts and one for TLS: `disabled`, `permissive` (it also serves
+clients without them) or `enforcing`. The scenario changes these in the order that an operator
+would, and checks that no request is denied and that sends go on (invariant I34).
+"""
 
 from broker_trio.model.codes import RequestCode
 from broker_trio.sim import tls

@@ -1,4 +1,6 @@
-"""Changes accounts on both sides of partitions, and checks the tables and what they let in.
+"""Changes accounts on both sides of simulated network partitions, and checks that servers agree.
+
+Each broker and nameserver has its own *table* of accounts, and accepts changes to it.
 
 I35   all tables are equal 10 s after the last fault, with every new account and no deleted one
 I36   no account reads a message of a topic that it has no right to

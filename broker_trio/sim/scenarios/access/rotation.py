@@ -1,8 +1,12 @@
-"""Rotates a secret of a busy pair: all accept the new one, all use it, all drop the old one.
+"""Simulates the rotation of a secret on a busy pair, and checks that no request is denied.
+
+A rotation has three steps: all servers accept the new secret, all use it, all drop the old one.
+The seed chooses what is rotated: the cluster secret, with which servers authenticate to each other
+(in the file `inner`), the key that a pair's replicas share, the CA, or an account's secret.
 
 Each step is interrupted after some hosts, for long enough that those read their files. Then a
-server restarts and the replicas' connections break, because only new connections prove keys and
-certificates. The seed chooses the cluster secret, the pair's key, the CA or an account's secret.
+server restarts and the replicas' connections break, because keys and certificates are checked only
+on new connections.
 """
 
 from collections.abc import Callable

@@ -1,4 +1,8 @@
-"""Runs a busy pair with accounts, and checks that no authorised request is refused (I34)."""
+"""Runs a busy pair with accounts, and checks that no authorised request is refused (I34).
+
+The simulated scenarios of this package share `AccessRun`. *Root* is an operator on a server's own
+host, who signs requests with the cluster secret instead of an account.
+"""
 
 from typing import Final, final
 
@@ -21,7 +25,7 @@ SPREAD_S: Final = 10.0
 
 @final
 class AccessRun:
-    """A synchronous pair and three nameservers, with both modes `enforcing` at first."""
+    """A synchronous pair and three nameservers, which enforce accounts and TLS at first."""
 
     def __init__(self, world: World, plant: Plant) -> None:
         self.load = PairRun(world, mode_of(world, "DC", shift=4), plant, None, light=True)

@@ -1,7 +1,9 @@
 """Gives a simulated cluster the files and settings of accounts and TLS, and its clients an account.
 
-secured = SecuredCluster(cluster)       before the start: both modes are `enforcing`
-secured.files["b0"]["inner"] = …        a server reads its files again by itself
+    secured = SecuredCluster(cluster)       before the start; accounts and TLS are enforced
+    secured.files["b0"]["inner"] = …        a server reads its files again by itself
+
+The file `inner` holds the cluster secret, with which servers authenticate to each other.
 """
 
 import errno
@@ -120,7 +122,7 @@ class SecuredCluster:
         return with_tls(through(host), tls.SimTlsClient(self.client_ca, None))
 
     async def call(self, name: str, command: Command, sign: Sign | None) -> Command:
-        """Ask a server over a new connection. Raises `Unreachable` in a group."""
+        """Ask a server over a new connection. Raises `Unreachable` in an exception group."""
         host = self.cluster.world.network.host(OPERATOR)
         async with RemotingClient(self.connect(host), sign=sign) as client:
             response = await client.call(self.address(name), command)

@@ -1,4 +1,8 @@
-"""Runs consumer groups from the first message, and checks that what they get is unchanged."""
+"""Runs consumer groups from the first message, and checks that what they get is unchanged.
+
+The simulated scenarios that damage brokers' files use this to prove that no consumer ever receives
+a corrupt message. `WrittenLog` holds the originals.
+"""
 
 from collections import defaultdict
 from typing import final

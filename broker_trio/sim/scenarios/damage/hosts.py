@@ -1,9 +1,11 @@
 """Stops, starts and damages the hosts of one broker, and judges how their processes end.
 
-A broker that was killed starts again, as under systemd. An exception fails the run, except for:
+The simulated damage scenarios control their single broker or pair through `DamagedHosts`. A broker
+that was killed starts again, as under systemd. An exception fails the run, except for:
 
 * one `StoreFailed` for each bad sector, if a write has met it: a failed write stops a broker;
-* `StoreCorrupt` on a host in `may_refuse`, which then starts with `accept_damage`.
+* `StoreCorrupt` on a host in `may_refuse`, which then starts with `accept_damage`: the setting by
+  which an operator accepts the loss of what cannot be repaired.
 """
 
 from collections import Counter

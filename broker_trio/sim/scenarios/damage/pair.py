@@ -3,6 +3,9 @@
 each round:  stop none, one or both ─▶ damage ─▶ start ─▶ sends, reads and an outage
              ─▶ the files are right again ─▶ perhaps a new disk
 the end:     both lose power ─▶ a new group reads all ─▶ switchover ─▶ another one does
+
+This is the simulated scenario `damage_pair`. Each replica must repair a damaged file by itself,
+from the other replica or from its own commit log. The *rig* is the running pair with its clients.
 """
 
 from typing import Final, final
@@ -26,7 +29,7 @@ from broker_trio.sim.world import World
 
 ROUNDS: Final = 2
 DAMAGES_MAX: Final = 3  # in a round
-REPAIR_OPERATIONS: Final = 6  # of the disk; a repair is interrupted at one of its first
+REPAIR_OPERATIONS: Final = 6  # a repair is interrupted within this number of disk operations
 QUEUE_FILE_UNITS: Final = (32, 512)
 
 

@@ -1,4 +1,4 @@
-"""Offers the steps from which scenarios and tests of damage are written.
+"""Provides a simulated broker or pair with clients, for scenarios and tests that damage its files.
 
     async with open_rig(world) as rig:          a healthy pair with automatic failover
         await rig.send(700)                     the messages 0 to 699
@@ -192,6 +192,7 @@ class DamageRig:
         return self.groups.check_received(group)
 
     async def ask_for_balance(self, group: str) -> Balance:
+        """Return the group's count of messages by state, such as done, waiting or skipped."""
         lag = await self._insist(partial(self.client.admin.offsets.lag, group))
         return lag.balances.get(TOPIC, Balance(topic=TOPIC, has_started=False))
 

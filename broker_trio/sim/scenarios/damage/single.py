@@ -1,5 +1,8 @@
 """Damages the only copy of some records: just those are lost, and they are counted.
 
+This is the simulated scenario `damage_single`. A group must get every other message, and its
+*balance*, the brokers' count of its messages by state, must show the lost ones as skipped.
+
 Even seeds have a single broker. Odd seeds damage the same bytes on both replicas of a pair.
 Consume queues and the index are damaged too, since the log is enough to rebuild them.
 """

@@ -1,4 +1,8 @@
-"""Remembers the messages of a run, and the bytes of their records before any damage."""
+"""Remembers the messages of a run, and the bytes of their records before any damage.
+
+The simulated scenarios that damage brokers' files use this as the reference: to aim a damage at a
+record of the commit log, to know which messages it hit, and to check the repairs.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,1 +1,4 @@
-"""Runs pairs under `takeover = "auto"`, by the rules of docs/internals/failover-rules.md."""
+"""Simulates pairs with automatic failover (`takeover = "auto"`) under faults.
+
+The scenarios check the rules T1 to T13 of docs/internals/failover-rules.md.
+"""

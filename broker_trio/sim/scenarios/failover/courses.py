@@ -1,8 +1,15 @@
 """Plays sequences of faults at chosen moments, each of which needs one of the failover rules.
 
-Each sequence is called a *course*. Those in which a replica must be the master after a power loss
-run with SYNC_FLUSH only, because with ASYNC_FLUSH that replica no longer counts as in sync
-(failover rule 9).
+Each sequence, or *course*, runs on a simulated pair with automatic failover, and the seed picks one
+from `PLAYS`. T1, T2, … are the rules' numbers in docs/internals/failover-rules.md.
+
+A nameserver *hears* a master while that keeps renewing its lease, its time-limited permission to
+write. A slave takes over only if most nameservers do not. A master that has lost its slave
+*degrades*: it acknowledges alone. Either change begins with a *proposal*, a new epoch record that
+names the master and the in-sync replicas, and that is in force only once others have accepted it.
+
+Courses in which a replica must be the master after a power loss run with SYNC_FLUSH only (mode
+"D"), because with ASYNC_FLUSH that replica stops counting as in sync (failover rule 9).
 """
 
 from typing import Final
@@ -79,7 +86,10 @@ async def heard_by_a_minority(run: Unattended) -> None:
 
 
 async def missed_by_a_minority(run: Unattended) -> None:
-    """The slave and one nameserver miss an idle master, whose record would let the slave in."""
+    """An idle master that only the slave and one nameserver cannot reach is not replaced.
+
+    Being idle, it does not degrade, so its slave would still qualify as the master.
+    """
     await run.idle()
     run.cut(MASTER, SLAVE, run.rng.choice(NAMESERVERS))
     await run.stays(MASTER)

@@ -1,7 +1,10 @@
 """Causes one fault in a synchronous pair, and checks who serves then, how soon, and why.
 
 The faults are those of "What happens when a broker fails" in docs/operating/failover.md. Each
-lasts until sends are acknowledged again, and changes the master once at most.
+lasts until sends are acknowledged again, and changes the master once at most. The pair is simulated
+and has automatic failover; the seed picks one script from `PLAYS`. `MASTER` and `SLAVE` are the
+hosts by their first roles. `check_causes` lists the reason for each action that a replica must have
+taken by itself: "master_dead", "slave_gone" is a failover and then a switch to one copy.
 """
 
 from collections.abc import Iterator

@@ -4,7 +4,8 @@
 
 A *play* is one script of faults with its settings, and the seed selects the play. `MASTER` and
 `SLAVE` name the hosts by their initial roles. An operator steps in only at the end, and only if the
-pair cannot recover by itself.
+pair cannot recover by itself. The simulated scenarios of automatic failover all call `perform`,
+which passes an `Unattended` to the script.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -36,14 +37,17 @@ from broker_trio.wire.frames.command import Command, Serialize
 
 MASTER, SLAVE = BROKERS
 NAMESERVERS: Final = ("ns0", "ns1", "ns2")
-WARM_S: Final = (3.0, 3.5)  # nameservers have no opinion in their first three seconds
+WARM_S: Final = (3.0, 3.5)  # nameservers judge no master in their first three seconds
 DECIDED_S: Final = 5.0  # an action that a fault causes has been taken by then
 HEALTHY_S: Final = BARRED_S + 30.0
 
 
 @final
 class Unattended:
-    """Holds a pair with our client as a producer, and a sender without routes at each replica."""
+    """A running pair with automatic failover, and the faults and checks that a script can use.
+
+    One producer uses the real client and its routes. Each replica also gets direct sends.
+    """
 
     def __init__(self, world: World, mode: Mode, plant: Plant) -> None:
         self.base = base = PairRun(world, mode, plant, None, light=True)
@@ -172,7 +176,10 @@ class Unattended:
                 await self.base.operator.send_action(name, "suspend", for_ms=int(seconds * 1_000))
 
     async def proposal(self, name: str) -> EpochRecord:
-        """Return a replica's next record at the moment when it is saved, and not yet sent."""
+        """Wait until a replica has saved a new epoch record but not sent it yet, and return it.
+
+        The record is its proposal for the pair's next master and in-sync replicas.
+        """
         saved = trio.Event()
         found = list[EpochRecord]()
 
@@ -256,7 +263,7 @@ class Unattended:
         self.claim(is_healthy, f"the pair is not healthy after {within_s:g} s", "I19")
 
     async def recover(self) -> None:
-        """Repair everything, and check that the pair needs no operator if a member may own it."""
+        """Repair everything, and check that the pair recovers by itself if a replica may lead."""
         self.watch.disturbed()
         self.pair.healed()
         await self.pair.start()
@@ -270,9 +277,9 @@ class Play(NamedTuple):
     """Holds a script, the modes in which it runs, and further keys of `[replication]`."""
 
     script: Callable[[Unattended], Awaitable[None]]
-    letters: str = "DC"
+    letters: str = "DC"  # C and D replicate synchronously, A and B do not; B and D use SYNC_FLUSH
     settings: Mapping[str, object] = {}
-    changes_max: int | None = None  # of the master, until the pair is healthy again
+    changes_max: int | None = None  # how often the master may change until the pair is healthy
 
 
 async def perform(world: World, plant: Plant, plays: Sequence[Play]) -> PassedRun:

@@ -1,4 +1,8 @@
-"""Fills the disks of an automatic pair with other files, while a group has read nothing.
+"""Fills the disks of a simulated pair, and checks that the replica with room becomes the master.
+
+A broker that is short of space deletes its oldest segments, even unread ones. So with automatic
+failover, a master whose disk fills with other files must switch over to its slave first. The seed
+picks one case from `PLAYS`. Most end with a new consumer group, which must still get every message.
 
 I19 and I22 are invariants of docs/internals/promises-proved.md. Letters such as "DCBA" name the
 durability modes in which a case runs (sim/cluster/pair.py). With `plant`, a test puts a bug into
@@ -246,7 +250,7 @@ async def slave_is_away(run: Unattended) -> None:
 
 
 async def beside_a_manual_replica(run: Unattended) -> None:
-    """The verdict advises a switchover, which works without a free inode."""
+    """Without automatic failover, `pair status` advises a switchover, which needs no inode."""
     await run.idle()
     await run.stop(SLAVE)
     run.pair.settings[SLAVE].clear()

@@ -1,6 +1,12 @@
 """Blocks ports of a master whose own connections work, and checks when it is replaced (T13).
 
-Sends are in flight in every play that does not stop them, since they make a master degrade.
+Behind a firewall, the master of a simulated pair still renews its lease over connections that it
+opens itself, so it looks alive. Rule T13 lets the slave take over all the same, if neither the
+slave nor most nameservers can connect to the master. The seed picks one *play*, or script of
+faults, from `PLAYS`.
+
+Most plays keep sending, because a waiting send makes a master *degrade*: it drops its slave and
+acknowledges alone. That would rule a failover out, so a blocked master must hold back.
 """
 
 from typing import Final
@@ -110,7 +116,7 @@ async def blocked_during_a_pause(run: Unattended) -> None:
 
 
 async def blocked_soon_after_a_failover(run: Unattended) -> None:
-    """T7 delays the next failover for longer than a master would wait by itself."""
+    """The cool-down after a failover (T7) outlasts a blocked master's usual wait to degrade."""
     await run.kill(MASTER)
     await run.serves(SLAVE)
     await run.up(MASTER)

@@ -1,4 +1,10 @@
-"""Runs automatic pairs with other settings, with slow disks, and with an operator's actions."""
+"""Simulates automatic failover with other settings, with slow disks, and beside an operator.
+
+Each function is one script of faults and checks, and the seed picks one from `PLAYS`. `MASTER` and
+`SLAVE` are the hosts by their first roles. A *manual* replica has automatic failover switched off,
+and a *fenced* one was forbidden by an operator to become the master. The letters in `PLAYS` are
+modes: A and B replicate asynchronously, C and D synchronously, and B and D use SYNC_FLUSH.
+"""
 
 from typing import Final
 
@@ -130,7 +136,7 @@ async def crawling_disk(run: Unattended) -> None:
 
 
 async def slave_stalls_again(run: Unattended) -> None:
-    """T7: after each relapse the slave must keep up twice as long."""
+    """After each stall the slave must keep up twice as long before it counts as in sync (T7)."""
     for relapses in range(3):
         with no_send_fails(run):
             run.hang(SLAVE)

@@ -1,4 +1,9 @@
-"""Draws two to six faults that overlap, repairs some, and leaves the rest to the pair."""
+"""Draws two to six faults that overlap, repairs some, and leaves the rest to the pair.
+
+Such a random sequence is a *walk*. It runs on a simulated pair with automatic failover, and strikes
+processes, disks, links and nameservers. `FailoverWatch` checks meanwhile that no healthy master is
+replaced, and that sends succeed while a *member*, an in-sync replica, is able to be the master.
+"""
 
 from collections.abc import Awaitable, Callable
 from typing import Final

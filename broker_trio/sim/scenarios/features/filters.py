@@ -1,4 +1,8 @@
-"""Runs groups with SQL92 filters, and checks that each gets exactly its messages (I31)."""
+"""Runs groups with SQL92 filters, and checks that each gets exactly its messages (I31).
+
+Two simulated scenarios share the workload `_filtering`. `alone` runs it at a single broker and
+`in_pair` at a pair with automatic failover, and both supply the faults.
+"""
 
 from contextlib import suppress
 from typing import Final

@@ -1,6 +1,9 @@
-"""Fills the disks while work of every kind is pending, and checks that all of it comes (I37).
+"""Fills simulated disks while messages are pending, and checks that all are delivered (I37).
 
-    old segments ─▶ pending work ─▶ filling until sends are refused ─▶ its time ─▶ space again
+*Pending work* is acknowledged messages that are delivered later: here delayed messages, retries,
+timers and open transactions. A full broker must keep their segments, and refuse sends instead.
+
+    old segments ─▶ pending work ─▶ filling until sends are refused ─▶ work is due ─▶ space again
                                       └─ a topic is deleted; the master ends or hands over
 
 Retention deletes unread messages for space here, so the checkers of other runs do not apply.
@@ -148,7 +151,10 @@ class PendingBook:
         self.owed = {body: kind for body, kind in self.owed.items() if body not in self.cancelled}
 
     async def commit(self) -> None:
-        """Commit each transaction by its original offset. `missing` shows a wrong refusal."""
+        """Commit each transaction by its original offset.
+
+        A refusal is only counted. If it was wrong, `missing` later reports the message.
+        """
         for half in self.halves:
             decision: Ext = {
                 "producerGroup": GROUP,

@@ -1,7 +1,11 @@
-"""Pops with a shared and an ordered group under faults (I39 to I41).
+"""Simulates pop consumers under faults, and checks that no message is lost or repeated wrongly.
+
+A pop *leases* a message to one consumer, and the message comes again unless it is acknowledged in
+time. One group shares messages freely, and one consumes each queue in order. A `PopBook` for each
+group checks every response (invariants I39 to I41).
 
 Consumers acknowledge, refuse or drop messages at random, and some messages always fail. Large
-messages fill segments meanwhile, so that snapshots are written.
+messages fill segments meanwhile, so that brokers write snapshots of their leases.
 """
 
 from contextlib import suppress

@@ -1,4 +1,8 @@
-"""Runs requests, and checks that each gets its own reply or an error (I32)."""
+"""Simulates request-reply messaging under faults: each request gets its reply or an error (I32).
+
+Two scenarios share the workload `_requesting`. `alone` runs it at a single broker and `in_pair` at
+a pair with automatic failover, and both supply the faults.
+"""
 
 from typing import Final
 

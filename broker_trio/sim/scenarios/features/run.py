@@ -1,7 +1,9 @@
 """Runs a workload of real clients under faults, beside the plain sends that every run checks.
 
-A workload starts its clients, awaits `faults()`, which returns when all is repaired, and judges
-what its clients saw. Brokers flush and replicate synchronously, so no loss is allowed.
+A *workload* exercises one feature, such as timers or transactions, in a simulated cluster. It
+starts its clients, awaits `faults()`, which returns when all is repaired, and judges what its
+clients saw. A scenario passes it to `alone`, for a single broker, or to `in_pair`, for a pair with
+automatic failover. Brokers flush and replicate synchronously, so no loss is allowed.
 """
 
 import errno
@@ -61,7 +63,7 @@ async def repeat_during(faults: Faults, step: Callable[[int], Awaitable[object]]
 
 
 async def alone(world: World, plant: Plant, workload: Workload) -> PassedRun:
-    """Run the workload at one broker, under three faults. Seeds take the first one in turns."""
+    """Run the workload at one broker, under three faults. Each seed begins with the next kind."""
     rng = world.rng("faults")
     kinds = ENDS + HINDRANCES
     cluster = SimCluster(world, store=SYNC, tolerates=(StoreFailed,), plant=plant)

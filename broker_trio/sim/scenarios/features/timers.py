@@ -1,7 +1,10 @@
 """Sends and recalls timers under faults, and checks that each comes, and not early (I29).
 
-Large messages fill segments meanwhile, so that the timers for tomorrow are moved. Half of the seeds
-set the clocks back. At the end they step forward, to just before tomorrow's timers and past them.
+A *timer* is a message that is delivered at a chosen time, and a *recall* cancels it. Most timers of
+these simulated runs are due within seconds, and some tomorrow. Large messages fill segments
+meanwhile, so that the broker moves tomorrow's timers to the end of its commit log. Half of the
+seeds set the clocks back. At the end the clocks step forward, to just before tomorrow's timers and
+past them.
 """
 
 from collections import defaultdict

@@ -1,4 +1,9 @@
-"""Runs clients that write traces, and checks the traces against what the clients did (I33)."""
+"""Runs clients that write traces, and checks the traces against what the clients did (I33).
+
+A message's *trace* lists its *steps*, such as sent, received and handled, which clients report to a
+system topic. Under simulated faults a trace may lack only as many steps as the clients reported as
+dropped, and may show none that did not happen.
+"""
 
 from collections import Counter
 from contextlib import suppress

@@ -1,7 +1,11 @@
 """Runs transactions under faults, with a producer that repeats and contradicts itself (I28).
 
-The producer sends to a random replica, so that forwarding is tested too. It waits for the response
-to each commit or rollback, so that the checker knows which were acknowledged.
+A transaction must be delivered at most once, only after a commit, and never after an acknowledged
+rollback. A *check* is the broker's request for a decision that it has not received.
+
+The simulated producer sends to a random replica, which also tests that a slave forwards requests to
+its master. It waits for the response to each commit or rollback, so that the checker knows which
+were acknowledged.
 """
 
 from dataclasses import dataclass, field

@@ -1,4 +1,8 @@
-"""Sends actions to a pair as operators do, right and wrong ones.
+"""Sends failover commands to a simulated pair as operators do, right and wrong ones.
+
+An *action* is one such request to a replica: `promote` makes it the master, `degrade` lets a master
+acknowledge without its slave, `restore` undoes that, and `fence` forbids it to become the master
+until `rejoin`. `trouble` runs the pair under load, and checks for lost messages at the end.
 
 pair_switchover   planned switchovers again and again, some of them interrupted by a fault
 pair_mistakes     actions without reading `pair status`: the wrong broker is promoted, twice,

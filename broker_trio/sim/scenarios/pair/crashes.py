@@ -3,6 +3,8 @@
 pair_kill     kill −9 of master or slave at a disk operation, or of both; the slave is promoted
               or the master comes back
 pair_power    the same by power losses, also of both machines at once, also during recovery
+
+`trouble` runs the simulated pair under load, and checks for lost messages at the end.
 """
 
 import trio

@@ -3,7 +3,10 @@
 pair_eio          a write, fsync or rename fails: that broker exits by StoreFailed
 pair_full         the disk of master or slave is full, and has space again
 pair_other_disk   a broker restarts with an empty disk, or with an old copy of its own disk
-                  without pair.cbor: it is a learner until it has copied everything
+                  without pair.cbor, the file with its identity and role: it must not count as in
+                  sync until it has copied everything
+
+`trouble` runs the simulated pair under load, and checks for lost messages at the end.
 """
 
 import errno

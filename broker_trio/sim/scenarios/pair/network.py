@@ -4,6 +4,10 @@ pair_cut           cuts between master and slave, from nameservers, or both; one
 pair_slow          stalls, delays, resets and slow disks: late acks, late confirmations
 pair_clock         wall clocks step and drift on every machine, while leases run
 pair_nameservers   nameservers die, lose their disks one at a time, or are cut off
+
+A master may write only while it has a *lease*, which its slave or most nameservers renew, so each
+of these faults could produce two masters. `trouble` runs the simulated pair under load, and checks
+for that and for lost messages.
 """
 
 from typing import Final

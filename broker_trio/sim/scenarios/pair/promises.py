@@ -1,4 +1,9 @@
-"""Checks the table of docs/operating/promises.md, one cell in each run.
+"""Checks the table of guarantees in docs/operating/promises.md, one cell in each simulated run.
+
+A *cell* says what a pair in one mode (the row) does under one fault (the column). Modes A and B
+replicate asynchronously, C and D synchronously; B and D also fsync before they acknowledge. A
+*degraded* pair acknowledges without its slave. A master writes only while it has a *lease*, which
+its slave or most nameservers renew.
 
     seed % 48 = 8 × row + column      rows D, C, B, A, D degraded, C degraded; columns as there
 
@@ -58,7 +63,7 @@ class Cell:
         self.network = run.world.network
         self.operator = run.operator
         self.degraded = degraded
-        self.two = run.mode.copies == 2 and not degraded
+        self.two = run.mode.copies == 2 and not degraded  # whether SEND_OK needs two copies
         self.master = run.master()
         self.slave = self.pair.other(self.master)
 
@@ -181,7 +186,7 @@ class Cell:
         await self.acknowledged()
 
     async def only_by_an_accepted_loss(self) -> None:
-        """Check that the slave of a degraded master cannot be promoted without an accepted loss."""
+        """Check that the slave of a degraded master can be promoted only with `--accept-loss`."""
         await self.run.up(self.slave)
         await self.operator.send_action(self.slave, "promote")
         await self.never_writes(self.slave, WAIT_S + SLACK_S)

@@ -3,6 +3,12 @@
 Without its rule each course would lose messages or make two masters. Each has about a dozen steps,
 which random faults would hardly ever cause in that order. The seed draws the times and the brokers.
 
+The pair is simulated. Modes A and B replicate asynchronously, C and D synchronously. An *epoch
+record* names the master and the in-sync replicas; both brokers and the nameservers store it. A
+master writes only while it has a *lease*, which its slave or most nameservers renew, and it is
+*degraded* while it acknowledges without its slave. A *store id* identifies the contents of one
+disk. A record's `prev` and `floor` show whether its master holds every acknowledged message.
+
     script      mode   course                                                    needs
     isolated    A, B   the master reaches one nameserver or none, but all its    rule 4: a majority
                        clients; the slave is promoted at once
@@ -21,7 +27,7 @@ which random faults would hardly ever cause in that order. The seed draws the ti
     fenced      all    master and two nameservers are off; the slave writes      rule 12: --fenced
                        without a lease, until they are back
 
-Seeds take the scripts in turns: `SCRIPTS[seed % 10]`.
+The seed picks the script: `SCRIPTS[seed % 10]`.
 """
 
 from collections.abc import Awaitable, Callable, Iterator

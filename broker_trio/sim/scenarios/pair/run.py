@@ -5,7 +5,8 @@
     return run.verdict                       after all checkers
 
 Producers and consumers go on whatever happens. Every few seconds a careful operator follows the
-advice of `pair status`. Scenarios make mistakes themselves, if they want any.
+advice of `pair status`, the command that judges a pair and names the next step. A scenario that
+wants an operator's mistakes sends those commands itself.
 """
 
 from collections.abc import AsyncIterator
@@ -148,7 +149,9 @@ async def trouble(
 ) -> AsyncIterator[PairRun]:
     """Run a busy pair inside the block, and judge it at the end. Raises `Violation`.
 
-    `letters`: the modes, which seeds take in turns, `shift` seeds each.
+    `letters`: the modes from which the seed picks; the pick changes every `shift` seeds. A and B
+    replicate asynchronously, C and D synchronously, and B and D use SYNC_FLUSH.
+    `plant`: called with each broker, so that a test can put a bug into it.
     `light`: only two producers, for scenarios that are about refused sends.
     """
     run = PairRun(world, mode_of(world, letters, shift), plant, store, light=light)

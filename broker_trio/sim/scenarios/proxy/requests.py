@@ -1,4 +1,4 @@
-"""Builds the requests of gRPC clients."""
+"""Builds the protobuf requests that simulated gRPC clients send to a proxy."""
 
 from typing import Any
 

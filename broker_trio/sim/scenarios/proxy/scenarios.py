@@ -1,4 +1,8 @@
-"""The scenarios of proxies. The workload is imported late, since it needs the extra `proxy`."""
+"""Defines the two simulated scenarios in which gRPC clients use proxies under faults.
+
+`alone` runs the clients of workload.py at a single broker, and `in_pair` at a pair with automatic
+failover. That module is imported late, since it needs the optional packages of the extra `proxy`.
+"""
 
 from broker_trio.broker.config import TransactionsSection
 from broker_trio.sim.checkers.verdict import PassedRun

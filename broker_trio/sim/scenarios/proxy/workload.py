@@ -3,8 +3,12 @@
     plain and transactional messages ─▶ topic mixed ─▶ group simple, group push
     two message groups               ─▶ topic fifo  ─▶ group ordered
 
-Consumers also fail, drop messages and abandon receives. No client repeats a message id. Beside I42,
-the checker of pop judges each group (I40, I41).
+The simulated proxy scenarios call `run_workload`. Consumers also fail, drop messages and abandon
+receives. No client repeats a message id.
+
+One call may store its message once at most. Every group must consume each acknowledged or committed
+message (those are *owed*), and none that was rolled back (invariant I42). A proxy receives by pop,
+so a `PopBook` also checks each group's redeliveries and order (I40, I41).
 """
 
 from contextlib import suppress

@@ -1,4 +1,10 @@
-"""Adds a broker to a mixed run, and drains and removes one."""
+"""Adds a broker to a mixed run, and drains and removes one.
+
+A *mixed run* simulates a random sequence of client work, faults and operator's commands. Its
+*model* tracks which messages each group must still get; to *forgive* one takes it off that list.
+A broker is *drained* when producers no longer get routes to it and its *holdings*, all that would
+be lost with it, are empty.
+"""
 
 from functools import partial
 from typing import Final, final

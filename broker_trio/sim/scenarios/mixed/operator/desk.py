@@ -1,4 +1,9 @@
-"""Gives the operator's commands a client, and repeats those that fail."""
+"""Gives the simulated operator's commands a client, and repeats those that fail.
+
+The mixed scenario runs a random sequence of client work, faults and operator's commands. Each class
+of commands in this package gets the same `OperatorDesk`. A *repair* is the end of an injected
+fault, and `model` tracks which messages each consumer group must still get.
+"""
 
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass

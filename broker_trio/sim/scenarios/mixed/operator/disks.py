@@ -1,4 +1,10 @@
-"""Replaces, fills, backs up and restores the disks of a mixed run, and lets segments expire."""
+"""Replaces, fills, backs up and restores the disks of a mixed run, and lets segments expire.
+
+A *mixed run* simulates a random sequence of client work, faults and operator's commands. Its
+*model* tracks which messages each group must still get, so each step here tells the model which
+messages it has deleted or may have lost. The cluster is *calm* while no fault is active, and
+`disturbing()` counts a step as a fault.
+"""
 
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple, final

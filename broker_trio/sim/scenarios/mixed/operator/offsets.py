@@ -1,4 +1,13 @@
-"""Moves and deletes the offsets of groups, and sends back or dismisses their dead letters."""
+"""Moves and deletes the offsets of groups, and sends back or dismisses their dead letters.
+
+These are operator's commands of the mixed scenario, which simulates random client work and faults.
+Each command also updates the scenario's *model* of what a consumer group must get:
+
+    owe, debts   the group must get these messages, as after a reset to the first offset
+    forgive      the group need not get them
+    expose       the group may get them again
+    confirm      the command has succeeded; `on_loss` runs if a permitted data loss may undo it
+"""
 
 from contextlib import suppress
 from functools import partial

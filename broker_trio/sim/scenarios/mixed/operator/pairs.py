@@ -1,4 +1,10 @@
-"""Switches pairs over, and attends to those whose mode needs an operator."""
+"""Switches pairs over, and runs the failover commands for pairs that cannot recover by themselves.
+
+This is the operator of the mixed scenario, which simulates random client work and faults. Like the
+command line, it first makes a *plan*, a command's safety checks and steps, and then carries it out.
+Where a change of master may lose messages, it tells the scenario's *model*, which tracks the
+messages that each consumer group must still get.
+"""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -117,7 +123,7 @@ class PairOperator:
         while True:
             await trio.sleep(1.0)
             if not await until(needs_nothing, ATTEND_S, 1.0):
-                with suppress(ClientError):  # no nameserver responds; the next turn asks again
+                with suppress(ClientError):  # no nameserver responds; the loop asks again
                     await self._follow_instruction(broker)
 
     async def _follow_instruction(self, broker: str) -> None:

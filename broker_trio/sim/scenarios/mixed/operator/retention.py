@@ -1,4 +1,9 @@
-"""Changes the live settings of a mixed run's brokers, and frees their space on request."""
+"""Changes the live settings of a mixed run's brokers, and frees their space on request.
+
+A *mixed run* simulates a random sequence of client work, faults and operator's commands. *Live*
+settings change without a restart, and a confirmed change must survive faults. Freeing space is the
+command `cluster free`, which must delete no message that a group has yet to read.
+"""
 
 from functools import partial
 from typing import Final, final

@@ -1,4 +1,10 @@
-"""Creates, changes and deletes the topics and groups of a mixed run."""
+"""Creates, changes and deletes the topics and groups of a mixed run.
+
+A *mixed run* simulates a random sequence of client work, faults and operator's commands. Its
+*model* tracks which messages each group must still get, and each command here updates it.
+`model.confirm` records a successful change, with a callback in case a permitted data loss undoes
+it. A *lite topic* is a lightweight topic inside a parent topic, and can expire when it is idle.
+"""
 
 from collections.abc import Awaitable, Callable
 from functools import partial
