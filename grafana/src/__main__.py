@@ -1,4 +1,10 @@
-"""Writes every generated file, and deletes what is left over; `--check` only names them."""
+"""Generates the Grafana dashboards, the Prometheus rules and their tests, and the runbooks.
+
+Run `python -m grafana.src` after a change in this package, and commit the output. It also writes
+the manual's pages on metrics and alerts, and deletes generated files that have no source any more.
+With `--check` it changes nothing, lists the files that are out of date, and exits with 1 if there
+are any.
+"""
 
 import sys
 from collections.abc import Iterator

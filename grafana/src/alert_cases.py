@@ -1,4 +1,8 @@
-"""Writes the promtool cases of alerts: one that fires for each cause, and one that stays silent."""
+"""Writes the promtool tests of alerts: one that fires for each cause, and one that stays silent.
+
+A *cause* is one side of the outermost `or` in an alert's expression. The input series come from the
+alert's `fires` and `silent`. `python -m grafana.src` saves the cases in grafana/rules_test/.
+"""
 
 from collections.abc import Iterator
 from typing import Any
@@ -11,7 +15,7 @@ from grafana.src.promtool import ExpectedSamples, case
 
 
 def cases(alert: AlertRule) -> Iterator[str]:
-    """All cases of an alert; one of several causes shows in each which of them holds."""
+    """Yield an alert's cases as YAML. A case for one of several causes checks that it holds."""
     found = causes(alert.expr)
     times = alert.checked_at
     *fires_at, silent_at = [times] * (len(found) + 1) if isinstance(times, str) else times
@@ -24,7 +28,7 @@ def cases(alert: AlertRule) -> Iterator[str]:
 
 
 def firing(alert: AlertRule, at: str, values: dict[str, float]) -> ExpectedSamples:
-    """How often the alert fires then, by severity."""
+    """Return the expectation of how many instances of the alert fire at that time, by severity."""
     where = f'alertname="{alert.name}",alertstate="firing"'
     return ExpectedSamples(f"count by (severity) (ALERTS{{{where}}})", at, values)
 
@@ -36,7 +40,7 @@ def causes(expr: str) -> list[str]:
 
 
 def _is_or(node: Any) -> bool:
-    """The `or` of `last_minute` is not meant: both of its sides measure the same cause."""
+    """Whether a node is an `or` of two causes. `rate(…) or irate(…)` is only one cause."""
     is_or = isinstance(node, promql.BinaryExpr) and str(node.op) == "or"
     return is_or and not str(node.rhs).startswith("irate(")
 

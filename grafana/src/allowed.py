@@ -1,6 +1,7 @@
-"""Lists problems that our lint finds and that may stay, each as lint words it, with the reason.
+"""Lists the accepted exceptions to lint.py, which checks the queries of dashboards and alerts.
 
-A test says when one of them is gone, so that the list does not outlive its reasons.
+Each key is lint's exact message, and its value says why the query is right all the same. Most are
+counters that a query reads without `rate` or `increase`. A test fails when an entry is not needed.
 """
 
 from typing import Final

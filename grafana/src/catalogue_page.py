@@ -1,4 +1,7 @@
-"""Writes docs/operating/metrics.md: every family of the catalogue of metrics, once."""
+"""Writes docs/operating/metrics.md, the reference of all metrics, for `python -m grafana.src`.
+
+Its tables come from the *catalogue*, in which the servers declare each metric family.
+"""
 
 from broker_trio.metrics import catalogue
 from broker_trio.metrics.families import Family, FamilyStatus, MetricKind

@@ -3,7 +3,9 @@
     apache/rocketmq-exporter, RMQMetricsCollector: 89 names ─┬─▶ EXPORTED   what our metrics can say
                                                              └─▶ OMITTED    what they cannot
 
-A test has the 89 names as a list of its own. They have no colon on purpose: they imitate raw metrics.
+`EXPORTED` becomes the Prometheus recording rules in grafana/rules/compat_exporter.yml. Their names
+lack the usual colon on purpose, because they imitate raw metrics. A test has its own list of all
+89.
 """
 
 from typing import Final
@@ -25,7 +27,7 @@ PMDT: Final = (
     ("500to1s", 0.5, 1.0), ("1to2s", 1.0, 2.0), ("2to3s", 2.0, 3.0), ("3to4s", 3.0, 4.0),
     ("4to5s", 4.0, 5.0), ("5to10s", 5.0, 10.0), ("10stomore", 10.0, 0.0),
 )  # fmt: skip
-"""Its classes of put times: name, above how many seconds, up to how many; 0.0 is no bound."""
+"""The exporter's buckets of send latency: name, lower and upper bound in seconds (0.0: none)."""
 
 
 def _rename_labels(expr: str) -> str:

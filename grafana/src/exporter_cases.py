@@ -1,7 +1,8 @@
 """Writes the promtool case of rocketmq-exporter's names, and the page that lists them.
 
-The names are written out here as they are in its source, and not taken from exporter.py: so a name
-that is wrong there fails here.
+exporter.py defines recording rules that provide the metric names of Apache's rocketmq-exporter. The
+case feeds them `SERIES` and expects the values in `SAYS`. The names there are copied from Apache's
+source instead of being imported, so that a misspelled name in exporter.py fails the test.
 """
 
 import re

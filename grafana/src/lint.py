@@ -1,10 +1,14 @@
-"""Checks the queries of dashboards and rules: a query that asks what nobody exposes shows nothing.
+"""Finds mistakes in the PromQL of dashboards and rules, which would silently show nothing.
 
-Each metric that an expression names must be exposed (catalogue, recording rules, or the short list
-of others' metrics below), and each label in a matcher or a grouping must belong to a metric of that
-expression. A counter is read by its growth, never as it stands. On a dashboard each selector has the
-cluster's matcher, and each rate Grafana's own window. Dashboards are read as their committed JSON,
-which is what Grafana gets. allowed.py lists what may break a rule, with its reason.
+The unit tests of grafana/ run these checks:
+
+* Each metric must exist: in the servers' catalogue, as a recording rule, or in `OTHERS`.
+* Each label in a matcher or a grouping must belong to a metric of that expression.
+* A counter must be read by its growth, as with `rate`, and not by its raw value.
+* On a dashboard, each selector must match the cluster, and each rate use `$__rate_interval`.
+
+Dashboards are read as their committed JSON, which is what Grafana gets. allowed.py lists the
+accepted exceptions, with their reasons.
 """
 
 import re
@@ -186,7 +190,7 @@ def expression_problems(expr: str) -> list[str]:
 
 
 def query_problems(expr: str) -> list[str]:
-    """The same of a dashboard's query, which shows one cluster at Grafana's own resolution."""
+    """Check a dashboard's query as an expression, and for its cluster matcher and rate window."""
     problems = expression_problems(expr)
     if problems and problems[0].startswith("does not parse"):
         return problems
@@ -205,7 +209,7 @@ def query_problems(expr: str) -> list[str]:
 
 
 def not_allowed(where: str, problems: Iterable[str]) -> list[str]:
-    """The problems with their place in front, but for those that allowed.py has a reason for."""
+    """Prefix each problem with `where`, and drop those that allowed.py accepts."""
     named = (f"{where}: {problem}" for problem in problems)
     return [one for one in named if one not in ALLOWED]
 
@@ -242,7 +246,7 @@ def panel_problems(panel: dict[str, Any]) -> Iterator[str]:
 
 
 def variable_problems(variable: dict[str, Any], names: list[str]) -> Iterator[str]:
-    """A variable asks an exposed metric for a label that it has, and only earlier variables."""
+    """Check that a variable queries an existing metric and label, and uses no later variable."""
     if variable["type"] != "query":
         return
     found = re.fullmatch(r"label_values\((.*), (\w+)\)", variable["query"]["query"])

@@ -1,9 +1,10 @@
-"""Writes promtool cases of panels: what their queries answer while something is broken.
+"""Writes promtool tests of dashboard panels: what their queries return while something is broken.
 
     PanelCase ──▶ rules_test/panels.yml      two pairs, `a` and `b`, of which something is broken
 
-A panel that stays green while a host is gone is worse than none: each figure whose denominator
-could vanish with a process has its cases here.
+A dead process exposes no series, so a ratio such as "writable brokers / all brokers" could lose it
+from both sides and stay green. Each such panel has cases here, as have those that must not count
+both replicas of a pair. `python -m grafana.src` writes the file.
 """
 
 import re
@@ -39,7 +40,7 @@ def labels(name: str, number: int) -> str:
 
 
 def broker(name: str, number: int, role: str, *, gone: bool = False) -> Series:
-    """What every broker shows; of one that is gone Prometheus knows that it does not respond."""
+    """Return the basic series of a broker. If it is `gone`, they go stale and `up` turns 0."""
     its, values = labels(name, number), ENDS if gone else LIVES
     return (
         (f"up{{{its}}}", GONE if gone else LIVES),
@@ -62,12 +63,12 @@ def pair(name: str, *, gone: tuple[int, ...] = (), lease: bool = True) -> Series
 
 
 def overview(panel: str, says: str, series: Series, value: float) -> PanelCase:
-    """A figure of the overview."""
+    """Return a case for a single value on the overview dashboard."""
     return PanelCase(says, "bt-overview", panel, series, (("{}", value),))
 
 
 def groups(metric: str, a1: str, a2: str, b1: str) -> Series:
-    """Of group `g` on topic `t`: two replicas of broker `a`, whose master is the first, and `b`."""
+    """Return a metric of group `g` on topic `t` at `a`'s master and slave, and at `b`."""
     reported = ("a", 1, "master", a1), ("a", 2, "slave", a2), ("b", 1, "master", b1)
     return tuple(
         one
@@ -80,7 +81,7 @@ def groups(metric: str, a1: str, a2: str, b1: str) -> Series:
 
 
 def lag(panel: str, says: str, series: Series, value: float, **more: Any) -> PanelCase:
-    """Of the group `g`."""
+    """Return a case for the value of group `g` on the dashboard of topics and groups."""
     return PanelCase(
         says, "bt-lag", panel, series, (('{consumer_group="g",topic="t"}', value),), **more
     )

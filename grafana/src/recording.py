@@ -1,7 +1,8 @@
 """Lists the recording rules that panels and alerts share: lag of groups, route tables, disks.
 
-Both replicas of a pair know the offsets of their consumer groups. The master's count; where there is
-no master the highest do. So a slave that is cut off makes no group look as if it were behind.
+Both replicas of a pair report the lag of their consumer groups. The rules use the master's value,
+and the highest value only while there is no master. So a slave that is cut off, and has stale
+offsets, makes no group look as if it were behind.
 """
 
 from typing import Final, NamedTuple
@@ -23,7 +24,7 @@ BROKERS_GROUP = ("cluster", "node_id", "topic", "consumer_group")
 
 
 def once(selector: str, masters: str = 'brokertrio_broker_info{role="master"}') -> str:
-    """A gauge of topic and group that both replicas have, once for each broker name."""
+    """Return a query for a group's gauge, once for each pair: the master's, else the highest."""
     by = f"max by ({', '.join(BROKERS_GROUP)})"
     return f"{by} ({selector} and on (cluster, instance) {masters}) or {by} ({selector})"
 

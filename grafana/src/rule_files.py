@@ -1,4 +1,8 @@
-"""Writes the rules that Prometheus loads: alerts and recording rules."""
+"""Writes the rules that Prometheus loads, as YAML for `python -m grafana.src`.
+
+Each alert gets annotations that link to its runbook and panel. The annotation `next` is the first
+usable command of its runbook, with the alert's labels in place of example names such as `broker-a`.
+"""
 
 import re
 from collections.abc import Container
@@ -46,7 +50,7 @@ def runbook_url(name: str) -> str:
 
 
 def panel_url(alert: AlertRule) -> str:
-    """The same for the alert's panel, with the external label `grafana`."""
+    """A template for the link to the alert's panel, empty without the external label `grafana`."""
     path = f"/d/{alert.dashboard}?viewPanel={panel_id(alert.panel)}"
     cluster = "{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}"
     return "{{ with $externalLabels.grafana }}{{ . }}" + path + cluster + "{{ end }}"
@@ -65,7 +69,7 @@ HOST_PROGRAMS: Final = "amtool|df|grep|journalctl|promtool|systemctl|vmstat"
 
 
 def page_commands(alert: AlertRule) -> dict[str, str]:
-    """What to type first, by annotation, with the names that the alert has instead of examples.
+    """Return the annotations `next` and `playbook`: the first commands of the alert's runbook.
 
     A command that the reader would have to complete is left to the runbook. Raises `ValueError`
     if no command remains for `next`.

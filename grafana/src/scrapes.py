@@ -27,10 +27,10 @@ def last_minute(counter: str) -> str:
 
 
 def new_within(counter: str, window: str) -> str:
-    """The series of a counter that did not exist a window ago, which no `increase` sees.
+    """Return a query for counters that appeared above 0 within the window, which `increase` misses.
 
-    If Prometheus stored nothing then, all series look new. Those that have the value that they had
-    before that gap are not.
+    If Prometheus stored nothing a window ago, every series looks new. So the query leaves out those
+    whose value has not changed since before that gap.
     """
     unchanged = f"{counter} == last_over_time({counter}[1d] offset {window})"
     hidden_by_gap = f"{unchanged} unless on (cluster) up offset {window}"

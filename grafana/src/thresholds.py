@@ -1,6 +1,7 @@
 """Lists the thresholds that an inventory can change, and finds each in its alert's expression.
 
-The playbooks read rules/thresholds.json, which has those expressions with the word THRESHOLD.
+`python -m grafana.src` writes those expressions to grafana/rules/thresholds.json, with the word
+THRESHOLD in place of the number. The Ansible playbooks fill in the value from the user's inventory.
 """
 
 import json

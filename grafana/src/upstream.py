@@ -1,14 +1,15 @@
 """Lists where our values of RocketMQ's own metrics differ from those of Apache's broker, and why.
 
-tests/interop/test_exposed.py sends the same traffic through both makes and compares what they
-expose: each difference is one of these, and each of these is there. The page on metrics lists them.
+tests/interop/test_exposed.py sends the same traffic through both brokers and compares their
+metrics. It fails for a difference that is not listed here, and for an entry that does not occur.
+The manual's page on metrics shows each `why`.
 """
 
 from typing import Final, NamedTuple
 
 
 class Difference(NamedTuple):
-    """Series that only one make has: of families named like this, with at least these labels."""
+    """Series that only one of the two brokers has, by metric name and some of their labels."""
 
     families: str  # a pattern of the shell, or several with `|` between them
     made_by: str  # "ours" or "apache"

@@ -16,12 +16,12 @@ PAIR: Final = (
 )
 """The first step of many runbooks."""
 ASK_PAIR: Final = "Next: broker-trio pair status {{ $labels.node_id }}"
-"""The end of a page about a pair. Metrics cannot tell its states apart, so the verdict advises."""
+"""Ends the description of a paging alert on a pair. Only this command tells its states apart."""
 IF_RECOVER: Final = (
     "If it says `recover`, start the nameservers that it names. Only if their hosts are lost for "
     f"good, `{PLAY}recover_majority` shows what may be lost, and recovers on the survivor."
 )
-"""The step of those pages for a pair without a majority of the nameservers."""
+"""The step in those alerts' runbooks for a pair without a majority of the nameservers."""
 
 BROKER: Final = 'cluster="c",node_type="broker",node_id="a",instance="a1"'
 BROKER_2: Final = 'cluster="c",node_type="broker",node_id="a",instance="a2"'
@@ -68,7 +68,7 @@ class AlertRule:
     fires: list[RuleCase]
     """One for each cause: for each side of the `or` in `expr`, in their order."""
     silent: RuleCase
-    """A close call."""
+    """Series that come close to the condition, but must not fire the alert."""
 
     @property
     def all_steps(self) -> list[str]:

@@ -31,11 +31,11 @@ BACKUPS: Final = (
         affected="None yet. If both stores are lost, so is everything since the last backup.",
         steps=[
             "`journalctl -u broker-trio-backup@INSTANCE -n 20` on the host of each replica shows the error.",
-            "`broker-trio pair status broker-a` shows whose turn it is: the slave takes the backup, or the master while no slave is in sync.",
+            "`broker-trio pair status broker-a` names the slave, which takes the backup. The master does while no slave is in sync.",
             f"If the journal has no recent run, `{PLAY}site` starts the timer again.",
         ],
         remedy="Fix the cause, usually a full or missing volume. A failed backup is retried every five minutes.",
-        if_that_fails=f"Take a backup to the controller with `{PLAY}backup`. That does not resolve the alert.",
+        if_that_fails=f"Take a backup to your Ansible host with `{PLAY}backup`. That does not resolve the alert.",
         checked_at="70m",
         fires=[
             {
@@ -62,10 +62,10 @@ BACKUPS: Final = (
         affected="None yet. If the site is lost, so is everything since the newest backup.",
         steps=[
             "`broker-trio pair status broker-a` shows whether the pair runs, and on which hosts.",
-            "On both hosts, the journal of the unit `broker-trio-ship@INSTANCE` has the cause of each failed round.",
-            "If no round fails, compare the panels *Log not in the bucket* and *Uploads*.",
+            "On both hosts, the journal of the unit `broker-trio-ship@INSTANCE` says why each upload failed.",
+            "If none fails, compare the panels *Log not in the bucket* and *Uploads*.",
         ],
-        remedy=f"Fix the cause, such as the bucket's quota or the network. Correct a wrong key in the inventory, and run `{PLAY}site`, which also starts a stopped unit.",
+        remedy=f"Fix the cause, such as the bucket's quota or the network. Correct a wrong access key in the inventory, and run `{PLAY}site`, which also starts a stopped unit.",
         checked_at="8m",
         fires=[{f"{SHIPPED}{{{BACKUP}}}": "0x60"}],
         silent={f"{SHIPPED}{{{BACKUP}}}": "0x60", f"{SHIPPED}{{{OTHER_BACKUP}}}": "-80+15x60"},
@@ -83,9 +83,9 @@ BACKUPS: Final = (
         affected="None yet. The bucket grows without limit, or a recovery would lose the messages of that piece.",
         steps=[
             "`broker-trio pair status broker-a` names the slave. On its host, the journal of the unit `broker-trio-ship@INSTANCE` has the cause.",
-            f"`{PLAY}site` tries the bucket, and names a missing right in its summary.",
+            f"`{PLAY}site` tries the bucket, and names any missing permission.",
         ],
-        remedy="Give the access key that right. If a piece is lost, set a new `prefix`, to which the whole log is uploaded. The next upkeep resolves the alert.",
+        remedy="Give it to the access key. If a piece is lost, set a new `prefix`, to which the whole log is uploaded. The next hourly audit resolves the alert.",
         checked_at="100m",
         fires=[{f"{UPKEEP}{{{BACKUP}}}": "1x420", f"{UPKEEP}{{{OTHER_BACKUP}}}": "0x420"}],
         silent={f"{UPKEEP}{{{BACKUP}}}": "1x240 0x180"},
@@ -107,7 +107,7 @@ BACKUPS: Final = (
             "If space was short, set `broker_restore_drill_dir` to a larger disk.",
             f"If the backup is damaged, first take a good one with `{PLAY}backup -e pair=broker-a`. Later backups may share the damaged file, so give them a new directory, or a new prefix in the bucket.",
         ],
-        remedy=f"Fix the cause, and run `{PLAY}restore_drill -e pair=broker-a`. Its pass resolves the alert.",
+        remedy=f"Fix the cause, and run `{PLAY}restore_drill -e pair=broker-a`. Success resolves the alert.",
         checked_at="20m",
         fires=[{f"{FAILED}{{{HOST}}}": "20x90", f"{PASSED}{{{HOST}}}": "10x90"}],
         silent={

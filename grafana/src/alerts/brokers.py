@@ -1,4 +1,8 @@
-"""Alerts on a broker: its master, sends, store and process."""
+"""Defines the alerts on a broker's master, sends, store and process, with their runbooks.
+
+`fires` and `silent` are the series of each alert's promtool tests: "1x4 0x8" is five samples of 1
+and then nine of 0, 15 s apart. `node_id` is the broker name, which both replicas of a pair share.
+"""
 
 from grafana.src import limits
 from grafana.src.alerts.alert import ASK_PAIR, BROKER, BROKER_2, IF_RECOVER, PAIR, PLAY, AlertRule
@@ -37,7 +41,7 @@ MASTER_IS_FINE = (
     # decommission.yml, at which nameservers forget the drain, until it removes the targets.
     by_node(f"max_over_time(brokertrio_ns_write_wiped[{TWO_SCRAPES}])"),
 )
-"""Each of these rules BrokerMasterDown out."""
+"""Signs of a working or drained master. Any one of them keeps BrokerMasterDown silent."""
 BROKERS = (
     AlertRule(
         name="BrokerMasterDown",
@@ -49,12 +53,12 @@ BROKERS = (
         description=f"Sends to its topics fail or go to other brokers. {ASK_PAIR}",
         dashboard="bt-ha",
         panel="Writable replicas",
-        meaning="Prometheus sees no ready master of this broker, and neither its slave nor a nameserver is in contact with one. A pair with automatic failover replaces its master within seconds, so there the alert means that something prevents the failover. A pair with manual failover waits for you. The alert does not fire for a drained broker.",
-        affected="Every send fails to topics that exist only on this broker; other topics have less capacity. Consumers can still read from the slave.",
+        meaning="Prometheus sees no ready master of this broker, and neither its slave nor a nameserver is in contact with one. Automatic failover takes seconds, so if it is on, something prevents it. With manual failover, the pair waits for you. The alert ignores a broker that an operator has drained.",
+        affected="Topics that exist only on this broker take no sends; other topics have less capacity. Consumers can still read from the slave.",
         steps=[
             "`broker-trio pair status broker-a` shows which replicas respond and which command to run. Outside the cluster, add `-n HOST:PORT` of a nameserver to each command. If it cannot resolve a name, or says that the master is unreachable from here, repair DNS or the network, and do not promote.",
             "With automatic failover, the lines under *automatic failover: on* name what prevents it. If the pair is paused, resume it as [TakeoverOff](TakeoverOff.md) describes.",
-            "If it says `wait`, bring back what it names. A master that was running degraded has the only copy of the latest messages.",
+            "If it says `wait`, bring back what it names. A master that ran without its slave has the only copy of the latest messages.",
             "If the master's host is up, `broker-trio doctor --host` there shows whether the broker is starting, or why it has exited. If neither replica runs, do what it advises on both hosts, and skip the remaining steps. Waiting loses no messages: unless the slave is promoted, the master resumes its role.",
             f"If it says `promote`, run `broker-trio promote broker-a/2 --one-copy --dry-run` with the replica that it names. That shows what could be lost; run it again without `--dry-run`. `{PLAY}failover -e pair=broker-a` does the same, and refuses if acknowledged messages may be missing.",
             "If it says `finish`, `rejoin` or `adopt`, run the command that it shows. If it says `loss`, mount any missing volume first. Then restore a backup if both stores are empty, or else accept the loss with the command that it shows.",
@@ -89,7 +93,7 @@ BROKERS = (
         examples={"value": "2"},
         dashboard="bt-ha",
         panel="Roles over time",
-        meaning="Both replicas of a pair accept writes at the same time.",
+        meaning="Both replicas accept writes. The one with the higher epoch (term number) is the newer master.",
         affected="Messages that the replica with the lower epoch acknowledges will be truncated, and may have to be sent again.",
         steps=[
             PAIR,
@@ -120,7 +124,7 @@ BROKERS = (
         description=f"It has no lease or is fenced, and refuses every send with a retriable code. {ASK_PAIR}",
         dashboard="bt-ha",
         panel="Roles over time",
-        meaning="The master is running but may not write. Either it is fenced, or it gets a lease neither from its slave nor from a majority of the nameservers.",
+        meaning="The master is running but may not write. Either an operator has barred (fenced) it, or neither its slave nor a majority of the nameservers renews its write lease.",
         affected="Every send to this broker fails.",
         steps=[
             PAIR,
@@ -177,10 +181,10 @@ BROKERS = (
         description="It has a master and is not drained, but no message arrives.",
         dashboard="bt-broker",
         panel="Messages in by topic",
-        meaning="The broker stored more than six messages in each of ten minutes, and none in the last three. The producers have stopped, or cannot reach it. The alert resolves with the next message, or after an hour.",
+        meaning="The broker stored over six messages a minute for ten minutes, and then none for three. The producers have stopped, or cannot reach it. The alert resolves with the next message, or after an hour.",
         affected="All producers of this broker, unless they have stopped on purpose.",
         steps=[
-            "Run `broker-trio doctor` on an application's host. It tells a failed DNS lookup, a refused connection, a timeout and a TLS error apart.",
+            "Run `broker-trio doctor` on an application's host. It distinguishes DNS failures, refused connections, timeouts and TLS errors.",
             f"{PAIR} If the pair is healthy on its own hosts, do not promote or restart anything.",
         ],
         remedy="Repair the producers, or their DNS, firewall or certificates. To be paged for such a fault, add a host of their network to the inventory's group `canaries`. If they pause on a schedule, silence this alert.",
@@ -211,13 +215,13 @@ BROKERS = (
         description="Its unit has failed, keeps failing, or was stopped.",
         dashboard="bt-hosts",
         panel="Scrape targets",
-        meaning="Prometheus reaches the host's node exporter, but has mostly failed to reach the broker for two minutes. A failover does not inhibit this alert, because the broker has not come back from it.",
+        meaning="Prometheus reaches the host's node exporter, but has mostly failed to reach the broker for two minutes. The alert fires even if the pair has failed over.",
         affected="If the broker does not run, its pair has one copy and survives no further failure.",
         steps=[
             "`broker-trio doctor --host` on its host shows the last exit and its cause, such as DNS, a missing volume or lack of memory. If the broker is ready there, only the monitor cannot reach it.",
             PAIR,
         ],
-        remedy=f"Fix that cause, and systemd starts the broker. After a stop or exit code 74, start it with `{PLAY}rejoin -e pair=broker-a`.",
+        remedy=f"Fix that cause, and systemd starts the broker. After a manual stop or a disk failure (exit code 74), start it with `{PLAY}rejoin -e pair=broker-a`.",
         checked_at="5m",
         fires=[{f'up{{{BROKER},host="h"}}': "1x8 0x3 1 0x3 1 0x12", HOST_UP: "1x30"}],
         silent={f'up{{{BROKER},host="h"}}': "1x8 0x20", HOST_UP: "1x8 0x20"},
@@ -278,7 +282,7 @@ BROKERS = (
         affected="Sends to this broker fail. Consumers are not affected.",
         steps=[
             "`broker-trio cluster free broker-a --dry-run` says how much of the commit log nobody needs, and prints the command that deletes it. If it names a group instead, follow [UnreadFillsDisk](UnreadFillsDisk.md).",
-            "Run `df -h /var/lib/broker-trio` on the host, and check whether the commit log or other files use the space.",
+            "Run `df -h /var/lib/broker-trio` on the host, and see whether the commit log or other files fill it.",
             "Run `df -i /var/lib/broker-trio` too: a disk without free inodes is full however much space it has.",
             "In a pair, `broker-trio pair status broker-a` names the cause, and the switchover to run if the slave has room.",
             "If the log shows `retention.held`, delayed messages, timers or transactions keep the oldest segment until they are delivered. `broker-trio cluster pending` counts them.",
@@ -298,10 +302,10 @@ BROKERS = (
         description="Files other than the commit log take its space or its inodes, so retention will not end this.",
         dashboard="bt-broker",
         panel="Disk shortages",
-        meaning="With `other_files` the disk has passed `store.disk_used_ratio_force`, and over a third of its content is not commit log; this lasts until it is 5 points below. With `inodes` fewer than 5% and fewer than 10,000 inodes are free. With `quota` writes find no space although the file system reports some.",
+        meaning="`other_files`: the disk is fuller than `store.disk_used_ratio_force`, and over a third of its content is not commit log; this ends 5 percentage points below that limit. `inodes`: under 5% and under 10,000 inodes are free. `quota`: writes find no space although the file system reports some.",
         affected="A pair with automatic failover switches to the replica with room, and may have only one copy of some messages. Any other master deletes its oldest messages, even unread ones, or refuses sends.",
         steps=[
-            "`broker-trio pair status broker-a` shows which replica is the master, and what takes the room. If a manual pair's master is the full one, switch over.",
+            "`broker-trio pair status broker-a` shows which replica is the master, and what takes the room. If the master is full and failover is manual, switch over.",
             "On the host, `df -h /var/lib/broker-trio` shows the space and the mount point, and `df -i /var/lib/broker-trio` the inodes.",
             "The log event `retention.deleting_for_space` says what was deleted, and whether the other replica had it.",
         ],
@@ -325,11 +329,11 @@ BROKERS = (
         meaning="The disk is fuller than `store.disk_used_ratio_force`, and `store.when_disk_full` is `refuse`, as `broker-trio init` sets it. The alert names one group at a time. [DiskRefusing](DiskRefusing.md) pages once a send is refused.",
         affected="Sends to all topics of this broker fail. No message is lost before its retention has passed. On a slave, sends stop only when its disk has no room for replication.",
         steps=[
-            "`broker-trio group why billing` says why the group does not consume. Sends resume within seconds after it has passed the oldest segment.",
+            "`broker-trio group why billing` says why the group does not consume. Sends resume seconds after it has consumed the oldest segment.",
             "To gain time without a loss, delete other files on the disk, enlarge it, or raise its limits: `broker-trio cluster config broker-a --set disk_used_ratio_force=93% --set disk_used_ratio_refuse=96%`.",
-            "To give up this group's backlog, run `broker-trio offset reset billing orders --to last --broker broker-a`, or `broker-trio group delete billing` if it is no longer needed. Both count the loss, and ask.",
+            "To give up this group's backlog, run `broker-trio offset reset billing orders --to last --broker broker-a`, or `broker-trio group delete billing` if it is no longer needed. Both show the loss and ask first.",
         ],
-        remedy="Otherwise set the broker to delete the oldest messages of all groups: `broker-trio cluster config broker-a --set when_disk_full=delete` counts them and asks. The playbook `site` undoes these changes of settings: run it once the disk is below 85%.",
+        remedy="Otherwise set the broker to delete the oldest messages of all groups: `broker-trio cluster config broker-a --set when_disk_full=delete` counts them and asks. Once the disk is below 85%, run the playbook `site` to reset these settings.",
         checked_at="1m",
         fires=[
             {
@@ -346,10 +350,10 @@ BROKERS = (
         description="Its wall clock was set by 5 seconds or more, or its machine was suspended.",
         dashboard="bt-hosts",
         panel="Clock steps",
-        meaning="The wall clock has changed against the monotonic one. The log line `clock.stepped` says by how much.",
+        meaning="The host's system time has jumped. The log line `clock.stepped` says by how much.",
         affected="No message is lost. After a step forward, delayed messages and timers may have come early, and retention keeps messages for longer. If the clock was then set back, new messages carry the later store time until the clock reaches it, which misleads searches and resets by time.",
         steps=["`broker-trio doctor --host` on the host shows whether its clock is synchronized."],
-        remedy="If the host's time is wrong, correct it before you restart the broker: an hour after a start, retention trusts the clock.",
+        remedy="If the host's time is wrong, correct it before you restart the broker: an hour after a start, messages expire by that clock.",
         checked_at="2m",
         fires=[{f'brokertrio_clock_steps_total{{{BROKER},direction="forward"}}': "0 0 1x10"}],
         silent={f'brokertrio_clock_steps_total{{{BROKER},direction="forward"}}': "1x12"},
@@ -401,7 +405,7 @@ BROKERS = (
             "The panel *Responses by code* shows the response code, and the producer's exception has the broker's explanation.",
             DOCTOR,
         ],
-        remedy="If the producer is at fault, create its topic, grant its permission or raise its quota. If the broker is, and others have its topics, drain it with `broker-trio cluster drain broker-a`, and undo that after the repair with `broker-trio cluster undrain broker-a`.",
+        remedy="If the producer is at fault, create its topic, grant its permission or raise its quota. If the broker is at fault and others have its topics, drain it with `broker-trio cluster drain broker-a`, and undo that after the repair with `broker-trio cluster undrain broker-a`.",
         checked_at="6m",
         fires=[
             {
@@ -467,9 +471,9 @@ BROKERS = (
         dashboard="bt-hosts",
         panel="Event loop lag of all servers",
         meaning="Something blocks the process's event loop, and all requests wait for it.",
-        affected="All clients of this process see higher latency. With a lag of several seconds, a master loses its lease.",
+        affected="All clients of this process see higher latency. After several seconds of lag, a master refuses sends.",
         steps=[
-            "If the broker's panel *Saturation* is near 1, it is overloaded: add a pair. A full core alone does not show that.",
+            "If the broker's panel *Saturation* is near 1, it is overloaded: add a pair. 100% CPU alone does not prove that.",
             "The panel *Longest task step* shows whether one task blocks the loop.",
             "If CPU usage is low, the host is overcommitted or swapping. Check with `vmstat 1`.",
         ],
@@ -526,7 +530,7 @@ BROKERS = (
         description="It has more series than http.series_max allows, and leaves out the least important.",
         dashboard="bt-hosts",
         panel="Dropped series",
-        meaning="There are more combinations of topics and consumer groups than the limit on series allows.",
+        meaning="There are too many combinations of topics and consumer groups for `http.series_max`.",
         affected="Histograms by topic are left out first, then the other series that only dashboards use, and the lag of groups last. Within a metric, the newest topics and groups are left out.",
         steps=[
             "Check `broker-trio topic list` and `broker-trio group list` for a client that generates names."

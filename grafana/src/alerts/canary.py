@@ -1,4 +1,8 @@
-"""Alerts on what the canary sees as a client, and on the canary itself."""
+"""Defines the alerts on what the canary sees as a client, and on the canary itself.
+
+The *canary* is a process that keeps sending and consuming a test message. It probes each *path*
+that clients use: to a master directly, through the pair's own address, and through each gRPC proxy.
+"""
 
 from grafana.src import limits
 from grafana.src.alerts.alert import NAMESERVER, PAIR, PLAY, AlertRule
@@ -34,12 +38,12 @@ CANARIES = (
         description="Every probe of the canary on {{ $labels.host }} has failed for {{ $value | humanizeDuration }}.",
         examples={"path": "direct", "target": "10.0.0.1:10911", "host": "monitor1", "value": "35s"},
         panel="Failing paths",
-        meaning="The canary cannot send and consume a message on this path: `direct` to the master, through the `pair_address`, or through a `proxy` that is ready. With `nameservers` it gets no routes. If no other alert fires, the servers are healthy, and the fault lies between them and the clients.",
+        meaning="The canary, a test client, cannot send and consume on this path: `direct` to the master, through the `pair_address`, or through a `proxy` that is ready. With `nameservers` it gets no routes. If no other alert fires, the servers are healthy, and the fault lies between them and the clients.",
         affected="All clients that use this path from the canary's network. Open connections may still work.",
         steps=[
-            f"{LOG} shows the cause in the event `canary.path_fails`. If it cannot resolve a name, repair DNS and restart nothing. A timeout means dropped packets or a server that hangs; a refusal has the server's own words. If a certificate or the account is refused, go to the last step.",
+            f"{LOG} shows the cause in the event `canary.path_fails`. If it cannot resolve a name, repair DNS and restart nothing. A timeout means dropped packets or a server that hangs; a refusal quotes the server. If a certificate or the account is refused, go to the last step.",
             f"{PAIR} Run it on a broker's host: the canary's host has no account for it. If the pair is healthy there, the network is at fault.",
-            "The panel *Failing paths* narrows it down. Only `pair_address`: the load balancer or the floating address. Only one proxy: the way to it, or from it to the master. All paths: the canary's own network, account or CA.",
+            "The panel *Failing paths* narrows it down. Only `pair_address`: the load balancer or the floating address. Only one proxy: its link to the canary or the master. All paths: the canary's own network, account or CA.",
             "If probes time out although the port accepts connections, suspect the MTU. From the canary's host, `ping -c 3 -M do -s 1472 HOST` then fails while `ping -c 3 HOST` works.",
         ],
         remedy=f"Fix the security group, firewall rule, MTU or load balancer in front of the address in the alert; `nft list ruleset` on that host shows its own rules. If only the master's host is blocked, move the clients with `{PLAY}switchover -e pair=broker-a`. If the account or a certificate is refused, run `{PLAY}site`.",
@@ -68,10 +72,10 @@ CANARIES = (
         description="Prometheus cannot scrape it, or it probes no broker.",
         examples={"host": "monitor1"},
         panel="Probes",
-        meaning="The canary is down, unreachable from the monitor, or has found no broker: all are drained or older than 0.10.0.",
+        meaning="The canary, a test client, is down, cannot be scraped, or finds no broker: all are drained or older than 0.10.0.",
         affected="No client. But unless another canary runs, a fault between the clients and healthy servers pages nobody.",
         steps=[
-            f"{LOG} shows why it has stopped, or has no path.",
+            f"{LOG} shows why it has stopped probing.",
             "`broker-trio cluster list` shows the brokers that it should find.",
         ],
         remedy=f"Start it with `{PLAY}canaries`, which also writes its settings and its secret again.",

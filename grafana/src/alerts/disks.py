@@ -1,4 +1,8 @@
-"""Alerts on disks before they fail anybody: a store's headroom, and any host's file systems."""
+"""Defines the alerts on disks that are filling up or read-only, with their runbooks.
+
+`STORE_DISKS` watch a broker's *headroom*: the share of its disk that may still be filled before it
+deletes unread messages or refuses sends. `HOST_DISKS` watch every file system of every host.
+"""
 
 from broker_trio.ops.capacity.load import NAME as CAPACITY_TOPIC
 from grafana.src import limits
@@ -25,20 +29,20 @@ CATCHING_UP = (
 )
 """A slave that copies its master's log fills its disk fast, and stops by itself."""
 MEASURING = f'increase(rocketmq_messages_in_total{{topic="{CAPACITY_TOPIC}"}}[5m]) > 0'
-"""The load of `capacity` watches the disks, and stops before their limit."""
+"""The load test of the playbook `capacity` is running. It stops by itself before a disk is full."""
 
 
 def keeps_falling(room: str, since: str) -> str:
-    """The room runs out within the forecast at the present rate, and at the rate `since` ago.
+    """Return a query: `room` runs out within the forecast, at both its present and earlier rate.
 
-    A burst is in only one of the two windows, and a young series has no earlier one.
+    The earlier rate is that of `since` ago. A burst shows in only one of the two, so it is ignored.
     """
     windows = (f"{room}[10m]", f"{room}[10m] offset {since}")
     return " and ".join(f"predict_linear({one}, {limits.DISK_FORECAST_S}) < 0" for one in windows)
 
 
 def fell_fast(start: str, end: str) -> str:
-    """The headroom runs out within the fast forecast, at the rate of one minute."""
+    """Return a query: the headroom runs out in 15 minutes, at its rate between two offsets."""
     return (
         f"{HEADROOM} < {FAST_FORECAST_MINUTES} * ({HEADROOM} {start} - {HEADROOM} {end}".strip()
         + ")"
@@ -80,7 +84,7 @@ STORE_DISKS = (
         description="It is close to the level at which sends are refused or unread messages deleted, or will reach that level within 6 hours.",
         dashboard="bt-broker",
         panel="Disk headroom",
-        meaning="The commit log is running out of disk space. It is within 5 points of its limit, or has been growing for an hour at a rate that reaches the limit within 6 hours. Once the disk was within 5 points of its limit, the alert lasts until it is 8 points below.",
+        meaning="The commit log's disk is within 5 percentage points of its limit, or has been filling for an hour at a rate that reaches the limit within 6 hours. In the first case, the alert lasts until the disk is 8 points below the limit.",
         affected=AT_THE_LIMIT,
         steps=[
             STORE_USAGE,
@@ -88,7 +92,7 @@ STORE_DISKS = (
             "A shorter retention keeps the space free: `broker-trio cluster config broker-a --set retention_hours=48 --dry-run` shows what it would delete.",
         ],
         remedy="Otherwise enlarge the disk, or create new topics on other brokers.",
-        history="Its forecast needs an hour. A disk that is close to its limit pages without.",
+        history="Its forecast needs an hour. A disk close to its limit pages all the same.",
         checked_at=["12m", "12m", "63m", "33m"],
         fires=[
             store_case("43x60") | {f"brokertrio_store_disk_limit_ratio{{{BROKER}}}": "0.6x60"},
@@ -112,7 +116,7 @@ STORE_DISKS = (
         description="At the rate of the last two minutes, sends will be refused or unread messages deleted within 15 minutes.",
         dashboard="bt-broker",
         panel="Disk headroom",
-        meaning="A flood of messages or another process fills the master's disk, which is within 25 points of its limit. It grew that fast in each of the last two minutes. The load of the playbook `capacity` does not count.",
+        meaning="A flood of messages or another process fills the master's disk, which is within 25 percentage points of its limit. The rate has held for two minutes. The load test `capacity` does not count.",
         affected=AT_THE_LIMIT,
         steps=[
             STORE_USAGE,
@@ -184,7 +188,7 @@ HOST_DISKS = (
         description="Usually the kernel has remounted it after a disk error.",
         dashboard="bt-hosts",
         panel="Read-only file systems",
-        meaning="The host's mount table shows a file system as read-only that was writable before. The alert lasts until it is writable again, or unmounted. Since Linux 6.12, ext4 refuses writes after an error without setting `ro`. This alert then needs Linux 6.15 and a node exporter that knows the flag `emergency_ro`. Otherwise a failed store shows as [BrokerSilent](BrokerSilent.md), and another file system only in the kernel's log.",
+        meaning="The host's mount table shows a file system as read-only that was writable before. The alert lasts until it is writable again, or unmounted. Since Linux 6.12, a failed ext4 refuses writes without setting `ro`. Seeing that takes Linux 6.15 and a node exporter that knows `emergency_ro`. Without them, a broker's failed disk raises [BrokerSilent](BrokerSilent.md), and other disks show only in the kernel's log.",
         affected="A broker whose store is there exits. If clients are affected, another alert pages.",
         steps=[
             "`grep '[ _]ro[ ,]' /proc/mounts` on the host shows the device, and the kernel's log the error.",

@@ -1,4 +1,8 @@
-"""Alerts on a consumer group: its lag, missing consumers, dead letters, unread messages."""
+"""Defines the alerts on a consumer group: lag, missing consumers, dead letters, skipped messages.
+
+A group that *pops* shares messages among its members instead of queues. Each popped message has a
+*lease* until it is acknowledged, so `brokertrio_pop_leases` tells such groups apart.
+"""
 
 from grafana.src import limits
 from grafana.src.alerts.alert import BROKER, AlertRule
@@ -43,7 +47,7 @@ GROUPS = (
             WHY,
             LAG,
             "`broker-trio client consumers billing` lists the connected consumers. Check that none is missing.",
-            "If they cannot keep up, start more: up to the number of queues, unless the group pops.",
+            "If they cannot keep up, start more: at most one per queue, unless the group uses POP.",
         ],
         remedy="If the group no longer subscribes to this topic, remove its offsets. `broker-trio offset forget billing orders` shows what that would do.",
         checked_at="20m",
@@ -79,7 +83,7 @@ GROUPS = (
             LAG,
             "If the old messages are not needed, `broker-trio offset reset billing orders --to last` shows what a reset would skip.",
         ],
-        remedy="Otherwise start more consumers: up to the number of queues, unless the group pops.",
+        remedy="Otherwise start more consumers: at most one per queue, unless the group uses POP.",
         checked_at="15m",
         fires=[{f"rocketmq_consumer_lag_messages{{{GROUP}}}": "2000000x100"}],
         silent={f"rocketmq_consumer_lag_messages{{{GROUP}}}": "900000x100"},
@@ -145,7 +149,7 @@ GROUPS = (
             "`broker-trio dlq peek billing` prints the messages.",
             "After you fix the cause, `broker-trio dlq send-back billing --rate 10/s` shows what it would redeliver. Add `--yes` to do it.",
         ],
-        remedy="If they need no processing, `broker-trio dlq dismiss billing` shows how many would stop waiting. Add `--yes` to do it.",
+        remedy="If they need no processing, `broker-trio dlq dismiss billing` shows how many it would dismiss. Add `--yes` to do it.",
         history=REPORTS_OLD_EVENTS,
         checked_at="12m",
         fires=[
@@ -163,17 +167,17 @@ GROUPS = (
         examples={"value": "120", "cause": "retention"},
         dashboard="bt-lag",
         panel="Skipped messages",
-        meaning="The group will not get these messages. With `retention` a broker deleted them unread, with `damaged` their records failed a check, with `expired` their lite topic expired unread, and with `started_later` the group began a new queue behind them. A reset, and the start of a new group, raise no alert.",
+        meaning="The group will not get these messages. `retention`: a broker deleted them unread. `damaged`: they are corrupt on disk. `expired`: their lite topic expired unread. `started_later`: the group began to read a new queue after them. Offset resets and new groups raise no alert.",
         affected="The group's application has not processed these messages.",
         steps=[
-            "`broker-trio group lag billing` shows the group's balance, with the skipped messages by cause.",
+            "`broker-trio group lag billing` counts the skipped messages by cause.",
             WHY,
             "For `retention`: have the producers send the messages again, and make the group faster or the retention longer. `broker-trio cluster config broker-a` shows it as `fileReservedTime`.",
             "For `started_later`: the messages may still be stored. `broker-trio offset reset billing orders --to-time 1h` shows what going back one hour would redeliver.",
             "For `damaged`: the broker's log names each record as `reader.corrupt_record`. Check its disk.",
         ],
-        remedy="For `expired`: raise the parent's attribute `lite.topic.expiration`. A plain group still finds the messages in the parent.",
-        history="It needs 20 minutes of the group, and misses earlier skips.",
+        remedy="For `expired`: raise `lite.topic.expiration` on the parent topic. An ordinary group can still read the messages there.",
+        history="It needs 20 minutes of the group's metrics, and misses earlier skips.",
         checked_at="30m",
         fires=[
             {skipped(cause): series, f"brokertrio_consumer_offset{{{GROUP}}}": "7x130"}
@@ -201,7 +205,7 @@ GROUPS = (
         steps=[
             WHY,
             LAG,
-            "Extend the retention if the disk has space: run `broker-trio cluster config broker-a --set retention_hours=7d --dry-run`, and again without its last option.",
+            "Extend the retention if the disk has space: run `broker-trio cluster config broker-a --set retention_hours=7d --dry-run`, and again without `--dry-run`.",
         ],
         remedy="Add consumers, or accept the loss and reset the group's offsets.",
         history="It is silent until Prometheus has seen the broker delete a segment.",

@@ -1,4 +1,8 @@
-"""Alerts on damage in a store. They compare times, so that they also see what a start has found."""
+"""Defines the alerts on damaged files in a broker's store, with their runbooks.
+
+The alerts on losses and repairs compare timestamps instead of watching a counter grow. So they also
+report what a broker found while it started, before its first scrape.
+"""
 
 from grafana.src.alerts.alert import BROKER, PLAY, AlertRule
 
@@ -29,14 +33,14 @@ INTEGRITY = (
         dashboard="bt-broker",
         panel="Unrepaired damage",
         meaning="The disk returned other bytes than the broker wrote, or a file is gone. The repair fails because the other replica is down or older than 0.10.0, or because this disk refuses it.",
-        affected="Consumers of this replica wait at the damaged messages, and its start may wait too. If either replica is older than 0.10.0, they skip those messages.",
+        affected="Consumers of this replica stall at the damaged messages, or skip them if either replica is older than 0.10.0. Its start may stall too.",
         steps=[
             f"{LAST} lists the messages, and what prevents their repair. If the broker is still starting, `broker-trio doctor --host` on its host says what it waits for.",
-            "Start the other replica, or upgrade both. The repair then needs no command, even if each has damage in another place. The alert resolves after the next pass, which `broker-trio verify broker-a` runs now.",
+            "Start the other replica, or upgrade both. The repair then needs no command, even if each has damage in another place. The alert resolves after the next check, which `broker-trio verify broker-a` runs now.",
             "If the disk refuses the repair, `journalctl -u broker-trio-broker@INSTANCE -g 'integrity|scrub|corrupt'` on its host names the file and the error.",
         ],
         remedy=REPLACE,
-        if_that_fails="Only if the other replica is lost for good: `broker-trio verify broker-a --give-up --dry-run` shows what would be lost. Run it again without `--dry-run`. For a start that waits, copy the store, and start once with `accept_damage`.",
+        if_that_fails="Only if the other replica is lost for good: `broker-trio verify broker-a --give-up --dry-run` shows what would be lost. Run it again without `--dry-run`. If its start stalls, copy the store, and start once with the setting `accept_damage`.",
         checked_at="2m",
         fires=[{f"{DAMAGED}{{{BROKER}}}": "1x12"}, {f"{SKIPPED}{{{BROKER}}}": "1x12"}],
         silent={f"{DAMAGED}{{{BROKER}}}": "1x2 0x10", f"{SKIPPED}{{{BROKER}}}": "1x12"},
@@ -91,10 +95,10 @@ INTEGRITY = (
         description="Damage may go unnoticed until the other copy is gone too.",
         dashboard="bt-broker",
         panel="Verification overdue",
-        meaning="No pass over the whole store has ended without damage for twice `store.scrub_interval_s`.",
+        meaning="The background check of the store has had no clean pass for twice `store.scrub_interval_s`.",
         affected="Clients are not affected yet.",
         steps=[
-            f"{LAST} shows how far the pass is, and any damage that it had to leave.",
+            f"{LAST} shows how far the pass is, and any unrepaired damage.",
             "`broker-trio verify broker-a` runs a faster pass now.",
         ],
         remedy="If the store is too large to be read in that time, raise `store.scrub_bytes_per_s` or `store.scrub_interval_s`.",

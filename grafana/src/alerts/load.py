@@ -8,7 +8,10 @@ SATURATION = "brokertrio_saturation_ratio"
 
 
 def name_heaviest(label: str, family: str) -> str:
-    """A sentence that looks the name up. As a label, each new name would restart the alert."""
+    """Return a template for a sentence that names the heaviest client or topic.
+
+    The template queries the name. If the name were a label, each change would restart the alert.
+    """
     heaviest = f"topk(1, {family}{{cluster=%q,instance=%q}})"
     lookup = f'printf "{heaviest}" $labels.cluster $labels.instance | query'
     sentence = f" The heaviest {label} is {{{{ .Labels.{label} }}}}."
@@ -29,7 +32,7 @@ LOAD = (
         dashboard="bt-broker",
         panel="Saturation",
         meaning="For minutes, clients have asked for as much as this broker can handle, or more. The limit is its one core, its disk or its slave.",
-        affected="The heaviest clients are slowed. Their sends may time out and be stored all the same, so that retries make duplicates. Clients that need less than their share are served first.",
+        affected="The heaviest clients are slowed. Their sends may time out yet be stored, so retries make duplicates. Light clients are served first.",
         steps=[
             "`broker-trio doctor` names the five heaviest clients and topics. The panels *Heaviest clients* and *Heaviest topics* show since when.",
             "Ask the owner of the heaviest client whether its sends time out. If not, a batch job may simply run to its end.",

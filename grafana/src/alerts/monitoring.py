@@ -23,8 +23,8 @@ MONITORING = (
         description="Prometheus cannot scrape its node exporter.",
         dashboard="bt-hosts",
         panel="Hosts",
-        meaning="The host is off or unreachable from the monitor, or its node exporter has stopped. This alert inhibits `TargetMissing`, `NameserverDown` and `ProxyDown` for the same host. If a replica ran there, the alert about its pair comes first and inhibits this one, which then notifies only if the host is still down when that alert ends.",
-        affected="With automatic failover, a master on this host was replaced within seconds, and its pair runs degraded. With manual failover, sends to the pair fail until you promote the slave or degrade the pair, and another alert pages.",
+        meaning="The host is off or unreachable from the monitor, or its node exporter has stopped. This alert inhibits `TargetMissing`, `NameserverDown` and `ProxyDown` for the same host. If a replica ran there, you get the alert about its pair first, and this one only if the host is still down when that ends.",
+        affected="With automatic failover, a master on this host was replaced within seconds, and its pair runs degraded, with one copy. With manual failover, sends to the pair fail until you promote the slave or degrade the pair, and another alert pages.",
         steps=[
             f"{PAIR} Run it for each pair with a replica on this host. If it has failed over or runs degraded, clients are served and only the host needs repair.",
             "Use `ping -c 3 HOST` and the host's console to tell whether it is off or unreachable. If its name is not resolved, repair DNS and restart nothing.",
@@ -49,7 +49,7 @@ MONITORING = (
         dashboard="bt-hosts",
         panel="Memory used",
         meaning="Little memory is left for the page cache, so consumers of older messages read from disk.",
-        affected="None yet. When memory runs out, the kernel kills a process, and a master that is swapped out loses its lease.",
+        affected="None yet. When memory runs out, the kernel kills a process, and a master that is swapped out refuses sends.",
         steps=[
             "`ps -eo rss,comm --sort -rss | head` on the host shows the largest processes.",
             "If it is a broker, check the panel *Memory*. Usage grows with connections, topics and groups; `broker-trio client list` shows the clients.",
@@ -214,7 +214,7 @@ MONITORING = (
         dashboard="bt-hosts",
         panel="Clock error",
         meaning="Either the host has no working time daemon, and the kernel's error estimate grows (up to 16 s), or its time differs from the monitor's. If all hosts raise this alert, check the monitor's clock.",
-        affected="Store times, delays, searches by time and message ages are wrong by the same amount. Leases use the monotonic clock and are not affected.",
+        affected="Store times, delays, searches by time and message ages are wrong by the same amount. Failover does not depend on this clock.",
         steps=["`broker-trio doctor --host` on the host shows whether its clock is synchronized."],
         remedy="`timedatectl status` shows its time. If no time daemon runs, start systemd-timesyncd or chrony.",
         checked_at="8m",

@@ -1,8 +1,10 @@
 """Lets an alert's text name a replica as the commands do, although its labels lack that name.
 
-A text uses one of the variables below, and `with_names` puts its definition in front. That looks
-the name up in `brokertrio_replica_info`, also a day after the broker's last scrape. A broker before
-0.12.0 lacks this metric, and is named by the labels.
+A summary writes `{{ $broker }}`, `{{ $server }}` or `{{ $slave }}`, and the notification shows, for
+example, "broker-a/1 on mq-1". rule_files.py calls `with_names`, which puts the variable's
+definition in front of the text. The definition looks the name up in `brokertrio_replica_info`, up
+to a day after the broker's last scrape. A broker before 0.12.0 lacks this metric, and is named by
+the labels.
 """
 
 from typing import Final

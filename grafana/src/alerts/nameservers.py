@@ -1,4 +1,9 @@
-"""Alerts on nameservers and their routes, and on drills that were not run for long."""
+"""Defines the alerts on nameservers and their routes, and on drills that have not passed for long.
+
+Besides routes, a nameserver keeps each pair's *epoch record*, which names its master; metrics call
+it a `witness` in that role. A broker is *drained* (`write_wiped`) when an operator has taken it out
+of producers' routes. A *drill* is a deliberate fault with measured recovery.
+"""
 
 from grafana.src import limits
 from grafana.src.alerts.alert import BROKER, NAMESERVER, NAMESERVER_2, PLAY, AlertRule
@@ -52,7 +57,7 @@ NAMESERVERS = (
         dashboard="bt-ns",
         panel="Ready",
         meaning="At least two nameservers are down, and at most one is left. A rolling restart never stops more than one.",
-        affected="A master without its slave loses its lease and refuses sends. With no nameserver left, running clients keep their last routes and new clients cannot start.",
+        affected="A master that also lacks its slave refuses sends. With no nameserver left, running clients keep their last routes and new clients cannot start.",
         steps=[COMPARE],
         remedy=f"Start a nameserver on any reachable host first. `{PLAY}nameservers` starts all of them. If their hosts are lost for good, run `{PLAY}recover_majority`, which first shows what may be lost.",
         checked_at="2m",
@@ -100,7 +105,7 @@ NAMESERVERS = (
         examples={"instance": "10.0.0.5:9878"},
         dashboard="bt-ns",
         panel="Route tables",
-        meaning="The nameserver's file of epoch records is missing or damaged, and too few other nameservers are available to restore it.",
+        meaning="Epoch records say which replica is each pair's master. This nameserver's file of them is missing or damaged, and too few other nameservers are available to restore it.",
         affected="None while a majority of the nameservers has its records.",
         steps=[COMPARE],
         remedy="`broker-trio pair adopt --dry-run` shows which records would be sent to which nameserver. Run it again without `--dry-run` to send them.",
@@ -191,7 +196,7 @@ NAMESERVERS = (
         description="No master has the write permission at any nameserver.",
         dashboard="bt-ns",
         panel="Drained brokers",
-        meaning="An operator has drained the last broker that took sends, or the others have failed since. The canary does not probe drained brokers.",
+        meaning="An operator has closed (drained) the last broker that took sends, or the others have failed since. The canary skips drained brokers.",
         affected="All producers, once they have refreshed their routes. Consumers can still read.",
         steps=["`broker-trio events --since 1h` shows who drained it."],
         remedy="Unless sends must stay stopped, open it again with `broker-trio cluster undrain broker-a`.",
@@ -208,7 +213,7 @@ NAMESERVERS = (
         description="Its write permission was removed and not given back.",
         dashboard="bt-ns",
         panel="Drained brokers",
-        meaning="An operator drained the broker and has not undone it.",
+        meaning="An operator closed the broker to producers, and has not reopened it.",
         affected="Topics that exist only on this broker take no sends. For other topics, the other brokers carry its load.",
         steps=["Return it to service with `broker-trio cluster undrain broker-a`."],
         remedy="If a decommission was interrupted, run its playbook `broker_trio.cluster.decommission` again instead.",
@@ -226,7 +231,7 @@ NAMESERVERS = (
         examples={"value": "92d 4h 0m 0s"},
         dashboard="bt-drills",
         panel="Last runs",
-        meaning="The drill last passed more than 90 days ago.",
+        meaning="This failure rehearsal last passed over 90 days ago.",
         affected="None yet.",
         steps=["`broker-trio drill list` shows which fault the drill injects, and for how long."],
         remedy=f"At a quiet time, run `{PLAY}drills.DRILL -e pair=broker-a -e confirm=CLUSTER --check`, and then again without `--check`. The first run prints the plan, its expected impact and the safety checks.",

@@ -1,4 +1,9 @@
-"""Alerts on a pair: a missing slave, replication lag, refused peers, a log that was cut."""
+"""Defines the alerts on a pair: a missing slave, replication lag, failovers and truncated logs.
+
+An *action* (`order` in metrics) is something that a pair with automatic failover does by itself: a
+failover (`takeover`), or a `degrade`, after which the master acknowledges without its slave. Each
+action begins a new *epoch*, a number that grows with every change of master or in-sync replicas.
+"""
 
 from typing import Any
 
@@ -55,7 +60,10 @@ def action_cases(action: str, cause: str) -> dict[str, Any]:
 FAILOVERS = f'{ACTIONS}{{order="takeover"}}'
 DEGRADES = f'{ACTIONS}{{order="degrade",cause!="slave_stopped"}}'
 FAILED_OVER = counted(FAILOVERS, "20m")
-"""PairTookOver reports what follows from a failover. That comes later, hence the longer range."""
+"""A recent failover. It silences the alerts on its consequences, which PairTookOver covers.
+
+Those come later than the failover, so the range is longer than their ten minutes.
+"""
 DEGRADED_AGAIN = (
     f'max by (cluster, node_id) ({EPOCHS}{{order="degrade",cause!="slave_stopped"}})'
     f' > max by (cluster, node_id) (max_over_time({EPOCHS}{{order="takeover"}}[20m]) > 0) + 2'
@@ -76,7 +84,7 @@ PAIRS = (
         description="If the master fails too, the broker is unavailable and may lose messages.",
         dashboard="bt-ha",
         panel="Slaves",
-        meaning="No slave is connected to the master. One that still recovers its store connects afterwards, and shows in the panel *Time left*.",
+        meaning="No slave is connected to the master. A starting slave first recovers its store: see the panel *Time left*.",
         affected='With automatic failover, the master runs degraded by default: it accepts sends and keeps one copy. A synchronous pair that is manual, paused, or set to `alone = "refuse"` refuses sends until the slave is back or you degrade it.',
         steps=[
             f"{PAIR} With automatic failover, the lines under *automatic failover: on* show whether the master runs degraded, or what prevents that.",
@@ -99,8 +107,8 @@ PAIRS = (
         examples={"value": "120"},
         dashboard="bt-ha",
         panel="Waiting and refused sends",
-        meaning="A synchronous pair needs two copies of each message, and only the master is available. With automatic failover the master would run degraded, so there the alert means that something prevents it.",
-        affected="Sends fail to topics that exist only on this broker.",
+        meaning="A synchronous pair needs two copies of each message, and only the master is available. Automatic failover would continue with one copy (degrade), so if it is on, something prevents that.",
+        affected="Topics that exist only on this broker take no sends.",
         steps=[
             PAIR,
             f"If the slave is coming back, the status shows the time left. Wait only if that is short: the master accepts no sends until the slave is in sync. `{PLAY}rejoin -e pair=broker-a` starts a stopped slave.",
@@ -224,7 +232,7 @@ PAIRS = (
             f"If it is down, start it with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies once the slave is in sync.",
             "If that status says `apply`, run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`: the slave rejoins with two copies required.",
         ],
-        remedy="If the slave is in sync but still no member, run `broker-trio undegrade broker-a/1 --dry-run`, and then again without `--dry-run`.",
+        remedy="If the slave has caught up but the alert stays, run `broker-trio undegrade broker-a/1 --dry-run`, and then again without `--dry-run`.",
         checked_at="40m",
         fires=[
             {
@@ -267,7 +275,7 @@ PAIRS = (
         examples={"cause": "master_dead", **EXAMPLE_ACTION},
         dashboard="bt-ha",
         panel="Automatic failover actions",
-        meaning="The slave promoted itself. The label `cause` gives the reason: the master's process was gone (`master_dead`), its host did not respond (`master_silent`), its disk hung (`master_disk`), it had no lease (`master_idle`), or nobody could connect to it (`master_unreachable`).",
+        meaning="The slave promoted itself. The label `cause` gives the reason: the master's process was gone (`master_dead`), its host did not respond (`master_silent`), its disk hung (`master_disk`), it was not allowed to write (`master_idle`), or nobody could connect to it (`master_unreachable`).",
         affected="Producers waited a few seconds, and a send that got no response may be stored twice. A synchronous pair lost no acknowledged message; an asynchronous one lost what its slave lacked. The pair runs degraded until the old master is back in sync, and does not survive another failure until then.",
         steps=[
             f"{PAIR} If it ends with ok, the pair is healthy, and the roles can stay as they are.",
@@ -314,7 +322,7 @@ PAIRS = (
             "On the master's host, read the reason with `journalctl -u broker-trio-address@INSTANCE`.",
             "If the unit is not running, start it with `systemctl start broker-trio-address@INSTANCE`.",
         ],
-        remedy="If it refuses the address, another host uses it, or it is in none of this host's networks. Free it, and the unit takes it by itself. Otherwise set `broker_address` to a free IPv4 address in the layer-2 network of both hosts, and run the playbook `broker_trio.cluster.site`, which restarts both replicas in turn.",
+        remedy="If it refuses the address, another host uses it, or it is in none of this host's networks. Free it, and the unit takes it by itself. Otherwise set `broker_address` to a free IPv4 address in the layer-2 network of both hosts, and run the playbook `broker_trio.cluster.site`, which does a rolling restart.",
         checked_at="8m",
         fires=[
             {
@@ -338,13 +346,13 @@ PAIRS = (
         description="Automatic failover is configured, but inactive.",
         dashboard="bt-ha",
         panel="Automatic failover",
-        meaning="The pair is paused, a replica is fenced, or only one replica has automatic failover enabled.",
+        meaning="An operator has paused failover or barred (fenced) a replica, or only one replica has it enabled.",
         affected="None yet. After the next failure, sends fail until an operator intervenes.",
         steps=[
             PAIR,
             "If the pause is no longer needed, end it with `broker-trio pair resume broker-a`.",
         ],
-        remedy="If one replica is manual or runs an older release, finish the upgrade or the change to the inventory.",
+        remedy="If one replica lacks the setting or runs an older release, finish the upgrade or the change to the inventory.",
         checked_at="65m",
         fires=[{f"brokertrio_takeover_armed{{{BROKER}}}": "0x270"}],
         silent={f"brokertrio_takeover_armed{{{BROKER}}}": "1x60 0x210"},

@@ -1,4 +1,7 @@
-"""Alerts on popped groups: the limits of their leases."""
+"""Defines the alert on consumer groups that hold too many popped messages without an ack.
+
+A broker keeps a *lease* for each such message, and limits their number per group and in all.
+"""
 
 from grafana.src import limits
 from grafana.src.alerts.alert import BROKER, AlertRule
@@ -20,7 +23,7 @@ POP = (
         affected="None yet. At its limit the group gets only redeliveries, and at the broker's limit all popped groups do.",
         steps=[
             WHY,
-            "Fix the handler. To make failing messages dead letters sooner, `broker-trio group change billing --retries 3` lowers their attempts.",
+            "Fix the handler. To give up on failing messages sooner, `broker-trio group change billing --retries 3` lowers their attempts.",
         ],
         remedy="If the leases are intended, raise `pop.group_leases_max` or `pop.leases_max`, and restart the broker.",
         checked_at="8m",

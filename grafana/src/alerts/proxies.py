@@ -48,7 +48,7 @@ PROXIES = (
         dashboard="bt-proxies",
         panel="Ready",
         meaning="Every gRPC proxy is down or not ready, and one of them has carried messages in the last six hours. After that only `ProxyDown` remains.",
-        affected="All gRPC clients. Remoting clients do not use the proxies.",
+        affected="All gRPC clients. Other clients do not use the proxies.",
         steps=[f"{DOCTOR} A proxy that has started is not ready until a nameserver responds."],
         remedy=f"Start all of them with `{PLAY}proxies`, which stops at the first that does not become ready.",
         history="It is silent until Prometheus has seen a message pass a proxy.",
@@ -90,7 +90,7 @@ PROXIES = (
         examples={"value": "98%", "instance": "10.0.0.5:8083"},
         dashboard="bt-proxies",
         panel="Busiest worker",
-        meaning="A worker is a process that can use one core, and for minutes one has used nearly all of it. Further calls wait for their turn.",
+        meaning="A worker is a process that can use one core, and for minutes one has used nearly all of it. Further calls queue up.",
         affected="The gRPC clients that are connected to this worker. Their calls take longer, and those of the heaviest clients may time out.",
         steps=[
             "The panel *CPU* shows each worker, and *Call latency* whether calls have become slower.",

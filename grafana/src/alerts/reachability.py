@@ -5,7 +5,7 @@ from grafana.src.alerts.alert import ASK_PAIR, NAMESERVER, NAMESERVER_2, PAIR, A
 UNREACHABLE = "brokertrio_ns_master_unreachable_seconds"
 MEMBERS = "brokertrio_ns_record_members"
 BY_PAIR = "by (cluster, broker_name)"
-# The master's own metrics may be behind the same firewall, so only the nameservers' count.
+# The master's own metrics may be behind the same firewall, so only nameservers are queried.
 BY_MOST = f"count {BY_PAIR} ({UNREACHABLE} > 15) * 2 > count {BY_PAIR} ({UNREACHABLE})"
 FIRST, SECOND = (f'{{{one},broker_name="a"}}' for one in (NAMESERVER, NAMESERVER_2))
 REACHABILITY = (
@@ -19,7 +19,7 @@ REACHABILITY = (
         examples={"value": "1"},
         dashboard="bt-ha",
         panel="Unreachable master",
-        meaning="The master still renews its lease over connections that it opens itself. But most nameservers, which could connect to it earlier, have failed to for 15 s. An automatic pair would have failed over by now, unless its master runs degraded, its slave can still connect, both replicas are unreachable, or it is paused.",
+        meaning="The master's outgoing connections work, but for 15 s most nameservers have been unable to connect to it, which they could before. Automatic failover would have replaced it by now, unless it runs without its slave (degraded), the slave can still connect, both replicas are unreachable, or failover is paused.",
         affected="Clients probably cannot connect either, so sends and reads fail on this pair. Open connections may still work.",
         steps=[
             f"{PAIR} It names the address and the error of the nameservers.",

@@ -45,7 +45,7 @@ TRANSACTIONS = (
             LIST,
             "Once a producer of the group responds to checks, `broker-trio transaction resume shop` makes the brokers check again.",
             "If no producer will respond, look up in its database how each transaction ended. `broker-trio transaction commit ID` then delivers the message, and `broker-trio transaction rollback ID` discards it.",
-            "If the list is empty, a half message was damaged. Search the broker's log for `transaction.unreadable`.",
+            "If the list is empty, an undecided message was damaged. Search the broker's log for `transaction.unreadable`.",
         ],
         remedy="In that case, have the producer send the message again if its local transaction has committed.",
         checked_at="12m",

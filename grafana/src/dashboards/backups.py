@@ -27,7 +27,7 @@ def _query_age(metric: str, absent: str) -> PanelQuery:
 
 
 def _query_last_pass(figure: str) -> PanelQuery:
-    """Each replica's host keeps the figures of its own last pass."""
+    """Query a figure of the newest passed restore drill. Each host reports only its own."""
     newest = f"topk by (broker_name) (1, {DRILL}_success_timestamp_seconds{{[c]}})"
     return _query_by_broker(
         f"max by (broker_name) ({DRILL}_{figure}{{[c]}} and {newest})", "no pass"

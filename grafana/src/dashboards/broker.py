@@ -1,4 +1,7 @@
-"""Builds the dashboard of a broker name: sends, store, requests, process and clients."""
+"""Builds the Grafana dashboard of a broker or pair: sends, store, requests, process and clients.
+
+`q` makes a panel's query, in which `[n]` stands for the matchers of the chosen cluster and broker.
+"""
 
 from grafana.src import limits
 from grafana.src.dashboards.builder import (

@@ -1,12 +1,13 @@
 """Builds Grafana dashboards: panels in rows on a grid of 24 columns, as plain dicts.
 
     board = Dashboard("bt-x", "X", "What it answers.", variables=(…))
-    board.row("Is it well")
+    board.row("Health")
     board.stat("Title", "What it says, and when it is bad.", q('sum(up{[c]})', "{{instance}}"), …)
 
-In queries `[c]` stands for the cluster's matcher and `[n]` for cluster and node, so that none can
-forget them. Panels flow from left to right and wrap; every panel has a title, a description and a
-unit. Output is schema 39: Grafana 10 takes it as it is, newer ones migrate it when they load it.
+The other modules of this package describe their dashboards with it. In a query, `[c]` stands for
+the label matcher of the chosen cluster, and `[n]` for those of the chosen cluster and broker.
+Panels flow from left to right and wrap; every panel has a title, a description and a unit. The
+output has schema 39, which Grafana 10 takes as it is and newer releases migrate when they load it.
 """
 
 import json
@@ -52,12 +53,12 @@ def q(expr: str, legend: str = "") -> PanelQuery:
 
 
 def or_none(label: str, text: str = "none") -> str:
-    """Ends a query whose series exist only at times, because an empty panel would look broken."""
+    """Return a query suffix that draws a line at 0 without series: an empty panel looks broken."""
     return f' or on () label_replace(vector(0), "{label}", "{text}", "", "")'
 
 
 def panel_id(title: str) -> int:
-    """It follows from the title, so that the link in an alert outlives a change of the layout."""
+    """Derive a panel's id from its title, so that an alert's link outlives layout changes."""
     return 1 + zlib.crc32(title.encode()) % 1_000_000
 
 
@@ -151,7 +152,7 @@ class Dashboard:
         thresholds: list[Json] | None = None, mappings: list[Json] | None = None, height: int = 4,
         decimals: int | None = None,
     ) -> None:  # fmt: skip
-        """One or a few figures of now, coloured by their thresholds.
+        """Add a panel with one or a few current values, coloured by their thresholds.
 
         The queries are instant. Over a range, a dead server's last figure would stay for an hour.
         """
@@ -248,7 +249,7 @@ class Dashboard:
         units: dict[str, str] | None = None, sort: tuple[str, ...] = (), join: str = "",
         thresholds: list[Json] | None = None, words: dict[str, list[Json]] | None = None,
     ) -> None:  # fmt: skip
-        """Values of now, in columns in the order of `names`, which renames them.
+        """Add a table of current values. `names` renames its columns and sets their order.
 
         `hide` leaves some out, `join` joins queries, `words` maps a column's values to words and
         colours; `sort` are columns, the biggest first where one begins with a minus.
@@ -329,7 +330,7 @@ class Dashboard:
         self._add(panel, width, height)
 
     def _add(self, panel: Json, width: int, height: int) -> None:
-        """Beside the last panel, else below the shorter ones of this line, else on a new line."""
+        """Place a panel beside the last, below this line's shorter ones, or on a new line."""
         if self._x + width > WIDTH:
             if self._short_x + width <= WIDTH and self._inner + 2 * height <= self._height:
                 self._x, self._inner = self._short_x, self._inner + height

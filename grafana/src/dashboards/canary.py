@@ -1,4 +1,8 @@
-"""Adds the overview's first row: availability and latency as the canary sees them."""
+"""Adds the overview dashboard's first row: availability and latency as the canary sees them.
+
+The *canary* is a process that keeps sending and consuming a test message over each *path* that
+clients use, such as directly to a master or through a proxy. `[c]` matches the chosen cluster.
+"""
 
 from grafana.src.dashboards.builder import AMBER, BLUE, GREEN, RATE, RED, Dashboard, q, steps
 
@@ -9,7 +13,7 @@ DOWN = 'label_replace(up{[c],node_type="canary"} == 0, "result", "down", "", "")
 
 
 def add_canary(board: Dashboard) -> None:
-    """Without a canary these panels have no data: any number would claim a measurement."""
+    """Add the row. Without a canary its panels stay empty, since a default would look measured."""
     board.row("What clients see")
     board.stat(
         "Availability",

@@ -1,4 +1,8 @@
-"""Builds the dashboard of drills: what runs, what the last ones proved, what clients saw."""
+"""Builds the Grafana dashboard of drills: which run, their last results, and what clients saw.
+
+A *drill* is a deliberate fault, such as killing a master, with measured recovery. Its *checker*
+sends messages meanwhile and reads them back. In queries, `[c]` matches the chosen cluster.
+"""
 
 from grafana.src import limits
 from grafana.src.dashboards.builder import (

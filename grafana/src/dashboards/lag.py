@@ -1,6 +1,8 @@
 """Builds the dashboard of topics and consumer groups: messages stored, backlog, its age and growth.
 
-Both replicas of a pair know a group's offsets: each broker name counts once, then they are added up.
+Both replicas of a pair report a group's lag, so the queries take one value for each pair before
+they add brokers up. A group's *balance* is its count of messages by state, such as done or skipped.
+In queries, `[n]` matches the chosen cluster and broker.
 """
 
 from grafana.src import limits
@@ -32,8 +34,9 @@ BEHIND = f"sum by {BY} (broker:rocketmq_consumer_lag:messages{{{GROUPS}}})"
 AGE = f"max by {BY} (broker:rocketmq_consumer_lag:seconds{{{GROUPS}}})"
 GROWS = f"sum by {BY} (deriv(broker:rocketmq_consumer_lag:messages{{{GROUPS}}}[5m]))"
 LEVEL_S = 5
-"""A group whose oldest message is younger keeps up; what it has not acknowledged is being worked on."""
+"""A group counts as caught up while its oldest unacknowledged message is younger than this."""
 LEVEL_IN = f"0 * ({AGE} < {LEVEL_S}) or {BEHIND} / (-{GROWS} > 0) or 0 * {BEHIND} - 1"
+"""Seconds until a group has caught up: 0 if it has, and -1 if its lag does not shrink."""
 MASTERS = 'brokertrio_broker_info{[n],role="master"}'
 
 

@@ -1,4 +1,7 @@
-"""Adds the row on lite topics to the dashboard of topics and groups."""
+"""Adds the row on lite topics to the dashboard of topics and groups.
+
+A *lite topic* is a small ordered queue inside a *parent* topic, created by its first message.
+"""
 
 from grafana.src.dashboards.builder import Dashboard, or_none, q
 

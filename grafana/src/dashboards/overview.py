@@ -18,7 +18,7 @@ from grafana.src.dashboards.builder import (
 )
 from grafana.src.dashboards.canary import add_canary
 
-BROKERS = 'up{[c],node_type="broker"}'  # of one that is gone it stays, and says 0
+BROKERS = 'up{[c],node_type="broker"}'  # This series stays, at 0, when a broker is down.
 PAIRS = f"count(count by (node_id) ({BROKERS}))"
 MASTERS = 'brokertrio_ready{[c],node_type="broker"} == 1 and on (cluster, instance) brokertrio_broker_info{[c],role="master"} unless on (cluster, instance) brokertrio_may_write{[c]} == 0'
 

@@ -1,4 +1,10 @@
-"""Builds the dashboard of pairs: which replica may write, how far the slave is behind."""
+"""Builds the dashboard of pairs: which replica may write, how far the slave is behind.
+
+A master may write only while it has a *lease*, which its slave or most nameservers renew. The
+*epoch* grows with each change of master or in-sync replicas. In metrics, `takeover` is automatic
+failover and an `order` is one of its actions. In queries, `[n]` matches the chosen cluster and
+broker.
+"""
 
 from grafana.src import limits
 from grafana.src.dashboards.builder import (

@@ -1,4 +1,7 @@
-"""Adds the row on Python workers to the dashboard of topics and groups."""
+"""Adds the row on Python workers to the dashboard of topics and groups.
+
+A *worker* is a consumer process, `broker-trio worker`, that runs an application's message handlers.
+"""
 
 from grafana.src.dashboards.builder import RATE, Dashboard, or_none, q
 
