@@ -1,11 +1,14 @@
 """Reads the output of `pair status --json` back into the view from which it was printed.
 
-Only a host of the cluster can ask a pair, and it may run an older release. Every release prints the
-servers' own statuses, so the playbooks judge those here, by the rules of their own release.
+The playbooks run `pair status` on a host of the cluster, because only such a host can reach the
+pair. That host may have an older release, with an older verdict. But every release also prints the
+raw statuses of the replicas and nameservers (`witnesses`). `read_view` returns those as a
+`PairView`, which the playbooks then judge by the rules of their own release.
 """
 
 from collections.abc import Mapping
 from types import MappingProxyType
+from typing import Annotated
 
 import msgspec
 
@@ -25,7 +28,13 @@ class _Report(msgspec.Struct):
     integrity: dict[str, IntegrityReport] = {}  # since 0.10
     tls_refused: frozenset[str] = frozenset()  # since 0.12, as are the keys below
     timed_out: frozenset[str] = frozenset()
-    nameserver_count: int = 0
+    nameserver_count: Annotated[int, msgspec.Meta(ge=0)] = 0
+
+    def __post_init__(self) -> None:
+        """Refuse what no release prints. msgspec turns the `ValueError` into a `DecodeError`."""
+        for address in self.replicas.keys() | self.integrity.keys():
+            if address not in self.replicas or self.replicas[address].kept is None:
+                raise ValueError(f"the state of the replica at {address} is missing")
 
 
 def read_view(text: str | bytes, hosts: Mapping[str, str] = MappingProxyType({})) -> PairView:
