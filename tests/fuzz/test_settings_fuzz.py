@@ -19,6 +19,8 @@ from broker_trio.broker.tables.live_values import (
     write_value,
     write_values,
 )
+from broker_trio.broker.tables.returned_runs import SavedRuns, decode_runs
+from broker_trio.model.deletion import DeletionOfTopic, add_up_deletion
 from broker_trio.model.settings.apache import apache_texts
 from broker_trio.model.settings.live import LIVE_KEYS, QUOTA_KEYS, find_live_name
 from broker_trio.store import snapshot
@@ -52,7 +54,13 @@ CHANGES = {
 }
 TEXTS = write_values(DEFAULTS) | dict.fromkeys(QUOTA_KEYS, '{ a = 1, "*" = 2 }')
 ENTRIES = {key: LiveEntry(text=TEXTS[key], changed_ms=7, file_text="1") for key in LIVE_KEYS}
-LOSS = DeletionLoss(segments=1, bytes=9, unread=3, by_group=[UnreadCount("billing", "orders", 3)])
+DELETION = add_up_deletion(
+    [DeletionOfTopic(topic="orders", messages=5, unread_by={"billing": 3})],
+    pending={"timers": 1},
+    new_groups=["audit"],
+)
+UNREAD = [UnreadCount("billing", "orders", 3)]
+LOSS = DeletionLoss(segments=1, bytes=9, unread=3, by_group=UNREAD, deletion=DELETION)
 BODIES = [
     SettingsQuestion(changes={"retention_hours": "7d"}, file_text="[store]\n"),
     SettingsPreview(changes=[SettingChange("k", "1", "2")], needs_restart=["port"], deletes=LOSS),
@@ -114,6 +122,7 @@ def test_quota_from_a_file_is_saved_with_any_name():
     [
         pytest.param(decode_entries, SavedSettings(ENTRIES), id="live settings"),
         pytest.param(_decode_ends, SavedBackupEnds({"bucket": BackupEnd(9, 7)}), id="backup ends"),
+        pytest.param(decode_runs, SavedRuns({"%DLQ%g@0": [(2, 4), (7, 8)]}), id="returned letters"),
     ],
 )
 def test_forged_table_is_a_value_or_a_protocol_error(decode, saved, seed, rounds):

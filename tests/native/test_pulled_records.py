@@ -1,10 +1,14 @@
 """The C decoder of a pull's records gives the messages, or the error, of its reference."""
 
+import random
+
 import pytest
 
 from broker_trio.wire.records.record import decode_records, record_bytes
+from tests.fuzz.mutate import mutate
 from tests.native.comparing import damaged, hosts, same
 from tests.native.comparing import pytestmark as pytestmark  # noqa: PLC0414
+from tests.seeds import short_and_long
 
 PROPERTIES = (
     b"",
@@ -39,3 +43,11 @@ def test_record_takes_nothing_from_a_different_one_before_it(topic, buffer):
 def test_damaged_record_gives_the_same_message_or_error(sys_flag):
     record = make_record(sys_flag, PROPERTIES[1])
     assert {type(same(decode_records, record + data)) for data in damaged(record)} == {list, str}
+
+
+@short_and_long(1, 500, 100_000)
+def test_mutated_records_give_the_same_messages_or_error(seed, rounds):
+    rng = random.Random(seed)
+    pulls = [make_record(0, one) + make_record(0x30, one, "Bücher") for one in PROPERTIES]
+    mutants = (mutate(rng, rng.choice(pulls), pulls) for _ in range(rounds))
+    assert {type(same(decode_records, data)) for data in mutants} == {list, str}
