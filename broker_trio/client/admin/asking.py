@@ -4,8 +4,9 @@
                                                                   .some()   for reading
                                                                   .done()   for changes
 
-People look at a cluster *because* something in it is broken, so a broker that is down must not hide
-the others. At most `AT_ONCE` requests are sent at a time, each with the deadline of `Calls`.
+The admin client sends such requests through `ask_each`. Operators often inspect a cluster because
+something in it is broken, so a broker that is down must not hide the responses of the others. At
+most `AT_ONCE` requests are sent at a time, each with the deadline of `Calls`.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Mapping

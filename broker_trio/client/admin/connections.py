@@ -1,9 +1,12 @@
 """Lists connected producers and consumers, and finds the groups that have consumed a message.
 
-A client is connected to several brokers, so that their responses are merged by client id. `tracks`
-judges by the committed offsets of the groups, by the subscriptions of their members, and by the
-copies of a message that failed: in a delay level, in the retry topic, or among the dead letters.
-A group that pops has leases instead.
+`Connections` is `mq.admin.connections`. A client is connected to several brokers, so the brokers'
+responses are merged by client id.
+
+`tracks` judges whether a group has consumed a message. It uses the group's committed offset, the
+subscriptions of its members, and the copies that a failed message leaves: in a delay level, in the
+retry topic, or among the dead letters. For a group that pops, it also reads the message's *lease*:
+the broker's note that the message was delivered and is not acknowledged yet.
 """
 
 from collections import Counter

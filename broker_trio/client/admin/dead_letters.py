@@ -4,10 +4,13 @@
                    sent back     ▲ committed offset   ▲ end when a send-back began
                                  └── of group TOOLS_CONSUMER, moved after each message
 
-The messages from the committed offset on are waiting. Each one is sent back first, and the offset
+`DeadLetters` is `mq.admin.dead_letters`. A dead letter *waits* until an operator sends it back, or
+*dismisses* it: marks it as needing no attention. A dismissed one stays stored, and counts as dead.
+
+All messages below the committed offset were sent back. Each one is sent first, and the offset is
 moved afterwards, so that an interrupted run repeats at most one message and loses none. The offset
-stays at a message that a filter skips, and the broker notes which later ones were sent back.
-It also stays at a dismissed one, which no longer waits and still counts as dead.
+does not pass a message that is dismissed or that a filter skips. The broker then notes separately
+which later ones were sent back.
 
 Messages go to the group's retry topic, with their attempts counted from 0, so that no other group
 gets them twice; or to the topic that they came from, where every group consumes them.
@@ -285,10 +288,10 @@ class DeadLetters:
     async def dismiss(
         self, queue: DeadQueue, runs: Sequence[OffsetRun] | None = None, *, selection: str = ""
     ) -> int:
-        """Dismiss the letters of one of `of(group).queues`, or some runs of their offsets.
+        """Dismiss the letters of one of `of(group).queues`, or those in the offset ranges `runs`.
 
         Returns how many of them were waiting. They stay stored, and count as dead. `selection`
-        is a note for the timeline. It is safe to repeat after an error.
+        is a note for the broker's timeline of changes. It is safe to repeat after an error.
         """
         if runs is None:
             runs = [(queue.low, queue.high)] if queue.waiting else []
@@ -316,7 +319,7 @@ class DeadLetters:
             count += from_ext(response.ext, DismissResponseHeader).count
         return count
 
-    # -- the way back --------------------------------------------------------------------------
+    # -- sending back -----------------------------------------------------------------------------
 
     def send_back(
         self,

@@ -1,7 +1,7 @@
 """Creates, changes, pauses, lists and deletes consumer groups, and lets them read a topic or not.
 
-Every master has its own configuration of a group, and the brokers do not compare them: `configs`
-returns one for each broker, so that a difference can be seen.
+`Groups` is `mq.admin.groups`. Every master has its own configuration of a group, and the brokers do
+not compare them: `configs` returns one for each broker, so that a difference can be seen.
 """
 
 from collections.abc import Collection, Iterable, Mapping

@@ -4,7 +4,8 @@
     a topic or a group deleted                ├─▶ count ─▶ Loss ─┤
     a group disabled, forbidden, moved ahead  ┘                  └─ else ─▶ LossRefused
 
-Brokers that do not respond count as a loss, because they may have messages.
+The admin client counts a `Loss` before such a change, and passes it to `refuse`. Brokers that do
+not respond count as a loss, because they may have messages.
 """
 
 from collections.abc import Iterable

@@ -1,5 +1,8 @@
 """Finds stored messages by id, key or time, reads them from any offset, and resends one.
 
+`Messages` is `mq.admin.messages`. A message has two ids: the producer's id, or *unique key*, and
+the *offset message id*, which encodes a broker's address and an offset of its commit log.
+
 No group's offsets change: messages are read as group TOOLS_CONSUMER, which every broker has, and
 nothing is committed.
 """

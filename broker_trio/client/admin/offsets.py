@@ -7,9 +7,12 @@
     clone        gives one group the offsets of another
     forget       deletes a group's offsets in a topic that it no longer reads
 
-A plan has explicit offsets. So `reset` does what the plan showed, however many messages arrive in
-between, and passing a plan to it accepts the messages that it skips. The broker changes the
-offsets; online clients follow with their next pull.
+`Offsets` is `mq.admin.offsets`. A *balance* counts a topic's stored messages by their state for one
+group: done, waiting, in flight, retrying, dead, and so on.
+
+A plan has explicit offsets, so `reset` does what the plan showed, however many messages arrive in
+between. `reset` has no check for loss: a caller that passes a plan accepts the messages that the
+plan skips. The broker changes the offsets; online clients follow with their next pull.
 """
 
 import zlib

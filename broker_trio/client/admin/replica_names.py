@@ -1,4 +1,8 @@
-"""Asks brokers for their names as replicas, which routes lack: a master's broker id is always 0."""
+"""Finds the replica name, such as `broker-a/2`, of the broker at an address, and the reverse.
+
+Commands show and accept these names, which do not change with a replica's role. Routes do not have
+them, because a master's broker id is always 0. So the brokers themselves are asked.
+"""
 
 from collections.abc import Mapping
 

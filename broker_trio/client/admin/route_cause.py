@@ -9,8 +9,9 @@
     no master among its brokers ──────────┤   (to write)
     no write / read permission ───────────┘
 
-Nameservers do not know each other, so that two may respond differently; the text says how many did.
-`ask_why` asks them, `explain` decides on the cause.
+Commands call `ask_why` after a `NoRoute`, to print a cause and the next command. It asks the
+nameservers, and `explain` decides on the cause. Nameservers do not share their routes, so two may
+respond differently.
 """
 
 import shlex

@@ -4,6 +4,8 @@ runtime           runtime information: texts by the names of RocketMQ's tools
 counter           one counter over the last minute, hour and day
 settings          all settings; `change_settings` changes those that need no restart
 let_write         gives a broker's write permission at the nameservers, or takes it away
+
+These are the methods of `Statistics`, which is `mq.admin.statistics`.
 """
 
 from collections.abc import Mapping

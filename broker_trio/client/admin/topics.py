@@ -1,11 +1,13 @@
 """Creates, changes, describes and deletes topics.
 
-Brokers own topics, and register them at the nameservers. So changes go to the masters, and a
-deletion goes to the masters before the nameservers: in the other order the next registration would
-bring the topic back. Every step may be repeated.
+`Topics` is `mq.admin.topics`. Brokers store the topics, and register them at the nameservers. So
+changes go to the masters, and a deletion goes to the masters before the nameservers: in the other
+order the next registration would bring the topic back. Every step may be repeated.
 
-A change that would lose messages is refused without `accept_loss`: see guard.py. One that would
-break the topic's retention is always refused: see loss/placement.py.
+A change that would lose messages is refused without `accept_loss` (guard.py). A topic may have a
+retention of its own, which it gets by being placed only on brokers that keep messages that long. A
+*reserved* broker takes only such topics. A change that would break the topic's retention is always
+refused (loss/placement.py).
 """
 
 from collections.abc import Collection, Iterable, Mapping

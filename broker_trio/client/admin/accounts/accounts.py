@@ -1,5 +1,8 @@
 """Reads and changes a cluster's accounts, and asks its servers whom they refuse.
 
+`Accounts` is `mq.admin.accounts`. An account has a secret and *entries*, each of which allows or
+denies actions on a resource, such as `Pub` on `Topic:orders`.
+
 Every broker and nameserver holds all accounts. A change goes to one of them, a nameserver if
 possible, and spreads by itself; `wait_until_spread` waits for that.
 """
@@ -122,7 +125,11 @@ class Accounts:
         return sorted(info.username for info in infos if info.short_password)
 
     async def reports(self, also: Sequence[str] = ()) -> Asked[ReportingProgram, AccessReport]:
-        """Would-be denials, connections and keys of each server. `also`: unregistered brokers."""
+        """Ask each server for its would-be denials, its connections and its keys.
+
+        A would-be denial is a request that the mode `permissive` allows and `enforcing` would
+        refuse. `also` adds the addresses of brokers that are not registered.
+        """
         servers = {one: ReportingProgram(one, "nameserver") for one in self._nameservers}
         for name, addresses in sorted((await registered(self._calls, self._nameservers)).items()):
             servers |= {one: ReportingProgram(one, "broker", name) for one in sorted(addresses)}

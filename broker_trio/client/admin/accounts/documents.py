@@ -1,6 +1,9 @@
 """Reads, writes and compares accounts in the form in which an inventory lists them.
 
-{"name": "shop", "secret": "…", "allow": [{"topic": "orders", "actions": ["Pub"]}]}
+    {"name": "shop", "secret": "…", "allow": [{"topic": "orders", "actions": ["Pub"]}]}
+
+Such a dict is a *document*, and each item of its `allow` or `deny` is an *entry*. The inventory is
+Ansible's; `mq.admin.accounts.apply` takes the same form.
 """
 
 from collections import Counter

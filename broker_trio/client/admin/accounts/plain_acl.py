@@ -1,4 +1,4 @@
-"""Translates the accounts in the `plain_acl.yml` of RocketMQ 4.
+"""Translates the `plain_acl.yml` of RocketMQ 4 into our accounts, for `broker-trio account import`.
 
 topicPerms, groupPerms                 Custom entries
 defaultTopicPerm, defaultGroupPerm     Default entries for Topic:* and Group:*

@@ -1,4 +1,8 @@
-"""Decides whether the report on a store needs a person. The pair's verdict and `doctor` use it."""
+"""Describes the damage in a broker's store that needs an operator, from the broker's report.
+
+A pair's verdict and `doctor` use it. A *pass* is one run in which the broker reads its store,
+verifies it and repairs what it can; `report.last` is the latest finished one.
+"""
 
 from typing import Final
 
@@ -8,6 +12,7 @@ RECENT_MS: Final = 24 * 3_600_000
 
 
 def is_recent(report: IntegrityReport, time_ms: int) -> bool:
+    """Return whether `time_ms` is less than a day before the report. 0 means never."""
     return time_ms > 0 and report.now_ms - time_ms < RECENT_MS
 
 

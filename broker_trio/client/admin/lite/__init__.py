@@ -1,4 +1,5 @@
-"""Administers lite topics.
+"""Administers lite topics: small ordered queues inside a parent topic, such as one for each chat.
 
-parents.py creates and lists; pages.py merges the brokers' lists; resets.py moves a group.
+parents.py creates parents and their groups, and lists lite topics; pages.py merges the brokers'
+lists; messages.py reads one lite topic; resets.py resets a group's offsets.
 """

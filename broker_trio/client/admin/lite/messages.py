@@ -1,7 +1,9 @@
 """Reads the messages of one lite topic, without joining a group or moving an offset.
 
-All offsets here are lite offsets. A lite topic that has moved has its older messages at another
-broker, with offsets of their own, so each broker's part counts as one queue.
+`broker-trio consume` and the console use it. A lite topic is a small ordered queue inside a parent
+topic. All offsets here are *lite offsets*: positions in the lite topic, not in the parent's queue.
+A lite topic that has moved has its older messages at another broker, with offsets of their own, so
+each broker's part counts as one queue.
 """
 
 from collections import deque
@@ -93,7 +95,7 @@ class LiteTopicReader:
         return (await ask_each(self.addresses, find_at)).all()
 
     async def read(self, _queue: MessageQueue, address: str, offset: int, count: int) -> Page:
-        """As `Messages.read`."""
+        """Read up to `count` messages from `offset` on, with the signature of `Messages.read`."""
         fields, messages = await self._ask(address, offset, count)
         self.damaged += fields.damaged
         return Page(messages, fields.next_offset, at_end=fields.next_offset >= fields.max_offset)

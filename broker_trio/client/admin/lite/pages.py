@@ -1,4 +1,8 @@
-"""Merges the lists of lite topics that the masters of a parent return into one page."""
+"""Merges the lists of lite topics that the masters of a parent return into one page.
+
+A lite topic is a small ordered queue inside a *parent* topic. Each master lists only those that it
+stores, so `LiteAdmin.page` asks all masters and calls `merge_page`.
+"""
 
 from collections.abc import Mapping
 from typing import NamedTuple
@@ -31,7 +35,10 @@ def merge_page(
     count: int,
     problems: dict[str, str],
 ) -> LitePage:
-    """Merge the first `count` rows. Ask each broker for one more, which reveals a next page."""
+    """Merge the brokers' lists into a page of up to `count` lite topics.
+
+    The caller asks each broker for one more than `count`, which shows whether a next page exists.
+    """
     rows = [row for listed in lists.values() for row in listed.rows]
     rows.sort(key=lambda row: (_rank(row, request), row.name, row.broker))
     next_after = None

@@ -1,4 +1,8 @@
-"""Moves a group in one lite topic, or in all that it consumes."""
+"""Resets a consumer group's offset in one lite topic, or in all that it consumes.
+
+A lite topic is a small ordered queue inside a parent topic, with offsets of its own.
+ops/actions/lite_resets.py calls this for an operator's reset.
+"""
 
 from collections.abc import Mapping
 from functools import partial
@@ -16,9 +20,10 @@ RESET_ALL_S: Final = 300.0  # added to the timeout, since a group can have a mil
 async def reset_lite_topics(
     calls: Calls, masters: Mapping[str, str], group: str, parent: str, name: str | None, to: Place
 ) -> list[str]:
-    """Reset at these masters, and return their names. An offset needs a `name`.
+    """Reset the group in the lite topic `name`, or with None in all; return the masters' names.
 
-    It may be repeated. Raises `BrokerRefused` and `DoneInPart`.
+    `to` is "first", "last", a time, or an offset, which needs a `name`. The call may be repeated.
+    Raises `BrokerRefused` and `DoneInPart`.
     """
     timestamp_ms = -1 if to == "last" else 0
     if isinstance(to, AtTime):

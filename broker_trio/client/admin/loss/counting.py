@@ -1,5 +1,8 @@
 """Counts what deleting whole queues would delete, for a topic or for a broker that is removed.
 
+The counts are shown before the deletion, and decide whether it is refused. A dead letter is
+*settled* once an operator has sent it back or dismissed it, and then does not count as unread.
+
 A group reads a topic if it subscribes to it now or has an offset in it on any broker. Without an
 offset in a queue it has read nothing of that queue. Groups in broadcast mode keep their offsets at
 the clients and are not counted.

@@ -8,7 +8,13 @@
     transactions that are open or given up ────────────────────────────────────────────▶ undecided
     messages, read or not, of a topic whose own retention has not passed ───────────────▶ promised
 
-counting.py counts the first three. `Holdings.deletion` has them as every command counts a deletion.
+These are the broker's *holdings*, which `broker-trio cluster holdings` prints. Two keys of its JSON
+need a gloss: `unowned` is messages that no group reads, and `promised` is topics with messages
+within their retention. *Pending work* is acknowledged messages that are delivered later, such as
+delayed messages, retries and timers.
+
+counting.py counts the first three rows. `Holdings.deletion` has the counts in the form that all
+deleting commands share.
 """
 
 from collections import Counter
@@ -235,8 +241,8 @@ class AllHoldings:
     async def writable(self, broker: str) -> dict[str, bool | None]:
         """Whether each nameserver's routes let producers write to the broker.
 
-        The response is the permission of the topic that has the broker's name: every broker
-        has one, no other broker has it, and draining changes it with all others.
+        This reads the permission of the topic that is named after the broker. Every broker has
+        such a topic, no other broker has it, and draining changes it with all other topics.
         """
         header = GetRouteInfoRequestHeader(topic=broker, accept_standard_json_only=True)
 

@@ -1,4 +1,9 @@
-"""Asks brokers for their pending work: acknowledged messages that no consumer can see yet."""
+"""Asks brokers for their pending work: acknowledged messages that no consumer can see yet.
+
+Examples are delayed messages, timers and open transactions. They would be lost with their topic,
+group or broker, so the counts before a deletion include them. Apache's brokers and ours before
+0.8.0 do not know the request COUNT_PENDING.
+"""
 
 from collections.abc import Mapping
 from typing import Final, final
@@ -38,7 +43,7 @@ def counts_in(info: Mapping[str, str]) -> list[PendingCount]:
 
 @final
 class PendingCounts:
-    """Counts pending work by a broker's register, which Apache's and ours before 0.8.0 lack."""
+    """Counts the pending work of a broker, or of some queues of a topic."""
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
@@ -59,7 +64,7 @@ class PendingCounts:
         return decode_body(response.body, response.serialize, PendingResponse).counts
 
     async def at(self, address: str) -> list[PendingCount]:
-        """All pending work of a broker. Without a register, what its other responses show."""
+        """All pending work of a broker. Without COUNT_PENDING, what its other responses show."""
         counts = await self._ask(address, CountPendingRequestHeader())
         if counts is None:
             response = await self._calls.ask(address, RequestCode.GET_BROKER_RUNTIME_INFO)
@@ -78,7 +83,7 @@ class PendingCounts:
             raise
 
     async def of(self, address: str, topic: str, queues: range | None = None) -> list[PendingCount]:
-        """The pending work for these queues of a topic, or for all. Empty without a register."""
+        """The pending work for these queues of a topic, or for all. Empty without COUNT_PENDING."""
         header = CountPendingRequestHeader(topic=topic)
         if queues is not None:
             header = msgspec.structs.replace(

@@ -4,7 +4,12 @@
                            ├─▶ `plan_placement` ─▶ brokers and retention, or `PlacementRefused`
     where the topic is ────┘
 
-`model/settings/placement.py` has the rule. This module adds the cases of a topic that exists.
+A broker deletes its whole commit log by one retention. So a topic gets a retention of its own (the
+attribute `reserve.time`, in hours) by being placed on brokers that keep messages at least that
+long. A *reserved* broker takes only topics that have a retention.
+
+`model/settings/placement.py` has that rule. This module adds the cases of a topic that exists, and
+`Topics` calls it when a topic is created or changed.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -68,8 +73,9 @@ async def read_retentions(
 
 
 def find_honoured_retention(present: Configs, retentions: Retentions) -> int:
-    """Return the topic's retention: the longest `reserve.time` that its broker's own covers.
+    """Return the topic's retention: its longest `reserve.time` that is in effect on a broker.
 
+    A value is in effect if that broker's own retention is at least as long.
     Earlier releases stored any value without effect, and such a topic is placed like any other.
     """
     topic_hours = {name: retention_hours_of(config.attributes) for name, config in present.items()}

@@ -2,6 +2,10 @@
 
     PLAN_FREEING at each replica ─▶ `SpacePlan` ─▶ FREE_SPACE at each ─▶ `FreedReplica`
 
+This is the work of `broker-trio cluster free`, which deletes the oldest segments of the commit log.
+A *hold* is a reason to keep the log from some offset on, such as a group that has not read it, a
+backup or a slave. A plan ends before the first hold that the operator has not chosen to ignore.
+
 Each replica checks again what it deletes, so a plan that has become stale only frees less.
 """
 
@@ -35,7 +39,8 @@ class CannotFree(ClientError):
 class SpacePlan(msgspec.Struct, frozen=True, kw_only=True):
     """Says how much of a pair's commit log may be deleted now, and what keeps the rest.
 
-    `bytes` has the master first. `kept_by` is None if the wanted size ends the deletion.
+    `up_to` is the offset below which segments are deleted. `bytes` is what each address frees, with
+    the master first. `kept_by` is the hold that ends the deletion, or None if the wanted size does.
     `deletion` is what the master's segments hold; None if its release does not count that.
     """
 

@@ -1,4 +1,9 @@
-"""Counts the messages that a change of a topic would hide or delete, and those unread by groups."""
+"""Counts the messages that a change of a topic would hide or delete, and those unread by groups.
+
+`Topics` and `TopicChanger` count before they change or delete a topic, and refuse if the `Loss` is
+not accepted. A change *hides* a queue that can no longer be read, for example with fewer read
+queues. *Pending work*, such as delayed messages and timers for those queues, counts too.
+"""
 
 from collections import Counter
 from collections.abc import Mapping

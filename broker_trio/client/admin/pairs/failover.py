@@ -1,6 +1,11 @@
 """Decides what a manual failover does: whom it fences and promotes, or why it does nothing.
 
-The playbook `failover` then runs `fence` and `promote`, whose safety checks have the last word.
+To *fence* a replica is to forbid it to be the master. `plan_failover` does no I/O. It reads the
+replicas' statuses (`view`, whose `owner` is the master with a lease) and the next action that
+verdict.py recommends (an `Instruction`, whose `verb` names that action).
+
+The playbook `failover` then runs the commands `fence` and `promote`, whose own safety checks may
+still refuse.
 """
 
 from enum import Enum, auto

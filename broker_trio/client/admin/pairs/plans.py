@@ -2,8 +2,22 @@
 
     statuses of replicas and nameservers ─▶ PairView ─▶ plan_… ─▶ PairPlan: checks, steps, loss
 
-A command holds no state: its steps ask a replica for its next epoch record, above every counter
-seen, so that running it again is always right. A refused plan has no steps and changes nothing.
+Commands such as `promote`, `degrade` and `switchover` show the plan, and `Pairs.carry_out` runs it.
+
+An *epoch record* states a pair's master, its `members` (the one or two stores that are in sync) and
+`min` (the copies that an acknowledged send needs). Each change is a new record, with a higher epoch
+counter. `kept_of(status)` is what a replica has on disk:
+
+    settled    the record that is in force for this replica
+    proposed   a record that it has made, and that is not in force yet
+    promised   the highest epoch that it has accepted or made; it refuses lower ones
+
+A *forced* record is one for which an operator has accepted a possible loss (`Risk`). A replica
+*leads* while it is the master and has a lease; `view.owner` is that replica. In identifiers,
+`witness` is a nameserver, `level` means caught up, and `classic` is a slave of an Apache master.
+
+A command holds no state: its steps ask a replica for a record above every counter seen
+(`view.above`), so running it again is always safe. A refused plan has no steps and changes nothing.
 """
 
 from typing import Final
@@ -56,7 +70,10 @@ CLOSE_S: Final = 5.0  # a slave notices within this time that Apache's master wa
 
 
 class PairOrder(msgspec.Struct, frozen=True):
-    """One step of a plan: an action sent to one replica, done once that is in state `then`."""
+    """One step of a plan: the action `order`, which is sent to the replica at `address`.
+
+    The step is done once that replica is in the state `then`.
+    """
 
     text: str
     address: str
@@ -220,8 +237,9 @@ def plan_force(
 def plan_recovery(view: PairView, target: MemberStatus, risk: Risk, *, lost_host: str) -> PairPlan:
     """Plan that the only surviving replica leads, although most nameservers are lost too.
 
-    Lost hosts may have made epochs that nobody here has seen. The new epoch leaps past those, so
-    that a host which returns can neither take over nor make the survivor truncate its log.
+    Lost hosts may have made epochs that nobody here has seen. So the new counter is higher by
+    `EPOCH_LEAP`, and a host that returns can neither take over nor make the survivor truncate its
+    log.
     """
     settled = kept_of(target).settled
     checks = [not_fenced(target), _is_only_survivor(view, target), _majority_is_lost(view)]
@@ -370,7 +388,10 @@ def _add_wait(plan: PairPlan, seconds: float) -> PairPlan:
 
 
 def _check_room(view: PairView, master: MemberStatus, slave: MemberStatus) -> list[PairSafetyCheck]:
-    """Refuse a switchover that an automatic pair would undo, after groups have skipped messages."""
+    """Refuse a switchover to a slave that its disk makes the worse master.
+
+    Automatic failover would switch back, and groups may skip messages in between.
+    """
     reason = why_other_should_lead(slave.disk, master.disk)
     is_paused = any(one.takeover is not None and one.takeover.paused_ms for one in (master, slave))
     if not reason or not view.is_automatic or is_paused:

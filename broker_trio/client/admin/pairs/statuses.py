@@ -3,9 +3,12 @@
     nameservers ─▶ registered replicas ─▶ their peers and their own list of nameservers
                           └──────── STATUS of each ────────┘ ─▶ PairView
 
-A replica that is not registered is found by its peer's status, or by its address from the caller.
-A server that gives no status is in `silent` with the reason: for a safety check an absence
-is a fact, never an error.
+This is the I/O behind `mq.admin.pairs`. A replica that is not registered is found by its peer's
+status, or by an address that the caller gives. A server that gives no status raises no error: it is
+listed in the view's `silent` with the reason, because safety checks must know who is missing.
+
+Nameservers (`witnesses` in identifiers) are asked too, because they keep each pair's *epoch
+record*: the durable statement of which replica is the master and which are in sync.
 """
 
 from collections.abc import Iterable
@@ -147,7 +150,7 @@ async def records_of(calls: Calls, address: str) -> bodies.Table | str:
 
 
 async def adopt(calls: Calls, address: str, records: dict[str, EpochRecord]) -> None:
-    """Give a nameserver that forgot its records those that are known. Raises as `Calls.ask`."""
+    """Give these epoch records to a nameserver that has lost its own. Raises as `Calls.ask`."""
     body = bodies.encode(bodies.Adoption(records=records))
     await calls.ask(address, RequestCode.PAIR_ADOPT, body=body)
 

@@ -1,7 +1,11 @@
 """Finds out from a pair's statuses which replicas still have the stores that it counts on.
 
+Each store gets a random *store id* when it is created. A pair's *epoch record*, which its replicas
+and the nameservers (`witnesses`) keep, lists the ids of the in-sync stores as its `members`. A
+replica's `settled` record is the one in force, and a `proposed` one is not in force yet.
+
 A replica with a replaced or unmounted disk has the same name and address as before, but another
-store id. The verdict, and the playbooks `status` and `rejoin`, all ask here.
+store id. verdict.py and the playbooks `status` and `rejoin` use these functions to notice that.
 """
 
 from collections.abc import Collection, Iterable

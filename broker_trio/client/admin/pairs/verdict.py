@@ -1,7 +1,7 @@
 """Judges a pair from the statuses of its replicas and nameservers: master, problem, next command.
 
 The CLI, `up`, `doctor`, the console, drills, the simulator and the playbooks all read this one
-verdict, and the runbooks explain it. Its verb says what an operator should do now:
+verdict, and the runbooks explain it. Its `verb` says what an operator should do now:
 
 ok       nothing, or nothing urgent             promote  there is no master, and a replica can be it
 wait     it recovers, or a host must return     finish   run an interrupted command again
@@ -13,6 +13,15 @@ blocked  the slave is in sync, but the master refuses sends, or no route leads t
 drained  the slave is in sync, but an operator has taken the pair out of producers' routes
 apply    the slave is in sync, but the master's `replication.mode` is not in effect
 recover  most nameservers are silent, and the pair needs them
+
+An *epoch record* states the pair's master, its `members` (the one or two stores that are in sync)
+and `min` (the copies that an acknowledged send needs). Replicas and nameservers (`witnesses`) keep
+it. In `kept_of(replica)`, `settled` is the record in force, `proposed` is one that is not in force
+yet, and `promised` is the highest epoch that the replica has accepted or made.
+
+A master may write only with a *lease*, which its slave or a majority of the nameservers renews;
+`view.owner` is that master. A *degraded* master acknowledges with one copy. A *fence* forbids a
+replica to be the master.
 """
 
 from typing import NamedTuple

@@ -1,5 +1,13 @@
 """`PairView` holds the statuses of a pair's replicas and nameservers, and safety checks judge it.
 
+statuses.py fills the view, and verdict.py and plans.py read it. There is no I/O here.
+
+An *epoch record* states a pair's master, its `members` (the one or two stores that are in sync) and
+`min` (the copies that an acknowledged send needs). A store that stopped at an epoch below a
+record's `floor` may lack acknowledged messages. For a replica, a record is *settled* once it is in
+force, and *proposed* while the replica has made it and it is not in force yet. The *promised* epoch
+is the highest that the replica has accepted or made. NAME/ID is a replica's name, as `broker-a/1`.
+
 A safety check explains a precondition to the operator. Safety does not depend on it: replicas and
 nameservers apply docs/internals/failover-rules.md even if every safety check is skipped.
 """
@@ -80,7 +88,8 @@ class PairView(NamedTuple):
     def floor_for(self, store_id: StoreId) -> Epoch:
         """Return the highest floor of the settled epoch records and those at nameservers.
 
-        The store's own records do not bind it (rule 1), except forced ones, which hide a loss.
+        Records that this store made as the master do not count (rule 1), unless an operator forced
+        them and so accepted a loss.
         """
         held = [status.record for status in self.witnesses.values() if status.record is not None]
         held += [kept.settled for kept in self._kept]
@@ -154,12 +163,13 @@ def role_text(status: MemberStatus) -> str:
 
 
 def kept_of(status: MemberStatus) -> DurableState:
+    """Return what a replica has on disk: its store id, epoch records and fence."""
     assert status.kept is not None, "a replica always tells what it keeps"
     return status.kept
 
 
 def is_lost(status: MemberStatus) -> bool:
-    """Return whether this replica knows that it was declared lost."""
+    """Return whether this replica knows that a recovery from lost hosts declared its store lost."""
     kept = kept_of(status)
     return is_declared_lost(kept.store_id, settled=kept.settled.epoch, newest=kept.promised)
 
@@ -236,6 +246,7 @@ def most_advanced(view: PairView, target: MemberStatus) -> PairSafetyCheck:
 
 
 def rank(status: MemberStatus) -> tuple[Epoch, int]:
+    """Return the key that sorts replicas by how much they hold: by epoch, then by log end."""
     return (kept_of(status).settled.epoch, status.log_end)
 
 
