@@ -71,7 +71,7 @@ def _plain_scalar(value: Any) -> Any:
 
 
 def with_plain_arguments(owner: C) -> C:
-    """A class decorator: its public methods get each argument through `plain`."""
+    """Decorate a class so that its public methods first convert each argument with `plain`."""
     for name, method in list(vars(owner).items()):
         if inspect.isfunction(method) and not name.startswith("_"):
             setattr(owner, name, _wrap_method(method))

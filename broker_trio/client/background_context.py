@@ -1,7 +1,8 @@
 """Holds an `async with` block open in a task of its own, so that any task may begin and end it.
 
 `async with` must begin and end in the same task. A fixture, a notebook's cells and a web
-framework's hooks run in different ones.
+framework's hooks run in different ones. So `start` and `close` of clients and subscriptions use
+`BackgroundContext`. `EnteringTask` covers a fixture that uses `async with` all the same.
 """
 
 from collections.abc import Iterator

@@ -20,7 +20,7 @@ FOLLOW_S: Final = 5.0
 
 
 def read_secret_file(path: str | Path) -> Secret:
-    """The first line of a file. Raises `InvalidArgument`."""
+    """Return the secret in the first line of a file. Raises `InvalidArgument`."""
     try:
         return read_secrets(read_limited(Path(path)))[0]
     except OSError as error:

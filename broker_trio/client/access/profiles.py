@@ -1,7 +1,8 @@
 """Reads profiles: a cluster's nameservers, with an account and TLS settings, under a name.
 
-They stand in `~/.config/broker-trio/profiles.toml`, one section each. Relative paths in a profile
-begin at the directory of that file.
+Each profile is a section of `~/.config/broker-trio/profiles.toml`, which `connect`,
+`Options.from_profile` and the command line use. Relative paths in a profile begin at the directory
+of that file.
 """
 
 import shlex
@@ -35,7 +36,7 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 
 def profiles_file() -> Path:
-    """The user's file, by the XDG rules."""
+    """Return the path of the user's profiles.toml, by the XDG rules."""
     directory = variable("XDG_CONFIG_HOME")
     try:
         base = Path(directory) if directory.startswith("/") else Path.home() / ".config"

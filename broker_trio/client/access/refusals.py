@@ -1,7 +1,8 @@
-"""Turns a refusing response into its error.
+"""Turns a server's refusal into the exception that `Calls` raises, such as `NotSignedIn`.
 
-Code 16 also means that a topic is read-only. Our servers mark the refusals that concern an account
-with a header field; those of Apache's brokers are known by their texts.
+Code 16 (NO_PERMISSION) may mean a wrong secret, a missing right, or only a read-only topic. Our
+servers mark the refusals that concern an account with a header field; those of Apache's brokers are
+known by their texts.
 """
 
 import re

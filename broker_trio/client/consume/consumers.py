@@ -2,7 +2,7 @@
 
     NOTIFY_CONSUMER_IDS_CHANGED      members joined or left: share the queues anew
     RESET_CONSUMER_CLIENT_OFFSET     an operator reset the group: go on at the new offsets
-    GET_CONSUMER_STATUS_FROM_CLIENT  the smallest unresolved offset of each queue
+    GET_CONSUMER_STATUS_FROM_CLIENT  the offset that each queue would commit now
     GET_CONSUMER_RUNNING_INFO        subscriptions, queues and the messages that they hold
     NOTIFY_UNSUBSCRIBE_LITE          another member has taken an exclusive lite topic
 
@@ -80,7 +80,7 @@ class Consumers:
             del self._groups[subscription.group]
 
     async def end_all(self, *, calm: bool) -> None:
-        """End every subscription that is still entered; see `Subscription.end`."""
+        """End every open subscription. With `calm`, each waits for its running handlers first."""
         self._closed = True
         async with anyio.create_task_group() as tasks:
             for subscription in list(self._groups.values()):

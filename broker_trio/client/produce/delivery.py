@@ -7,8 +7,11 @@
     │                               └─ no response (may be stored) ───┤ only with resend_unknown
     └── another broker, fresh route where the refusal asks for it ◀───┘
 
+`Deliveries.deliver` runs this loop for sends, recalls and the decisions of transactions. Its caller
+passes `carry`, a function that makes one attempt at a given address and queue.
+
 At the deadline the last failure is raised, or one whose outcome is unknown if there was any. The
-failures of the other attempts are its notes.
+failures of the other attempts are added to that exception as notes.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterator
@@ -135,7 +138,7 @@ class Deliveries:
         self._now = session.remoting.now
         self._attempts_max = options.send_attempts_max
         self._lite_queues = LiteQueues()
-        self._turns: dict[str, Iterator[int]] = {}
+        self._turns: dict[str, Iterator[int]] = {}  # each topic's round-robin counter
 
     async def deliver(
         self,
@@ -149,7 +152,7 @@ class Deliveries:
         """Call `carry` for each attempt until one succeeds, and return its result.
 
         The message goes to `queue`, or to the queue of its `ordering_key` or `lite_topic`. Without
-        any of them the queues take turns.
+        any of them, the topic's queues are used round-robin.
 
         Raises a `ClientError` within `timeout_s`. Cancelled: the outcome is unknown.
         """

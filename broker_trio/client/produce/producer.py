@@ -4,6 +4,10 @@
 
 All sends of a client share one connection to each broker and do not wait for each other. Every
 attempt carries the same message id, by which a consumer can recognise a repeated message.
+
+`Client` passes its sends to its one `Producer`. In this file, `carry` is a function that makes one
+attempt, and `marks` and `carried` are properties that the client adds to the user's, such as a
+timer's delay or the trace context.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence

@@ -1,6 +1,6 @@
 """Chooses the queue and the duration of each attempt of a send, and the brokers to avoid; no I/O.
 
-    queues of the topic, in turns        a: 0  b: 0  a: 1  b: 1  …
+    queues of the topic, round-robin     a: 0  b: 0  a: 1  b: 1  …
       first    a broker that neither failed in this send nor is suspected
       then     a suspected one, beginning with the one whose window ends first
       at last  one that failed in this send already, after a pause
@@ -88,7 +88,10 @@ def next_queue(
     tried: Collection[str],
     now: float,
 ) -> MessageQueue:
-    """The next queue in turn among those of the best brokers. `queues` is not empty."""
+    """Choose a queue of the best brokers. `turn` is the round-robin counter of the topic's sends.
+
+    `tried` has the brokers that have failed in this send. `queues` is not empty.
+    """
     if not windows.faults and not tried:
         return queues[turn % len(queues)]
     return _choose_best_queue(queues, turn, windows, tried, now)

@@ -1,8 +1,11 @@
 """Turns `delay` and `at` into the properties of a timer, and recalls timers.
 
-A delay that equals one of the 18 levels is sent as both. Our broker takes the timer, which can be
-recalled. Other brokers take the level, so that such a delay also works where there are no timers.
-With an ordering key it is sent only as the level, because timers keep no order.
+Brokers delay a message in two ways: by one of 18 fixed *delay levels*, or as a *timer* for any
+time. Only a timer can be *recalled*, that is cancelled before it is due.
+
+A delay that equals a level is sent as both. Our broker takes the timer. Other brokers take the
+level, so that such a delay also works where there are no timers. With an ordering key it is sent
+only as the level, because timers keep no order.
 """
 
 import math
@@ -54,7 +57,7 @@ def timing(delay: Delay | None, at: object, *, ordered: bool = False) -> dict[st
 async def recall(
     deliveries: Deliveries, calls: Calls, group: str, handle: str, timeout_s: float
 ) -> None:
-    """Cancel a timer at the master that its handle names: see `Client.recall`."""
+    """Cancel a timer at the master that its handle names, for `Client.recall`."""
     try:
         topic, broker_name, _, _ = decode_handle(handle)
     except ValueError as error:

@@ -1,5 +1,8 @@
 """Sends typed requests to one address, and returns the response or raises a typed error.
 
+Producers, consumers and the admin client all send through `Calls`, which encodes and signs each
+request. `ask` waits for the response, and `tell` is one-way.
+
 Our brokers and nameservers get requests in CBOR, Apache's in JSON. `RemotingClient.serialize_of`
 finds out which with a request that does nothing, so that no real request is ever sent twice for it.
 
@@ -62,7 +65,7 @@ def _log_warning(warning: str) -> None:
 warn_of_one_copy: Final[ContextVar[Callable[[str], None]]] = ContextVar(
     "warn_of_one_copy", default=_log_warning
 )
-"""It is called for each change that has fewer copies than a send. Commands set their own."""
+"""Gets a server's warning that a change has fewer copies than a send. Commands set their own."""
 
 
 @final
@@ -197,7 +200,7 @@ def answered(response: Command, header_type: type[H]) -> H:
 
 
 def number_of(response: Command, name: str, default: int) -> int:
-    """A whole number of a response's header. Raises `RemoteProtocolError` for any other text."""
+    """An integer field of a response's header. Raises `RemoteProtocolError` for any other text."""
     value = response.ext.get(name, default)
     try:
         return int(value)

@@ -1,7 +1,8 @@
 """Asks nameservers for routes, and lists the queues and masters of a route.
 
-Each nameserver has the whole route table. They are asked in turn until one responds, beginning with
-the one that responded last. A nameserver that has just started may not know a topic yet, so a topic
+A *route* lists the brokers that have a topic, with their addresses and numbers of queues. Each
+nameserver has all routes. They are asked one after the other until one responds, beginning with the
+one that responded last. A nameserver that has just started may not know a topic yet, so a topic
 counts as unknown only when none of them knows it.
 """
 
@@ -172,7 +173,7 @@ class Nameservers:
 
 
 def template_of(route: TopicRouteData) -> TopicRouteData:
-    """The route of a topic that brokers create at its first message, from that of TBW102."""
+    """The route that a topic will have once a send creates it, from the template topic TBW102."""
     return TopicRouteData(
         queue_datas=[_clamp_queue_counts(queue) for queue in route.queue_datas],
         broker_datas=route.broker_datas,

@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 
 
 async def ping(session: "ClientSession") -> float:
-    """See `Client.ping`. A heartbeat without groups needs no right and changes nothing."""
+    """Return the seconds until a nameserver and then any master have responded, for `Client.ping`.
+
+    The masters get a heartbeat without groups, which needs no right and changes nothing.
+    """
     began = anyio.current_time()
     brokers = (await session.nameservers.cluster_info()).broker_addr_table.values()
     masters = sorted(data.master for data in brokers if data.master is not None)

@@ -4,9 +4,10 @@
                     ▲
     poll: each 30 s, and soon after a broker was lost or silent ──▶ every kept topic again
 
-A kept route is dropped only when every nameserver answers that the topic is unknown. It stays while
-some of them do not respond, and for `DOUBT_S` after none of them did: after a restart of the
-nameservers the brokers register one by one.
+`KnownRoutes` is the route cache that a client's producer and consumers share. A cached (*kept*)
+route is dropped only when every nameserver responds that the topic is unknown. It stays while some
+of them do not respond. It also stays for `DOUBT_S` after an outage of all of them has ended,
+because brokers register one by one at restarted nameservers.
 """
 
 from collections.abc import Callable

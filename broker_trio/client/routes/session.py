@@ -14,8 +14,8 @@
 The shield keeps connections alive while the program is being cancelled, so that the client can
 still unregister. `__aexit__` always ends the host task, within `leave_timeout_s`.
 
-An exception of the `async with` body leaves the block as it is, never inside a group. The client's
-own tasks report failures as events, so that a group comes only from a bug.
+An exception of the `async with` body leaves the block as it is, never inside an `ExceptionGroup`.
+The client's own tasks report failures as events, so an `ExceptionGroup` comes only from a bug.
 """
 
 import re

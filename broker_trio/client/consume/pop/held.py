@@ -1,6 +1,8 @@
 """Holds the leases of one member, renews them, and knows how many more messages it wants.
 
-A *lease* hides a popped message from the group's other members until it expires or is settled.
+A *lease* hides a popped message from the group's other members until it expires or is settled. To
+*give back* a message is to end its lease at once, without counting an attempt. `Pollers` add the
+messages here, `InFlightMessages` takes them for handlers, and `LeaseUpdates` sends the outcomes.
 
 A member pops only as many messages as its tasks are waiting for, because a message buffered here is
 hidden from idle members. Long polls at several brokers can still bring too many, and the surplus is
@@ -30,7 +32,10 @@ SURPLUS_S: Final = 0.2  # How long a surplus message is kept, at least, before i
 
 @final
 class HeldLeases:
-    """Takes the place of `Inbox` and `Returns` in a subscription that pops."""
+    """The popped messages of one subscription, from the pop until the broker has their outcome.
+
+    A subscription that pulls has `Inbox` and `Returns` for this.
+    """
 
     def __init__(self, member: Membership) -> None:
         self._member = member

@@ -1,4 +1,9 @@
-"""Describes the lease of a popped message, and the next request to send for it."""
+"""Describes the lease of a popped message, and the next request to send for it.
+
+A *lease* hides a popped message from the group's other members until it expires or the client ends
+it. `HeldLeases` (held.py) sets each lease's `action`, and `LeaseUpdates` (updates.py) sends it. To
+*give back* a message is to end its lease at once, without counting an attempt.
+"""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -25,7 +30,11 @@ class LeaseAction(Enum):
 
 @dataclass(slots=True, eq=False)
 class HeldLease:
-    """One delivery. `queue` has the popped topic; times are those of the event loop."""
+    """One delivery of a popped message. Times are those of the event loop.
+
+    `queue` has the popped topic, even for a message from a retry topic. `handle` identifies the
+    lease in requests to the broker.
+    """
 
     queue: MessageQueue
     held: HeldMessage

@@ -3,6 +3,9 @@
     commit where a new group begins ─▶ wait for an idle task ─▶ pop ─┐
                                                  ▲───────────────────┘
 
+These tasks are the *pollers*. An *idle task* is a task of the application that waits for a message.
+A poller pops only for idle tasks, and puts the messages into `HeldLeases`.
+
 While a broker has a backlog, its pops return at once. Such a pop reserves the idle tasks that it
 fetches for, so that other pollers do not fetch for them too. A long poll reserves none, because an
 empty topic would then starve all other topics.

@@ -4,7 +4,10 @@
     crash 2   those that had not ended are *suspects*; each runs alone in the whole client
     crash 3…  the one that ran alone is at fault: a dead letter, once its retries are used up
 
-So first deliveries cost nothing, and a single crash does not reduce the concurrency. Brokers keep
+`InFlightMessages` calls `CrashGuard.admit` before it hands out a repeat. A suspect runs alone by
+closing the *gate* (`HandlerGate`), which stops all subscriptions of the client from handing out.
+
+First deliveries cost nothing, and a single crash does not reduce the concurrency. Brokers keep
 the count (broker/consume/crashes.py), since the next process may run on another host. If a broker
 does not respond, its messages are handled as if they had no history.
 """

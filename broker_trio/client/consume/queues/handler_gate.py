@@ -1,4 +1,9 @@
-"""Lets `CrashGuard` run one message alone, by pausing all subscriptions of a client."""
+"""Lets `CrashGuard` run one message alone, by pausing all subscriptions of a client.
+
+A message that may have killed an earlier process runs alone, so that another crash can be blamed on
+it. The client has one gate. `CrashGuard` closes it by setting `holder`, waits until it `is_idle`,
+runs the message, and opens it with `release`.
+"""
 
 from collections.abc import Sized
 from typing import final

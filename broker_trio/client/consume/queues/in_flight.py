@@ -6,6 +6,10 @@
                              (handle_timeout_s)  ├─ ordered, may retry ─▶ put back, after a pause
                                                  └─ else ───────────────▶ `Returns`: to the broker
 
+Each `Subscription` has one `InFlightMessages`. The *inbox* has its fetched messages. A message is
+*settled* when its handler has acknowledged, retried or rejected it, and *resolved* when the
+committed offset may pass it.
+
 In mode pop, `HeldLeases` is the inbox and gets every outcome. A message that may have killed an
 earlier process passes `CrashGuard` first.
 
@@ -92,13 +96,13 @@ class InFlightMessages:
         self._closed = False
         self._next_calls = 0
         self.paused = False
-        self.driven = False  # whether the program keeps messages without entering them
+        self.driven = False  # whether the program may hold messages outside `async with message`
         self._thread = thread_id()
 
     # ---- handing out
 
     async def next(self) -> Delivered:
-        """The next message in turn. Raises `StopAsyncIteration` once closed."""
+        """Wait for the next message, and hand it out. Raises `StopAsyncIteration` once closed."""
         self._next_calls += 1
         if self._next_calls % YIELD_EVERY:
             await anyio.lowlevel.checkpoint_if_cancelled()
@@ -416,6 +420,7 @@ class InFlightMessages:
         await self._guard.end_all()
 
     def join_gate(self) -> None:
+        """Let a message that must run alone wait for this subscription's handlers too."""
         self._gate.watch(self._handed_out)
 
     def leave_gate(self) -> None:

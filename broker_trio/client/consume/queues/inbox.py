@@ -4,10 +4,12 @@
     queue 1   m      ├─▶ take(now)   one of 0, one of 1, one of 2, one of 0, …
     queue 2   m m   ─┘
 
-So a queue with many messages does not delay one with few. Only queues that may have a message ready
-stand in line, so that taking a message does not look at a hundred queues. An empty queue leaves the
-line, and `mark` puts it back when messages arrive, an ordered queue's message is resolved, or its
-pause ends.
+Each subscription has one `Inbox`, with a `ProcessQueue` for each queue that it pulls. Handlers get
+the messages round-robin, so a queue with many messages does not delay one with few.
+
+Only queues that may have a message ready are in the rotation (`_line`), so that `take` does not
+scan a hundred queues. An empty queue leaves it. `mark` puts a queue back when messages arrive, when
+an ordered queue's current message is done, or when its pause before a retry ends.
 """
 
 from collections import deque
@@ -88,7 +90,7 @@ class Inbox:
         self.mark(held)
 
     def remove(self, queue: MessageQueue, *, seal: bool = False) -> ProcessQueue | None:
-        """Give a queue up: see `ProcessQueue.drop`, or `ProcessQueue.seal`."""
+        """Give a queue up. The outcomes of its running handlers count only with `seal`."""
         held = self._queues.pop(queue, None)
         self._resting.discard(queue)
         if held is not None and seal:
@@ -98,7 +100,7 @@ class Inbox:
         return held
 
     def mark(self, held: ProcessQueue) -> None:
-        """Put the queue in line: it may have a message ready, now or after its pause."""
+        """Put the queue into the rotation: it may have a message ready, now or after its pause."""
         if held.resume and not held.dropped:
             self._resting.add(held.queue)
         if held.waiting and not held.dropped and id(held) not in self._in_line:
@@ -106,7 +108,7 @@ class Inbox:
             self._line.append(held)
 
     def take(self, now: float) -> Taken | None:
-        """The next message in turn; None if no queue has one ready."""
+        """Take a message of the next queue in the rotation; None if no queue has one ready."""
         if self._resting:
             self._end_pauses(now)
         while self._line:

@@ -3,7 +3,9 @@
     every 20 s   one request a broker ──▶ granted: valid again │ not in the response: lost
     every second a lock whose last renewal was sent 30 s ago: lost
 
-After `lost` the subscription hands out no more messages of the queue, and locks it anew.
+A broker locks each queue for one member of the group, so that its messages are handled in order.
+`LockKeeper.keep` is a task of the subscription, and reports a lost lock to the callback `lost`. The
+subscription then hands out no more messages of that queue, and locks it anew.
 """
 
 from collections.abc import Callable

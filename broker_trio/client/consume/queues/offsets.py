@@ -2,8 +2,8 @@
 
     begin   the group's committed offset; without one that of the option `start`, which is committed
             at once, so that another member that takes the queue over begins at the same one
-    commit  the smallest unresolved offset: with every pull, every 5 s, when a queue is given up,
-            and on leaving
+    commit  the offset of the first message that is neither acknowledged nor stored for a retry:
+            with every pull, every 5 s, when a queue is given up, and on leaving
 
 `start="last"` means the messages that are sent after subscribing. A queue that was missing then,
 because it is new or its broker was away, begins at the first message stored since, by the client's

@@ -2,7 +2,9 @@
 
     assigned ─▶ pulled ─▶ retiring: wait for handlers ─▶ commit ─▶ unlock ─▶ rebalance again
 
-A retiring queue is not pulled again before its offset is committed.
+A subscription that does not pop calls `assign` after each rebalance, and each of its queues gets a
+`QueuePuller` task. A queue is *retiring* while the member gives it up. It is not pulled again
+before its offset is committed.
 """
 
 from collections.abc import Callable, Coroutine, Mapping

@@ -7,9 +7,10 @@
                                         │ no
                                         └──▶ again after a pause; one event reports it
 
-Until a broker has stored it, the message stays unresolved and the committed offset does not pass
-it: if this process exited now, another member would get the message. The waiting messages are
-bounded by the option `prefetch`, because they count as unresolved.
+A subscription that pulls puts each failed message into its `Returns`. The message is *resolved*
+once a broker has stored it. Until then the committed offset does not pass it: if this process
+exited, another member would get the message. Unresolved messages count against the option
+`prefetch`, which so bounds those that wait here.
 """
 
 from collections import deque
