@@ -6,7 +6,7 @@ lite/           the index of lite topics
 dispatcher.py   passes each new record (entry.py) to the consume queues and the index
 recovery/       checkpoints and the start after a crash; retention.py: deletes old files
 cancellations.py  the deleted topics whose delayed messages, timers and transactions are void
-space.py        judges how full the disk is; user.py: what the store asks before it deletes
+space.py        judges how full the disk is; user.py: what the store asks the broker before deleting
 open_files.py   limits the open files; snapshot.py: small state files
 stats.py        counters; troubles.py: logs refusals and late flushes
 integrity/      finds and repairs damage; checksums/: the checksums of the commit log
@@ -16,8 +16,8 @@ Terms that all modules use:
 record            a message as the commit log stores it; an *entry* describes one without its body
 segment           one file of the commit log or of a queue
 filler            pads a segment of the commit log after its last record
-physical offset   a byte's place in the commit log, also called its position
-behind            at a higher offset, when said of a place in a file
+physical offset   a byte's offset in the commit log, also called its position
+behind            at a higher offset, when said of bytes in a file
 unit              the 20 bytes with which a consume queue points at a record
 derived files     consume queues and indexes, which can be rebuilt from the commit log
 dispatch          add a record to the derived files, so that consumers can read it

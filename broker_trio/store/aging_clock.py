@@ -43,7 +43,7 @@ class AgingClock:
         self._retention_ms = retention_ms
         self._offset_ms: int | None = None
         self._earlier: deque[EarlierReading] = deque()  # ascending by offset_ms and until_ms
-        self.steps = {"forward": 0, "back": 0}
+        self.steps = {"forward": 0, "back": 0}  # jumps of the wall clock seen so far
 
     def change_retention(self, retention_ms: int) -> None:
         """Set the retention period. A longer one also extends how long past steps are ignored."""

@@ -6,9 +6,12 @@ of its keys in the key index.
     items of a batch ─▶ pack_batch ─▶ records ─▶ commit log
                                       units, rows ─▶ PackedBatch ─▶ consume queue, key index
 
-A batch has one queue, so its units and rows are known when it is appended. Making an `Entry` for
-each of its messages, and reading that twice, would take longer than all of this. The dispatcher
-asks for entries only where a batch cannot be handled as a whole.
+A batch has one queue, so its units and rows are known when it is appended. That is faster than the
+way of single messages, where each gets an `Entry` (its record without the body) that the queues and
+the index then read. The dispatcher asks for entries only if a batch cannot be handled in one piece.
+
+`Appender.append_batch` calls this for a producer's batch send. `@compiled` replaces a function with
+its C version, if that is built.
 """
 
 from collections.abc import Sequence
@@ -31,7 +34,10 @@ _new_tuple: Final = tuple.__new__  # A named tuple's own constructor costs twice
 
 
 class BatchHead(NamedTuple):
-    """What the records of a batch share, and the offsets of the first. C relies on this order."""
+    """What the records of a batch share, and the offsets of the first.
+
+    The C code relies on the order of these fields.
+    """
 
     topic: str
     queue_id: int
@@ -109,7 +115,10 @@ def _join_properties(properties: bytes, added: bytes) -> bytes:
 
 @compiled()
 def batch_size(body: bytes, added: bytes, empty_size: int) -> int:
-    """Return the bytes of all records. A record without any content has `empty_size`."""
+    """Return the total size of a batch's records, with `added` in the properties of each.
+
+    `empty_size` is the size of a record without body and properties.
+    """
     return sum(
         empty_size + len(item.body) + len(_join_properties(item.properties, added))
         for item in decode_batch(body)

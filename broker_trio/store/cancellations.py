@@ -9,6 +9,8 @@ Deleting a topic appends one cancellation record, however many messages wait. Th
 replicated and cut with the log, and retention deletes it only after all records that it covers. It
 takes effect only once readers can see it, so a record that a failover may still cut cancels
 nothing.
+
+Before the broker delivers a pending message, it calls `catch_up` and then asks `covers`.
 """
 
 from typing import Final, final

@@ -2,6 +2,8 @@
 
 Appends make entries of new messages, recovery makes them by decoding the log. A test compares both,
 field by field, so that queues and index are the same either way.
+
+`@compiled` replaces a function with its C version, if that is built.
 """
 
 from collections.abc import Sequence
@@ -16,7 +18,7 @@ from broker_trio.wire.records.burst_records import BurstMessages
 
 
 class Entry(NamedTuple):
-    """A stored record, which consumers can read after it is dispatched."""
+    """What the consume queues and the key index need to know of a record in the commit log."""
 
     topic: str
     queue_id: int
@@ -52,7 +54,10 @@ def burst_entries(
     bounds: Sequence[int],
     store_timestamp_ms: int,
 ) -> list[Entry]:
-    """The entries of a burst whose record n lies from `bounds[n]` to `bounds[n + 1]`."""
+    """Return the entries of a burst: several sends that arrived, and were appended, together.
+
+    Its record n lies from `bounds[n]` to `bounds[n + 1]` in the commit log.
+    """
     fields = zip(
         burst.topics, burst.queue_ids, queue_offsets, bounds, map(sub, bounds[1:], bounds),
         burst.tags_codes, repeat(store_timestamp_ms), burst.sys_flags, burst.properties,

@@ -28,9 +28,9 @@ FLUSHED_SINGLY_MAX: Final = 1_000  # more files are synced with their whole file
 FLUSHES_AT_ONCE: Final = 4  # half of the disk's flush threads, so that the log need not wait
 
 Pause = Callable[[], Awaitable[bool]]
-"""Called between two fsyncs of a flush.
+"""Spreads a flush over time: it is called between two fsyncs, so that they do not delay the log's.
 
-Waits and returns True, or returns False if it is urgent.
+It sleeps and returns True, or returns False at once if the flush is urgent.
 """
 
 
@@ -58,7 +58,7 @@ class OpenFiles:
         self.disk = disk
         self._files_max = files_max
         self._held: dict[str, _Held] = {}
-        self._written: dict[str, None] = {}  # ordered: a seed replays its flushes
+        self._written: dict[str, None] = {}  # an ordered set, so that simulated runs repeat exactly
         self._directories: dict[str, None] = {}
 
     def __len__(self) -> int:

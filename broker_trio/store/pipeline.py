@@ -1,5 +1,9 @@
 """Declares what a store calls when its commit log has been written, fsynced or dispatched.
 
+The *pipeline* is the part of a broker that acts on those events: it replicates new bytes, responds
+to waiting sends, and wakes pulls that wait for messages. A record is *dispatched* once it is in its
+consume queue, where consumers can read it.
+
 A broker builds its `Pipeline` (broker/pipeline.py) on a recovered store, so the store gets it
 later, through `Store.attach_pipeline`. The store of a tool has none.
 """
@@ -10,10 +14,10 @@ from broker_trio.store.entry import Entry
 
 
 class StorePipeline(Protocol):
-    """Takes sends and pulls further when the commit log advances. No method may wait."""
+    """The broker's callbacks for when the commit log advances. No method may wait."""
 
     def advance_replication(self) -> None:
-        """Pass on what has just been written or fsynced."""
+        """Let replication act on the bytes that have just been written or fsynced."""
         ...
 
     def handle_fsync(self) -> None:
@@ -25,5 +29,8 @@ class StorePipeline(Protocol):
         ...
 
     def has_filter(self, topic: str, queue_id: int, /) -> bool:
-        """Return whether a pull needs each entry of a batch. Else only the last is reported."""
+        """Return whether a pull with a filter waits at this queue.
+
+        If so, `wake_pulls` gets each entry of a batch. Otherwise the last one is enough.
+        """
         ...

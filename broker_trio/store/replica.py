@@ -3,14 +3,16 @@
     received bytes ──▶ Splitter ──▶ whole records, whole fillers ──▶ log, page cache
                        buffers an incomplete record               └▶ entries, dispatched later
 
-The log always ends at the end of a record, so that recovery, watermarks and acks work as on a
-master. A filler is appended with all bytes up to the segment's end, so that both logs have the same
-bytes everywhere.
+The broker's replication gets a `ReplicaLog` from `Store.replica`. The log always ends at the end of
+a record, so that recovery and acks work as on a master. A *filler* pads a segment after its last
+record. It is appended with all bytes up to the segment's end, so that both logs have the same bytes
+everywhere.
 
-Before a diverged log is cut, its tail is saved durably in `divergent/<begin>-<end>.log`, as whole
-records. Then the watermarks and the checkpoint on disk are lowered, then log, queues and index are
-cut at the same offset. After a crash between two steps the log ends at the cut or has its old end;
-the next connection to the master cuts it again.
+A log has *diverged* if it ends in records that the master lacks, as after a failover. Before it is
+cut (truncated), that tail is saved durably in `divergent/<begin>-<end>.log`, as whole records. Then
+the checkpoint and the watermarks (the saved offsets up to which files are on disk) are lowered,
+then log, queues and index are cut at the same offset. After a crash between two steps the log ends
+at the cut or has its old end; the next connection to the master cuts it again.
 """
 
 import errno
@@ -118,7 +120,7 @@ class Followed(Protocol):
     queues: ConsumeQueues
     index: Index
     lite: LiteIndex
-    bound: int
+    bound: int  # Consumers see no record that ends after this commit-log offset.
 
     def write_out(self) -> None: ...
 

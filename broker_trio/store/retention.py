@@ -6,15 +6,17 @@
       at delete_when_hours  at any hour            whatever their age     refused as well
 
 A segment has expired if it was last written more than `retention_hours` ago: its newest message is
-older than that, by `AgingClock`. Only whole segments are deleted, the oldest first, and however
-full the disk is, never one
+older than that, by a clock that ignores jumps forward (`AgingClock`). Only whole segments are
+deleted, the oldest first, and however full the disk is, never one
 
 * whose records are not yet on disk in consume queues and index: after a crash the ends of its
   queues would be unknown, and their offsets would be assigned again;
-* that has the anchor of `watermarks.py`, by which the next start recognises the log;
-* that the store's user holds, because it has pending work (`user.py`).
+* that has the *anchor*: the record by whose checksum the next start recognises the log;
+* that the store's *user*, normally the broker, holds for pending work: delayed messages, retries,
+  timers, open transactions and popped messages without an ack (`user.py`).
 
-The first two are checked with the watermarks on disk, not with those in memory.
+The first two are checked with the watermarks on disk (the saved offsets up to which each kind of
+file is durable), not with those in memory.
 
 With `when_disk_full = "refuse"`, a segment that has not expired also stays while a group has not
 consumed it. Producers are then refused from 0.85 on, so that the room up to 0.90 is left for the
@@ -30,7 +32,8 @@ the response. The refusal ends when the share is below the limit again.
 An operator may ask for the expired segments at any hour, or for the oldest ones up to an offset.
 That offset is saved first, so that the segments are not fetched back from the other replica.
 
-After a deletion `delete_expired` removes the same messages from queues and index.
+`Retention.run` is a task of the store. Each of its *sweeps* deletes the segments that may go, and
+then removes the same messages from queues and index.
 """
 
 import math
@@ -82,7 +85,7 @@ class Freeing(NamedTuple):
     """An operator's request to delete the segments that end at or before an offset."""
 
     up_to: int
-    heeds_groups: bool
+    heeds_groups: bool  # Stop at a segment that a group may not have consumed.
 
 
 def expired_count(

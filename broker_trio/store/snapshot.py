@@ -3,8 +3,9 @@
     array(2)  [ crc32 of the payload : uint,  payload : bytes = CBOR map of the value's fields ]
 
 `Disk.replace` never leaves a mixture of an old and a new file; the checksum detects later damage by
-the disk. The store can rebuild all of these files from the log, only more slowly. So a damaged file
-counts as a missing one, with a warning in the log.
+the disk. `load` treats a damaged file as a missing one, and logs a warning, because the store can
+start without its small files, only more slowly. Brokers and nameservers use the same format for
+their own state, such as accounts and epoch records.
 """
 
 import errno

@@ -1,4 +1,9 @@
-"""Judges how full a store's disk is, what fills it, and how far deleting may go. Does no I/O."""
+"""Judges how full a store's disk is, what fills it, and how far deleting may go. Does no I/O.
+
+`Retention` measures the disk every second, and deletes by these results. Two settings limit the
+used share: above `disk_used_ratio_force` old segments are deleted before they expire, and above
+`disk_used_ratio_refuse` sends are refused.
+"""
 
 from enum import Enum, auto
 from typing import Final, final
@@ -70,7 +75,12 @@ def _lacks_inodes(usage: Usage, *, was_short: bool) -> bool:
 
 @final
 class DiskGauge:
-    """Holds the last measurement of a disk. `DiskStatus` explains the terms."""
+    """Holds the last measurement of a disk.
+
+    `shortage` names why the disk is short of space: "commit_log", "other_files", "inodes" or
+    "quota"; it is "" if there is room. `is_exhausted` means that files cannot be created or
+    extended. A *headroom* is the share of the disk that is left below a limit, negative beyond it.
+    """
 
     def __init__(self, config: StoreConfig) -> None:
         self.config = config
@@ -151,11 +161,16 @@ class DiskGauge:
 
     @property
     def headroom(self) -> float:
+        """The headroom until segments would have to be deleted early."""
         if self.is_exhausted or self.shortage == "inodes":
             return NO_HEADROOM
         return self.config.disk_used_ratio_force - self.used_ratio
 
     def compute_send_headroom(self, *, keeps_unread: bool) -> float:
+        """Return the headroom until sends are refused.
+
+        `keeps_unread`: the oldest segment stays for a group (`when_disk_full = "refuse"`).
+        """
         if self.is_exhausted:
             return NO_HEADROOM
         to_force = self.config.disk_used_ratio_force - self.used_ratio

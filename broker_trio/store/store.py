@@ -2,9 +2,13 @@
 
     handler: appender.append ─▶ (when_durable)               atomic, no system call
     server, once per loop iteration: write_out               one write; ASYNC_FLUSH dispatches
-    flusher: fsync ─▶ flushed_offset                         SYNC_FLUSH dispatches, then answers
+    flusher: fsync ─▶ flushed_offset                         SYNC_FLUSH dispatches, then responds
     every queue_flush_interval_ms: fsync queues and index
     every checkpoint_interval_ms: save how far they are on disk, and Apache's checkpoint
+
+To *dispatch* a record is to add it to its consume queue and the key index, so that consumers can
+read it. That happens once it is *confirmed*: written (ASYNC_FLUSH) or fsynced (SYNC_FLUSH), and not
+beyond `bound`, the offset up to which a synchronous pair has confirmed the log.
 
 Appends are refused while the store opens (`progress` shows how far it is) and once it stops. After
 the first failed write or fsync nothing is confirmed any more, and `run` raises `StoreFailed`.
@@ -203,7 +207,10 @@ class Store:
         )
 
     def ends_before(self, physical_end: int) -> Callable[[str, int], int]:
-        """See `ReplicaLog.ends_before`. This is for callers that must not be able to append."""
+        """Return a function that gives each queue's max offset when the log ended at this offset.
+
+        It is that of `ReplicaLog`, for callers that must not be able to append.
+        """
         return self.replica().ends_before(physical_end)
 
     # -- writing and dispatching ------------------------------------------------------------------
@@ -315,7 +322,8 @@ class Store:
 
         Raises `BlockingIOError` if another process has the store, `StoreCorrupt` or `StoreFailed`.
         A cancellation keeps all written data, but counts as an unclean stop unless `stop` ran.
-        In `surround_recovery` the store is locked, and none of its tasks runs yet.
+        The recovery runs inside the context `surround_recovery`, in which the store is locked and
+        none of its tasks runs yet.
         """
         self._disk.lock()
         self.findings.load()

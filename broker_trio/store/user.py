@@ -1,5 +1,9 @@
 """Declares what a store asks its user before it deletes messages or assigns an offset again.
 
+The *user* is the program that the store serves, normally a broker. Only the user knows the consumer
+groups, the other replica, and the *pending work* that still needs old records: delayed messages,
+retries, timers, open transactions and popped messages without an ack.
+
 A store is recovered before the broker's tables are read, so it cannot get its user through the
 constructor. It deletes nothing until `Store.attach` was called. A broker attaches `BrokerStoreUser`
 (broker/store_user.py); tools, tests and the simulator attach `NoBroker`.
@@ -46,7 +50,10 @@ class StoreUser(Protocol):
         ...
 
     def find_leased_end(self, parent: str, name: str, /) -> int:
-        """Return the offset behind all that groups leased of a lite topic. Raises `Refused`."""
+        """Return the offset after the last message that any group has popped from a lite topic.
+
+        The lite topic is `name` in the topic `parent`. Raises `Refused`.
+        """
         ...
 
 
@@ -76,7 +83,7 @@ class NoBroker:
 
 @final
 class UnknownUser(NoBroker):
-    """Stands in until `Store.attach`, and holds the whole commit log."""
+    """Stands in until `Store.attach`, and keeps the whole commit log from being deleted."""
 
     async def list_holds(self) -> list[int]:
         return [0]

@@ -1,4 +1,10 @@
-"""Reads a part of the commit log together with its checksums, and compares the two."""
+"""Reads a part of the commit log together with its checksums, and compares the two.
+
+Reads, recovery and the background check for damage all use this. Each 512-byte *sector* of the log
+has a CRC-32, and a *page* holds those of 120 consecutive sectors. A checksum is *original* if it
+was computed when its bytes were appended. A missing one can be *adopted*: computed later from the
+bytes on disk, which may have been damaged by then.
+"""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -34,7 +40,7 @@ class LogChunk(NamedTuple):
 
     @property
     def problem(self) -> str:
-        """The kind of its damage, for people."""
+        """The kind of damage as text for a report, if `find_damage` has found any."""
         return "a read error" if self.unreadable_bytes else "a wrong checksum"
 
     def is_covered(self) -> bool:

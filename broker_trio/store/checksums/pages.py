@@ -10,6 +10,8 @@ checksum counts as empty, and so damage to the checksums is never taken for dama
 
 A page is *adopted* if any of its checksums was computed from bytes that had been on the disk, not
 from those that were appended. It detects later damage, but may vouch for earlier damage.
+
+`@compiled` replaces a function with its C version, if that is built.
 """
 
 from itertools import starmap

@@ -12,7 +12,11 @@ TRUNCATED: Final = "the file was truncated"
 
 
 class RebuildCause(msgspec.Struct, frozen=True):
-    """Why the index is rebuilt. Keys that it never had are not damage, and get no finding."""
+    """Why the index is rebuilt from the commit log.
+
+    `is_damage` is False if it only lacks keys that it never had, as in a restored store. Such a
+    rebuild is not reported to operators as a repair.
+    """
 
     path: str
     problem: str

@@ -5,6 +5,9 @@
     40     slots    i32 × slots      number of the newest item of this bucket, 0 for none
     …      items    20 bytes × items i32 keyHash, i64 physicalOffset, i32 seconds, i32 previous item
 
+The file is a hash table with chaining: each key of a record is an *item*, and a *slot* leads to the
+chain of one bucket. `Index` adds keys as *rows*: packed (key hash, physical offset, store time).
+
 Default 5,000,000 slots and 20,000,000 items: 420,000,040 bytes, sparse. Items are numbered from 1,
 item 0 is never used, and `itemCount` is the number of the next one. `seconds` count from
 beginTimestamp, so the first item has 0. Apache's broker may write another value there, which it
@@ -14,6 +17,8 @@ The newest file keeps its slots in memory (`SlotChunk`, 20 MB when all are used)
 the bucket's newest item, which costs an array access instead of a system call. Items are written
 with every batch. Slots and header are written only after a journal with them is durable
 (`journal.py`); until then the chunks' `changed` has them.
+
+`@compiled` replaces a function with its C version, if that is built.
 """
 
 from array import array

@@ -3,7 +3,10 @@
     dispatched entries ─▶ pending rows (key hash, offset, time) ─▶ the newest file ─▶ journal
                           one for each key, packed in memory        page cache         durable
 
-Rows are made at once, while their entries are in the CPU's cache, and no entry is kept.
+The key index finds the messages that carry a key. The store's dispatcher hands `put_all` an *entry*
+for each new record, which is the record without its body. A *row* is one key of such a record. Rows
+are made at once, while their entries are in the CPU's cache, and no entry is kept. The *journal*
+logs the changes to the files' hash slots before they are written, so that they survive a crash.
 
 When a file is full, the next key goes to a new file, even in the middle of a record. A file is
 named by the local wall time of its first record, yyyyMMddHHmmssSSS, so that a rebuilt index has the
@@ -367,7 +370,8 @@ class Index:
     ) -> int:
         """Restore a consistent state; returns the physical offset to dispatch the log from.
 
-        `durable` is the offset in the watermarks; the result may be less or more.
+        `durable` is the offset up to which the store's saved watermarks say that the index was on
+        disk; the result may be less or more.
         `clean`: the last stop was clean. `marks_hold`: no other broker wrote to this store since.
         Files that end before `log_begin` may have expired. Blocks; raises `OSError`.
         """

@@ -1,8 +1,14 @@
 """Compares the items of the key index, from the device, with the records of the commit log.
 
-Both are in log order, and mostly the items are exactly the rows of the records. These differences
-are no damage: the keys of a record that a placeholder has replaced, a record that Apache's broker
-has indexed twice, and missing TAGS, which older brokers did not index.
+The scrubber (the background check for damage) gives `KeyCheck` the records of each segment. An
+*item* is one key as an index file stores it, and a *row* is the same key as computed from its
+record. Both are in log order, and mostly they match exactly. These differences are no damage:
+
+* the keys of a lost record, which a placeholder has replaced in the log;
+* a record that Apache's broker has indexed twice;
+* missing TAGS, which older brokers did not index.
+
+`@compiled` replaces a function with its C version, if that is built.
 """
 
 from bisect import bisect_left, bisect_right
@@ -168,7 +174,7 @@ class ItemCursor:
 
 @final
 class KeyCheck:
-    """The `SegmentCheck` of the key index. If it finds damage, it starts a rebuild."""
+    """Checks the keys of one segment's records (a `SegmentCheck`). Damage starts a rebuild."""
 
     def __init__(self, index: Index, commit_log: CommitLog, pace: ScrubPace) -> None:
         self._index = index

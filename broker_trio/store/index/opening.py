@@ -5,6 +5,9 @@
     Apache's broker wrote, clean stop  the files as they are
     Apache's broker wrote, unclean     all but the newest file, less the last record
 
+The left column is what the start finds, and the right one what it keeps. The *journal* is the
+write-ahead file of the last flush: it has the files' headers and their changed hash slots.
+
 The last record is removed because a lost file may have begun with some of its keys. The log is
 dispatched again from that record on, so that in the end the index has the same bytes as without the
 loss.
@@ -70,6 +73,7 @@ class IndexStart:
     def recover(self, *, clean: bool, marks_hold: bool, log_begin: int) -> tuple[int, IndexJournal]:
         """Restore a state; returns its end in the log, and the journal that describes it.
 
+        `clean`: the last stop was clean. `marks_hold`: no other broker wrote to this store since.
         Blocks; raises `OSError` and `IndexDamagedError`.
         """
         self._load_journal()

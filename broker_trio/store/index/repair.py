@@ -2,8 +2,12 @@
 
     a start, a put, a flush, a cut, a query, a check ─▶ Index.discard ─▶ the log is read again
 
+The *scrubber* is the store's background check for damage, and a *pass* is one run of it. Any of the
+operations above may meet damage, and then discards the index.
+
 The whole index is rebuilt, because a file ends wherever it is full, and only the newest one takes
-keys. The journal has the rebuild's position, so that it goes on after a restart.
+keys. Each flush saves the rebuild's position in the index's journal, so that it goes on after a
+restart.
 """
 
 import errno
@@ -101,9 +105,10 @@ class IndexRepair:
             log.info("index.rebuilt", problem=cause.problem)
 
     async def extend_back(self, span: range, _peer: PeerStore) -> None:
-        """Index a segment that was fetched back, by a rebuild unless its keys are still there.
+        """Index an old segment that was deleted for space, and fetched back from the other replica.
 
-        It does not wait for the rebuild, which the next fetched segment restarts. Raises `OSError`.
+        That takes a rebuild, unless the index still has its keys. This call does not wait for the
+        rebuild, which the next fetched segment restarts. Raises `OSError`.
         """
         files = self._index.files
         # A file may begin in the middle of a record's keys, unless that is the log's very first.

@@ -1,5 +1,7 @@
 """Makes the rows of the key index from dispatched records: one row for each key of a record.
 
+A *row* is a key's hash with its record's physical offset and store time, packed for an index file.
+
 The keys of a record are its UNIQ_KEY, then each word of KEYS, with the hash of `topic#key`; then
 its TAGS, with the hash of `topic#T#tags`. The topic is the stored one. ROLLBACK records are not
 indexed, PREPARED ones are. Versions up to 0.4.0 wrote no rows for TAGS.
@@ -11,7 +13,10 @@ Neighbouring records mostly differ only in the last digits of their UNIQ_KEY:
 
 `Neighbour` remembers head and after of a record without other keys, with the hash of the head and
 that of its TAGS. If the next record has the same head and after, only eight digits are left to
-hash: 0.6 µs instead of 2.5. Timers and transactions also differ in later properties without keys.
+hash: 0.6 µs instead of 2.5. The records of timers and transactions also differ in later properties.
+They are as fast if those properties hold no key (`has_same_keys`).
+
+`@compiled` replaces a function with its C version, if that is built.
 """
 
 from collections.abc import Sequence

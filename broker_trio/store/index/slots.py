@@ -1,10 +1,16 @@
 """Holds the slots of the newest index file in memory, in chunks of 16,384 slots (64 KiB).
 
+A file of the key index is a hash table. A *slot* has the number of its bucket's newest *item* (one
+key of a record). Changed slots go to a write-ahead *journal* before they go to the file. A chunk
+has:
+
     values    the newest item of each bucket
     changed   each change since the newest journal, in order: i32 slot, i32 value
     is_new    the file has only zeros there, so the chunk can be written without reading it first
 
 A chunk is created for its first key; a file of 5,000,000 slots has 306 of them.
+
+`@compiled` replaces a function with its C version, if that is built.
 """
 
 import mmap

@@ -3,8 +3,9 @@
     the other replica   | 0 | 1 | 2 | 3 | 4 |
     this one                  ◀── | 3 | 4 |       the newest first, so that the log has no gap
 
-A segment is verified and on disk before it joins the log. The derived files are extended after
-that, and again after a crash.
+`Backfill.run` is a task of each store in a pair. A segment is verified and on disk before it joins
+the log. After that its records are added to the *derived files* (consume queues and indexes). That
+step is repeated if a crash interrupts it.
 """
 
 from collections.abc import Awaitable, Callable
@@ -39,7 +40,7 @@ log = structlog.get_logger()
 
 @final
 class Backfill:
-    """Extends one log backwards."""
+    """Extends one commit log backwards. `behind_bytes` is how much it could still fetch."""
 
     def __init__(
         self, disk: Disk, commit_log: CommitLog, retention: Retention, findings: Findings

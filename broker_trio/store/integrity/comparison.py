@@ -1,7 +1,11 @@
 """Compares the checksums of a log with the other replica's, and lets both take the better records.
 
+The scrubber (the background check for damage) does this for each segment that it has verified.
 Each replica verifies its bytes by its checksums, so equal checksums mean equal logs. They differ
-where one has adopted checksums of damaged bytes, or has a placeholder for a record of the other.
+in two cases:
+
+* one replica has *adopted* checksums: it computed missing ones from bytes that were damaged;
+* one has a *placeholder*, the stand-in for a lost record, where the other still has the record.
 """
 
 from broker_trio.store.checksums.pages import SECTOR_BYTES, ChecksumPage
@@ -13,6 +17,7 @@ from broker_trio.wire.integrity import PassProgress
 
 
 def suspect_difference(begin: int, end: int) -> SuspectRange:
+    """Return a range to repair, for which the other replica is asked even if it looks intact."""
     return SuspectRange(begin, end, "the other replica had a better copy", compares=True)
 
 

@@ -1,6 +1,11 @@
 """Grades the records in one replica's copy of a damaged segment.
 
-A sector holds parts of several records, and its checksum does not say which of them is wrong. A
+A repair (`salvage.py`) keeps the copy of each record that has the higher `Grade`. A *placeholder*
+stands in for lost records. Checksums are *adopted* if they were computed from the disk, and not at
+the append, so they may vouch for damage. A *page* is the 60 KiB of log whose checksums are stored
+together.
+
+Each 512-byte sector has one checksum, which does not say which of the sector's records is wrong. A
 record in a bad sector is still good if it passes its own checks, and the damage is elsewhere:
 
 * one wrong byte outside the record explains the checksum, or

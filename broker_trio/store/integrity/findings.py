@@ -1,5 +1,9 @@
 """Records what was found damaged, and the scrubber's progress, in `broker_trio/integrity.cbor`.
 
+A *finding* is the report of one repair or loss, which `broker-trio verify` shows. The *scrubber* is
+the background check for damage, and a *pass* is one run of it over the store. To *give up* bytes is
+to declare them lost. A *hole* is a zero-filled stand-in for a deleted file.
+
 The damaged bytes themselves go to `damaged/`, where the oldest make room for new ones.
 """
 
@@ -21,7 +25,8 @@ DAMAGED_DIRECTORY: Final = "damaged"
 KEPT_BYTES_MAX: Final = 64 << 20
 KEPT_FILES_MAX: Final = 256
 FINDINGS_MAX: Final = 50  # Losses and repairs each have this limit, so neither displaces the other.
-RUNS_LISTED_MAX: Final = 200  # The broker's log has all the runs of a finding.
+# A finding lists lost messages as runs of consecutive offsets. The broker's log has all its runs.
+RUNS_LISTED_MAX: Final = 200
 JOINED_WITHIN_BYTES: Final = 4_096
 JOINED_WITHIN_MS: Final = 60_000
 
@@ -31,8 +36,8 @@ log = structlog.get_logger()
 class IntegrityState(msgspec.Struct, kw_only=True):
     """The file's content. wire/integrity.py explains the fields that a report has too."""
 
-    since_ms: I64 = 0
-    verified_ms: I64 = 0
+    since_ms: I64 = 0  # when this state was created
+    verified_ms: I64 = 0  # the end of the last full pass that left no damage
     scheduled_from_ms: I64 = 0  # The next pass is due one interval later.
     is_pass_due: bool = False
     running: PassProgress | None = None

@@ -18,7 +18,10 @@ class LogChangedError(Exception):
 
 @final
 class SegmentPatcher:
-    """Writes to one segment. Raises `LogChangedError`, `OSError` if full, and `StoreFailed`."""
+    """Overwrites bytes of one segment of the commit log, for a repair.
+
+    Its calls raise `LogChangedError`, `StoreFailed`, and `OSError` for a full disk.
+    """
 
     def __init__(self, disk: Disk, commit_log: CommitLog, segment: Segment) -> None:
         self._disk = disk

@@ -1,4 +1,9 @@
-"""Defines how a store reads the other replica's copy."""
+"""Defines how a store reads the other replica's copy, to repair its own damage or to compare.
+
+The store has no network of its own. The broker of a pair implements `PeerStore` with requests
+(broker/integrity/other_replica.py), and passes it to `Store`. A *page* is the 60 KiB of commit log
+(`PAGE_SPAN`) whose checksums are stored together.
+"""
 
 from typing import Final, NamedTuple, Protocol
 
@@ -24,7 +29,7 @@ class PeerChunk(NamedTuple):
     common_end: int  # By their epochs, both logs have the same records up to here.
     log_begin: int
     modified_ms: int  # the time of the segment's last write
-    is_gone: bool  # The segment's file was deleted there, so the bytes may be those of a hole.
+    is_gone: bool  # The segment's file was deleted there, so the bytes may be stand-in zeros.
 
 
 class PeerStore(Protocol):
@@ -52,6 +57,6 @@ class PeerStore(Protocol):
     async def resign(self) -> None:
         """Make this replica stop counting as in sync, durably.
 
-        A start calls it before it gives up data without asking the other replica.
+        The store calls it before it declares data lost that the other replica may still have.
         """
         ...

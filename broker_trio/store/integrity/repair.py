@@ -4,8 +4,13 @@
         └─ the page cache's or the other replica's do ──▶ write those
               └─ none does, or the checksums prove nothing ──▶ salvage.py
 
+A *suspect* is a range of the log that a read, a start or the background check has reported as
+possibly damaged. As a last resort salvage.py repairs it record by record, and *gives up* what no
+copy has: it declares those records lost, and writes placeholders over them.
+
 Nothing is given up while the other replica may have it: a suspect then stays listed, its readers
-wait, and the repair is tried again. Small ranges go first, because readers wait for those.
+wait, and the repair is tried again. An operator can overrule that, by a request or by starting with
+`accept_damage`. Small ranges go first, because readers wait for those.
 """
 
 from contextlib import suppress
@@ -73,7 +78,7 @@ class LogRepair:
         self._deleted = deleted
         self.peer = peer
         self.accept_damage = accept_damage
-        self._turn = trio.Lock()
+        self._turn = trio.Lock()  # The tasks that repair take turns, one step each.
 
     async def run(self) -> None:
         """Repair the listed suspects until cancelled. Raises `StoreFailed`."""

@@ -4,7 +4,12 @@
     the other one   |  A  |  B  |  c  |  d  |  E  |
     the result      |  A  |  B  |  C  |  -  |  E  |      a placeholder, after the loss was reported
 
-It begins and ends at a record without a bad sector. The other replica is asked only if needed.
+`LogRepair` runs a `Salvage` as its last resort. A *placeholder* is a record that stands in for lost
+ones, so that all offsets stay; a *named* one says which message it replaces. To *give up* records
+is to report them as lost, and to write placeholders over them. A *filler* pads a segment's end.
+
+A salvage begins and ends at a record that lies in no sector with a wrong checksum. The other
+replica is asked only if needed.
 """
 
 import errno
@@ -35,7 +40,10 @@ UNREADABLE_BYTES_MAX: Final = 4 << 20
 
 @final
 class Salvage:
-    """One walk over the records around some damage. Raises like its copies and its patcher."""
+    """One walk over the records around some damage.
+
+    Raises `PeerUnavailableError`, `LogChangedError`, `StoreFailed` and `OSError`.
+    """
 
     def __init__(
         self,

@@ -1,12 +1,14 @@
-"""Reads the whole store from the device at a limited rate, regularly and on request.
+"""Searches the whole store for damage, by reading it from the device at a limited rate.
 
     for each segment:  its checksums ─▶ its bytes and records ─▶ what is derived from them
                        ─▶ the other replica's checksums ─▶ save the position
     then:              the files that belong to no segment
 
-One such run is a pass. After a restart a pass resumes at the segment that it had reached. A pass
-that could not repair all damage does not count as a verification, and runs again when that damage
-is gone.
+*Derived* from the records are the consume queues and the indexes. What is damaged gets repaired.
+
+One such run is a *pass*. It runs every `scrub_interval_s`, and for `broker-trio verify`. After a
+restart a pass resumes at the segment that it had reached. A pass that could not repair all damage
+does not count as a verification, and runs again when that damage is gone.
 """
 
 from typing import Final, final

@@ -1,7 +1,8 @@
 """Notices segments of the commit log whose files were deleted or truncated, and makes them again.
 
 A deleted file that is still open has lost nothing, and is copied. Otherwise the missing bytes
-become a hole, which the repair then fills.
+become a *hole*: zeros in a file of full length. The hole is listed as damaged, so that `LogRepair`
+fills it from the other replica, or with placeholders for the lost records.
 """
 
 from typing import Final
@@ -21,6 +22,7 @@ TRUNCATED: Final = "the file was truncated"
 
 
 def is_file_whole(disk: Disk, segment: Segment) -> bool:
+    """Return False if somebody else has deleted, replaced or truncated the segment's file."""
     if segment.is_orphaned:
         return False
     try:

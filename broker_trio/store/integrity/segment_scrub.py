@@ -1,4 +1,10 @@
-"""Verifies one segment of the commit log from the device, and adopts missing checksums."""
+"""Verifies one segment of the commit log from the device, and has its damage repaired.
+
+The scrubber (the background check for damage) runs a `SegmentScrub` for each segment. It hands the
+records to `checks`, which compare the consume queues and the indexes with them. Where checksums are
+missing, it *adopts* them: it computes them from bytes whose records have passed their own checks.
+*Original* checksums date from the append instead.
+"""
 
 from collections.abc import Callable, Sequence
 from typing import Final, final

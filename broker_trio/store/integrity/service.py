@@ -1,4 +1,13 @@
-"""Creates the parts that find and repair damage in a store, runs them, and reports their state."""
+"""Creates the parts that find and repair damage in a store, runs them, and reports their state.
+
+    scrubber   reads the whole store in the background; one such run is a *pass*
+    repair     repairs *suspects*, the ranges of the commit log that were reported as damaged
+    deleted    handles segments whose files somebody has deleted
+    backfill   fetches segments that were deleted for space back from the other replica
+
+`Store` has one `StoreIntegrity`. `broker-trio verify` reaches it through `verify` and `report`.
+A *finding* is the report of one repair or loss. To *give up* bytes is to declare them lost.
+"""
 
 from typing import Final, final
 
@@ -159,7 +168,7 @@ class StoreIntegrity:
             log.debug("integrity.not_compared", problem=str(error))
 
     def verify(self, request: VerifyRequest) -> None:
-        """Begin a pass."""
+        """Begin a pass. With `request.gives_up`, damage that no repair can fix is declared lost."""
         for suspect in self._log.suspects.table.values():
             if request.gives_up and suspect.finding is not None:
                 is_named = suspect.finding.position in request.gives_up_at

@@ -5,6 +5,13 @@
     commits   serial → `LiteState`, checksum, the units that it added; the newest is the file's
     undo      (serial, parent id, name) → the name's row before that commit
 
+A *lite topic*, here also called a *name*, is a small ordered stream inside an ordinary topic, its
+*parent*: "chat-17" in "chats". *Lite offsets* number its messages, a *unit* locates one of them in
+the commit log, and a *cursor* is a group's consumed offset.
+
+`LiteFollower` saves its changes as *commits*. If the log is cut, as after a failover, the commits
+beyond its new end are undone.
+
 The units of an expired name stay until retention passes them, so an undo never has to restore one.
 A release with other tables must use another file name, and build that file from the log.
 """

@@ -1,5 +1,9 @@
 """Finds out why a lite topic has no message at an offset, before its reader skips that offset.
 
+A lite topic is a small ordered stream inside an ordinary topic. Its index has a *unit* for each
+message: the position and size of its record. `LiteReader` calls `explain_unit` if a unit leads to
+no valid record, and `explain_hole` if offsets have no unit.
+
 Units have no checksum, so only the commit log can tell a lost message from a damaged index. If the
 index is damaged, these functions start its rebuild and raise `Refused`.
 """
@@ -31,7 +35,7 @@ async def explain_unit(
     """Explain why the first unit leads to no sound record. Return None if it is worth a new try."""
     unit = units[0]
     if unit.offset < topic.first:
-        return None  # The sweep has passed it meanwhile.
+        return None  # Retention has deleted it meanwhile, and the first offset has moved on.
     if not topic.first_position <= unit.position <= topic.parent.last_position:
         raise follower.file.report_damage(f"{unit} lies outside its lite topic")
     if unit.position < log.min_offset:
@@ -62,7 +66,8 @@ async def explain_hole(
 ) -> LiteGap:
     """Search the log between the neighbours of offsets that have no unit.
 
-    A sound index has such holes where records were lost, and for the dead letters of Apache.
+    An intact index has such holes where records were lost, and where Apache's broker has used up
+    an offset for a dead letter.
     """
     if not hole:
         raise follower.file.report_damage(f"the units of {key[1]!r} are out of order")

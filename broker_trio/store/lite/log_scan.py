@@ -1,7 +1,11 @@
 """Reads records of the commit log that were dispatched before, for an index that has missed them.
 
-Unlike the scan of a recovery it runs beside retention, and it goes on behind a damaged record. It
-does not verify bodies: a message with a damaged one keeps its unit, so that its reader counts it.
+The index of lite topics catches up with `scan_chunk`, and the key index is rebuilt with it. Unlike
+the scan of a recovery it runs beside retention, and it continues after a damaged record. It does
+not verify bodies: a message with a damaged one stays in the index, so that its reader counts it.
+
+An *anchor* is a fingerprint of the last record that the lite index has applied. A *placeholder* is
+a record that stands in for lost ones.
 """
 
 from struct import Struct
@@ -93,7 +97,7 @@ async def is_lost(commit_log: CommitLog, position: int) -> bool:
 
 
 def anchor_of(entry: Entry) -> LogAnchor:
-    """Return a fingerprint of a record, by which the index recognises its place in the log.
+    """Return a fingerprint of a record, by which the index recognises its position in the log.
 
     After a cut, another record at this offset would have another time or other properties.
     """

@@ -1,10 +1,12 @@
 """Finds the newest commit of the index of lite topics that the commit log agrees with.
 
-Each commit has an anchor: a fingerprint of the last record that the index had applied.
+A lite topic is a small ordered stream inside an ordinary topic, its *parent*. `LiteIndex` calls
+this whenever it opens its SQLite file, whose recent transactions (*commits*) can be undone. Each
+commit has an *anchor*: a fingerprint of the last record that the index had applied.
 
-    the log has its anchor, dispatched     go on behind the anchor
-    retention has deleted its anchor       go on at the log's first record: all units are void
-    else the log was cut below it          take the commit back, and try the one before
+    the log has its anchor, dispatched     continue after the anchor
+    retention has deleted its anchor       continue at the log's first record
+    else the log was cut below it          undo the commit, and try the one before
     no commit is left                      build the index from the parents' first message
 
 So it does not matter who cut the log, or when: a failover, a power loss, or an older release.

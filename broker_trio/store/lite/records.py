@@ -1,8 +1,13 @@
 """Encodes and decodes the events of lite topics in the commit log. No I/O.
 
-A message counts as an event if it has the two inner properties of `model/lite.py`. The other events
-are records of a system topic. Each is JSON in a property, because the dispatcher delivers no
-bodies; and it has a checksum of its own, because a record has none for its properties:
+A *lite topic*, here also called a *name*, is a small ordered stream inside an ordinary topic, its
+*parent*. A *cursor* is a group's consumed offset in it. An *event* is a record that changes lite
+topics, and their index is built by applying the events in log order.
+
+A message is an event if it has the two *inner properties*, in which the master has stored its lite
+topic and its offset there. The other events are records of a system topic. Each is JSON in a
+property, because the index gets records without their bodies. It has a checksum of its own, because
+a record has none for its properties:
 
     LITE_EVENT   5d41402a ["cursors", [["chats", "chat-17", "bots", 42, {}], …]]
 """

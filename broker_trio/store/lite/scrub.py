@@ -4,6 +4,10 @@
     with each segment          every lite message must have its unit, since units have no checksum
     at the end                 the names and the newest commit must match their checksums
 
+The *scrubber* is the store's background check for damage, and a *pass* is one run of it. The index
+is an SQLite file with a row for each lite topic (a *name*), and a *unit* for each message: the
+position of its record in the commit log. Its *follower* keeps it in step with the log.
+
 On damage, `LiteFile` starts a rebuild and raises `Refused`. It also raises that after a cut of the
 log.
 """
@@ -120,7 +124,8 @@ class LiteScrub:
     async def extend_back(self, span: range, _peer: PeerStore) -> None:
         """Wait until `sweep.py` has indexed a segment that came back, or has begun a rebuild.
 
-        Nothing needs to be saved, because it does the same after a crash.
+        The segment had been deleted for space, and was fetched from the other replica. Nothing
+        needs to be saved, because `sweep.py` does the same after a crash.
         """
         while (follower := self._index.follower) is not None and self._index.is_current:
             if follower.complete_from <= max(span.start, self._log.min_offset):

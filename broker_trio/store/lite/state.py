@@ -3,6 +3,11 @@
     0 ........ origin ........... first ........... cursor ........... end
     never here  deleted by retention   consumed         waiting         the next message
 
+A *lite topic*, here also called a *name*, is a small ordered stream inside an ordinary topic, its
+*parent*: "chat-17" in "chats". The drawing shows its offsets; a *cursor* is the offset up to which
+one group has consumed it. An idle name may *expire*, which deletes it with its cursors. The index
+of lite topics holds these structs in memory, and saves them in its SQLite file.
+
 Each total is a sum over names. A change takes the name's share out of the totals, changes the name,
 and adds its share again, so nothing ever scans the names.
 
@@ -96,15 +101,16 @@ class LogAnchor(msgspec.Struct, frozen=True):
 
 
 class LiteState(msgspec.Struct):
-    """All that a commit saves beside names and units."""
+    """What each commit of the index saves besides the names and their messages' positions."""
 
     anchor: LogAnchor | None = None
     parents: dict[str, ParentTotals] = {}
     deleted: dict[int, int] = {}  # ids of parents whose rows are left, and where they were deleted
     trimmed_to: int = 0  # no name's first message lies before this commit-log offset
-    collected_to: int = 0  # no unit lies before it
+    collected_to: int = 0  # the file has no message's position before this commit-log offset
     read_from: int = 0  # Retention deleted records before it that this index has never read.
-    has_read_placeholder: bool = False  # If so, a name may have lost messages behind its end.
+    # The log has a stand-in for lost records, so a name may have had messages after its `end`.
+    has_read_placeholder: bool = False
 
 
 @final

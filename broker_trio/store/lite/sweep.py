@@ -1,8 +1,11 @@
-"""Follows retention: moves the first offset of lite topics, and deletes the rows that are void.
+"""Updates the index of lite topics after retention has deleted segments of the commit log.
 
-A name stays when retention has deleted all its messages, so that its offsets go on. Its cursors
-stay too, and are never written again: a cursor's record lies behind every message that it passes,
-so an index that lacks the record also lacks those messages.
+This task of `LiteIndex` moves the first offset of each lite topic (a *name*), and deletes the rows
+that nothing needs any more, such as the *units* that located deleted messages.
+
+A name stays when retention has deleted all its messages, so that its offsets go on. Its *cursors*,
+the groups' consumed offsets, stay too. They need no new record in the log: a cursor's record comes
+after every message that it has consumed, so an index that lacks the record also lacks those.
 
 If deleted segments come back from the other replica, the same task undoes its work for them.
 """

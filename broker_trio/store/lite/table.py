@@ -2,6 +2,11 @@
 
     the file ──load──▶ clean ──an event──▶ dirty ──a commit begins──▶ saving ──it ends──▶ clean
 
+A *lite topic*, here also called a *name*, is a small ordered stream inside an ordinary topic, its
+*parent*. An *event* is a record that changes names: a message, a group's new offset (its *cursor*),
+an expiry or a deletion. The table is a write-back cache of the index's SQLite file, and
+`LiteFollower` loads and commits it.
+
 An event is applied only when all its names are in memory. A name that does not exist is held too,
 as None. Only clean names are evicted, so the file is right about every name that is not here.
 """
@@ -31,7 +36,7 @@ SIZE_BITS: Final = 31
 
 Topics = dict[LiteKey, LiteTopic | None]
 DeadBefore = Callable[[str, int], int]
-"""Of a topic and a queue id: the commit-log offset before which its messages are deleted."""
+"""Maps a topic and a queue id to the commit-log offset before which its messages are deleted."""
 
 
 class LiteLimits(msgspec.Struct, frozen=True, kw_only=True):

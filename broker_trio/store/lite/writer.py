@@ -1,6 +1,12 @@
 """Appends the messages and the other events of lite topics to the commit log, on a master.
 
-As for any record, the caller gets the `Appender` from its admission, and writes the log out.
+A *lite topic*, here also called a *name*, is a small ordered stream inside an ordinary topic, its
+*parent*. Each message gets its name and its *lite offset* as two *inner properties*. The other
+events are new *cursors* (the groups' consumed offsets), expiries and deletions. A *draft* is a
+record that is not appended yet.
+
+As for any record, the caller gets the `Appender` from `Admission.admit`, which decides whether the
+broker may append. The caller also has the log written to the page cache afterwards.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -49,13 +55,14 @@ class LiteWriter:
         self._user = user
 
     def attach(self, user: StoreUser) -> None:
-        """Ask this user for leases from now on. Only `Store.attach` calls it."""
+        """Set whom to ask which offsets groups have popped. Only `Store.attach` calls it."""
         self._user = user
 
     def append(self, appender: Appender, draft: Draft, name: str) -> Appended:
         """Append a message to a lite topic of the draft's topic, and add its inner properties.
 
-        Raises `trio.WouldBlock` like `find_nowait`, and `Refused`. Nothing has changed then.
+        Raises `Refused`, and `trio.WouldBlock` if the lite topic must be loaded first. Nothing has
+        changed then.
         """
         key = (draft.topic, name)
         offset = self._find_next_offset(key)

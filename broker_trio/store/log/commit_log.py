@@ -9,7 +9,9 @@ An append has two steps, so that its caller can encode a record without a copy:
     log.stage(parts, size)         fills that room; cannot fail
 
 A segment ends in a filler of at least 8 bytes, `i32 bytes left, i32 0xCBD43194`, because a record
-is only placed where it leaves 8 bytes behind it: no record and no batch straddles two segments.
+is only placed where it leaves 8 bytes after it: no record and no batch straddles two segments.
+
+To *cut* the log is to remove its end, after a crash or a failover.
 
 Invariants:
 
@@ -63,7 +65,10 @@ _COUNTED_AS: Final = {
     "disk_used": "disk_full",
     "derived": "disk_full",
 }
-"""The sources of a refusal of all appends, and the reason under which each is counted."""
+"""The sources of a refusal of all appends, and the reason under which each is counted.
+
+"disk_used" is retention's limit. "derived" means that consume queues or index have no space.
+"""
 
 
 def filler(bytes_left: int) -> bytes:

@@ -69,7 +69,10 @@ class Flusher:
         stats: StoreStats,
         on_flushed: Callable[[], None],
     ) -> None:
-        """`on_flushed` shows the records, advances replication, and calls `release_waiters`."""
+        """`on_flushed` runs after each flush.
+
+        It must make the records readable, advance replication, and call `release_waiters`.
+        """
         self._disk = disk
         self._clock = clock
         self._log = log
@@ -262,7 +265,7 @@ class Flusher:
         self._on_flushed()
 
     def attach(self, pipeline: StorePipeline) -> None:
-        """Let the pipeline handle each fsync, in place of `on_flushed`."""
+        """Call the broker's `handle_fsync` after each flush, in place of `on_flushed`."""
         self._on_flushed = pipeline.handle_fsync
 
     def release_waiters(self) -> None:

@@ -1,7 +1,8 @@
 """Encodes the records that take the place of lost ones in the commit log. No I/O.
 
-A placeholder is as long as what it replaces, so all offsets stay, and the log can be scanned and
-copied again. It is the record of a rolled-back transaction, which no broker dispatches by itself:
+A repair writes a placeholder over damaged records of which no replica has a good copy. It is as
+long as what it replaces, so all offsets stay, and the log can be scanned and copied again. It has
+the form of a rolled-back transaction's record, which brokers normally add to no consume queue:
 
     named     the topic and queue offset of the lost message, and -1 - its queue id
     unnamed   queue id and queue offset -1; it stands for any number of records

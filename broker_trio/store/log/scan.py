@@ -1,19 +1,23 @@
-"""Scans the commit log record by record, and searches for records behind the first invalid one.
+"""Scans the commit log record by record, and searches for records after the first invalid one.
 
     begin                                   end                          later
     |record|record|record|filler| |record| X ........ |record|record| .... zeros
                                   next     ^ the first bytes that are no record of this offset
 
+Recovery uses this to find the log's end. A *filler* pads a segment after its last record.
+
 `scan` reads one record after the other and checks magic, lengths, physical offset and checksums.
-`find_later` searches behind the end for a record with the right physical offset. After a power loss
-a hole with records behind it is normal at the end of the log, because the pages of an unfinished
+`find_later` searches beyond the end for a record with the right physical offset. After a power loss
+a hole with records after it is normal at the end of the log, because the pages of an unfinished
 flush reach the disk in any order; in the part that an fsync covered it is damage. Recovery decides
 which of the two it is.
 
 Bytes that were never written are zero. Lengths and checksums detect that in a body, but nothing
-covers the properties. So behind `doubt_from`, the end of the bytes known to be on disk, a record is
+covers the properties. So beyond `doubt_from`, the end of the bytes known to be on disk, a record is
 also invalid if its properties end in a zero byte (an incomplete write), or if all their bytes in
-some 512-byte sector are zero (a sector lost in a power loss).
+some 512-byte sector are zero (a sector lost in a power loss). Such a record is *torn*.
+
+`@compiled` replaces a function with its C version, if that is built.
 """
 
 from collections.abc import Awaitable, Callable
@@ -40,7 +44,7 @@ CHUNK_BYTES: Final = 480 << 10
 RECORD_BYTES_MAX: Final = 64 << 20
 """A larger size in a record's head is damage; the limit of a message's body is much lower."""
 LOOK_AHEAD_BYTES: Final = 64 << 20
-"""Bytes behind the end in which `find_later` searches, besides the starts of later segments."""
+"""Bytes after the end in which `find_later` searches, besides the starts of later segments."""
 SECTOR: Final = 512
 
 MAGIC_PREFIX: Final = b"\xda\xa3\x20"
@@ -224,7 +228,7 @@ async def _scan_to_stop(
 
 
 async def find_later(segments: Segments, end: int) -> RecordInfo | None:
-    """The first record found behind `end`: near it, else at the start of a later segment."""
+    """The first record found after `end`: near it, else at the start of a later segment."""
     segment = segments.find(end)
     if segment is not None:
         position = end + 1

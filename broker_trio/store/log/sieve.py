@@ -1,9 +1,12 @@
 """Selects the records of one pull by their properties. Reads nothing itself.
 
-Properties are only in the commit log, so every record of the queue has to be read.
+This serves SQL92 filters. Properties are only in the commit log, so every record of the queue has
+to be read. `StoreReader.sift` gives a `Sieve` the queue's entries (*units*), and does the reads
+that it asks for. The bytes of one read are a *window*, which may hold many records.
 
-A pull ends at the limits of read_plan.py, or when it has done `WORK_MAX`. Work is counted and not
-timed, so that simulated runs repeat. Its unit is one operator applied to one byte of properties.
+A pull ends when its response has enough records or bytes, or when it has done `WORK_MAX`. Work is
+counted and not timed, so that simulated runs repeat. One operator applied to one byte of properties
+counts as 1.
 """
 
 from collections.abc import Iterator

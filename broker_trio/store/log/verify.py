@@ -5,7 +5,10 @@
                                     (+ 12 before the body length for each IPv6 address)
 
 `all_good` makes the checks of `record.check_record`, and compares topic, queue and offset with
-those of the consume queue. So it also finds a wrong unit, and a placeholder.
+those of the consume queue. So it also finds a wrong *unit* (an entry of the consume queue), and a
+placeholder that stands in for a lost record.
+
+`@compiled` replaces a function with its C version, if that is built.
 """
 
 from struct import Struct
@@ -29,7 +32,7 @@ _CRC_MASK: Final = 0x7FFFFFFF
 def all_good(
     records: bytes, units: bytes, topic: str, queue_id: int, offset: int, verify_crc: bool
 ) -> bool:
-    """Whether `records` are the valid records of these units, one behind the other."""
+    """Whether `records` are the valid records of these units, which begin at queue `offset`."""
     name = topic.encode()
     tails = {
         MAGIC_V1: bytes([len(name) & 0xFF]) + name,

@@ -2,6 +2,9 @@
 
 Where the records of a queue lie close together, one read brings many of them, along with those of
 other queues in between. That is much cheaper than a system call for each.
+
+Pulls use these functions. Their `units` are the queue's packed entries, each with the position and
+size of a record. `@compiled` replaces a function with its C version, if that is built.
 """
 
 from struct import Struct
@@ -23,7 +26,7 @@ Selected = tuple[int, int, bytes]  # queue offset, physical offset, record
 
 @compiled(CLOSE_BYTES)
 def window_size(units: bytes | memoryview, size_max: int) -> int:
-    """The bytes to read for the first of these units, and for those close behind it."""
+    """Return how many bytes to read for the first unit's record, and those that follow closely."""
     ranges = _OFFSET_AND_SIZE.iter_unpack(units)
     base, span = next(ranges)
     for position, size in ranges:
@@ -36,7 +39,10 @@ def window_size(units: bytes | memoryview, size_max: int) -> int:
 
 @compiled(CLOSE_BYTES)
 def close_span(units: bytes) -> tuple[int, int, int]:
-    """The positions of the first and the last record, and the bytes of all; 0 if far apart."""
+    """Return the positions of the first and the last record, and the size of a window with all.
+
+    That size is 0 if the records are too far apart for one read.
+    """
     first = _OFFSET_AND_SIZE.unpack_from(units)[0]
     last, size = _OFFSET_AND_SIZE.unpack_from(units, len(units) - _OFFSET_AND_SIZE.size)
     span = last + size - first
@@ -82,7 +88,7 @@ def select_records(
     work_max: int,
     count_max: int,
 ) -> tuple[list[Selected], int, int]:
-    """Return the records whose properties match, the number of those tested, and the work.
+    """Apply an SQL92 filter. Return the matching records, how many were tested, and the work done.
 
     Stops before a record that is not in the window, is tiny, has no properties or looks damaged.
     `name_size` is that of the records' `topic_field`, and `sql` the arguments of a `matcher`.

@@ -1,4 +1,11 @@
-"""Adds the entries (*units*) of records that continue their consume queues, as nearly all do."""
+"""Adds the entries (*units*) of records that continue their consume queues, as nearly all do.
+
+This is the fast path of `ConsumeQueues.put_all`, which handles the other records itself. An `Entry`
+is a record without its body. A *placeholder* stands in for lost records. A *named* one keeps its
+message's topic and queue offset, and has -1 - id as its queue id.
+
+`@compiled` replaces a function with its C version, if that is built.
+"""
 
 from typing import Final, Protocol, TypeVar
 

@@ -3,6 +3,10 @@
     unit    0 …… min_offset ………………… written_offset ……… max_offset
             expired   in files             buffered, readable too
 
+A *unit* has the position (*physical offset*) and size of a message's record in the commit log, and
+the hash of its tag. A *pre-blank* is a unit that only pads a file before the queue's first message.
+A unit with `LOST_CODE` stands for a message whose record was lost to damage.
+
 `put` only fills the buffer; `write_out` brings it to the page cache with one write per file.
 
 Invariants:
@@ -12,7 +16,7 @@ Invariants:
   without readable messages begins anew at that offset. In any other the missing units are rebuilt,
   and if the log has no room for their records, the put raises `StoreCorrupt`.
 * 0 <= min_offset <= max_offset. Both only grow, except in `truncate`, `recover` and `begin_at`,
-  and when a segment is fetched back.
+  and when a deleted segment is fetched back from the other replica.
 * Physical offsets ascend. `physical_end` is the end of the last unit's record, 0 without one.
 * Files have nothing after `written_offset`, except for units that `hide` hid: the log still has
   their records, so the same units are put again at the same offsets.

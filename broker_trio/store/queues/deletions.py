@@ -5,9 +5,9 @@
 
 Apache's broker deletes a topic's queue files and writes nothing into the log, and a new topic of
 that name begins at offset 0 again. Where a queue has a new message, the log shows that by itself
-(`ConsumeQueues.put_all`). For the other queues only Apache's files or responses tell, so
-this is kept in `broker_trio/deletions.cbor`. The marks have a copy. Without both, rebuilding the
-queues brings old messages back.
+(`ConsumeQueues.put_all`). For the other queues only Apache's files or responses tell, so their
+floors are kept in `broker_trio/deletions.cbor`. The file with the ends of all queues (`marks.py`)
+has a copy. Without both, rebuilding the queues from the log brings old messages back.
 
 Our own deletions leave no trace in the log either, and are kept in `topics`. Their queues continue
 at the next offset, so their records are still dispatched, and then hidden like expired ones.

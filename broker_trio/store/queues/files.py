@@ -5,7 +5,7 @@
 
 A segment has its full length from the start (sparse) and is named by the byte offset of its first
 unit, 20 digits. There are no gaps. If a queue's first message is inside the first segment,
-pre-blanks (`units.py`) fill the space before it. After the last unit the last segment is zero, so
+padding units (*pre-blanks*) come before it. After the last unit the last segment is zero, so
 that neither this broker nor Apache's reads units that were cut off: `cut` shortens the file and
 extends it again.
 

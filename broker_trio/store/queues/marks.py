@@ -6,9 +6,10 @@
                           deleted_ends: map { topic → physical offset } } ]
 
 `queues` has a row (a mark) for each queue: its offsets at a time when the units of all records
-below `physical_end` were on disk. After a clean stop these are its final offsets, so that a store
-with ten thousand queues opens without opening their files. After a crash they show which queues
-lost units: files that end before the mark, or that are missing.
+below `physical_end` were on disk. (A *unit* is a queue's entry for one record, and *physical*
+offsets are those of the commit log.) After a clean stop these are its final offsets, so that a
+store with ten thousand queues opens without opening their files. After a crash they show which
+queues lost units: files that end before the mark, or that are missing.
 
 Other tasks run while the rows are collected. If records were dispatched meanwhile, some rows are
 older than others. `physical_end` is then set to one byte before the end of the last record: no log
@@ -19,7 +20,7 @@ continues there (in Apache's broker at 0), so that an offset that a consumer sti
 to another message. An entry is kept as long as the log has messages stored before the deletion,
 which is the physical offset in `deleted_ends`.
 
-The rows count all records before `complete_to`, which older releases do not write. Behind it, a
+The rows count all records before `complete_to`, which older releases do not write. Beyond it, a
 queue whose last units were zeroed looks like one that had no more messages, so a start dispatches
 the log from there. Without the file it dispatches the whole log.
 """
@@ -68,7 +69,8 @@ class QueueMarks(msgspec.Struct, frozen=True, kw_only=True):
     deleted_ends: dict[str, int] = {}
     complete_to: int = -1
     deletions: bytes = b""  # a copy of the file of `deletions.py`
-    unnamed: list[tuple[int, int]] = []  # See `losses.py`.
+    # position and size of the newest stand-ins for lost records of unknown queues (`losses.py`)
+    unnamed: list[tuple[int, int]] = []
 
 
 def encode_marks(marks: QueueMarks) -> Slices[bytes]:

@@ -4,6 +4,9 @@
     recover   finds each queue's end; returns the physical offset to dispatch the log from
     settle    after that: a queue without messages in the log continues at its old next offset
 
+A *unit* is a queue's entry for one record of the commit log, and to *dispatch* the log is to make
+the units of its records. A *mark* is a queue's min and max offset, as the last run saved them.
+
 After a clean stop the ends come from the marks, and no file is opened. After a crash each queue is
 cut back to the units that were certainly on disk, and the others are written again by dispatching
 their records: a page that can be read need not be on disk.
@@ -43,12 +46,12 @@ from broker_trio.store.queues.units import Unit
 class Trust(NamedTuple):
     """The facts that a start relies on: the arguments of `ConsumeQueues.recover`."""
 
-    durable: int
-    clean: bool
-    marks_hold: bool
-    log_min: int
+    durable: int  # the units of all records before this commit-log offset were on disk once
+    clean: bool  # the last stop was clean, and the log ends at `durable`
+    marks_hold: bool  # no other broker wrote to this store since the marks
+    log_min: int  # the log's first offset
     cut_at: int  # offset at which the log was cut after the marks, -1 for never
-    is_foreign: bool
+    is_foreign: bool  # Apache's broker ran last
 
 
 @final

@@ -4,8 +4,11 @@
     dispatched_offset                         the queues have the units of all records before it
     durable_offset                            these units are on disk for all records before it
 
+A *unit* is a queue's entry for one record, and to *dispatch* a record is to add its unit. The
+*marks* are the ends of all queues, saved in one file for the next start.
+
 `put_all` adds units, for new messages as well as at recovery, and `truncate` removes those of a cut
-log. The rest is passed on to next_offsets.py, buffers.py, flushing.py and removal.py.
+log. The rest is delegated to next_offsets.py, buffers.py, flushing.py and removal.py.
 
 A start calls `load` (reads names) → `recover` (finds the ends), dispatches the log from the offset
 that `recover` returned, and calls `correct_min`. `opening.py` explains these steps.
@@ -230,7 +233,10 @@ class ConsumeQueues:
         self._buffers.note_added(len(entries) - ignored)
 
     def select_queued(self, entries: list[Entry]) -> list[Entry]:
-        """Return the entries without dead ones, and with the due times that their units get."""
+        """Return the entries that get units, with the due times of delayed messages.
+
+        Records of a topic that Apache's broker has deleted are left out.
+        """
         if entries and entries[0].physical_offset < self._table.dead_end:
             entries = self._table.deletions.living(entries)
         return self.delay_levels.timed(entries)

@@ -5,6 +5,9 @@ still has must never refer to another message. So the queues of a deleted topic 
 that begin at their old next offset. A topic is in `deleted` until one of its queues has a message
 again, or until the log has no record that is older than the deletion. At most `DELETED_TOPICS_MAX`
 are kept; the oldest is forgotten first.
+
+`ConsumeQueues` and its parts share one `QueueTable`. A *unit* is a queue's entry for one record.
+The *marks* are the offsets of all queues, as they are saved for the next start.
 """
 
 from collections.abc import Collection, Iterator
@@ -37,7 +40,7 @@ class QueueTable:
         self.dispatched_offset = 0  # All records before this one have their units.
         self.cuts = 0  # how often units were removed or hidden
         self.deletions = Deletions()
-        self.dead_end = 0  # no later record is dead
+        self.dead_end = 0  # no later record belongs to a queue that Apache's broker has deleted
         self.deleted_end = 0  # no later record belongs to one of `deletions.topics`
 
     def __iter__(self) -> Iterator[ConsumeQueue]:

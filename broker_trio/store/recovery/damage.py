@@ -8,8 +8,12 @@
     a torn end              asks the other replica once          is cut
 
 A hole is a zero-filled stand-in for missing bytes. A torn end is a last write that a power loss
-interrupted. The watermarks are up to a second old, and damage after them may look like a torn end,
-which is why the other replica is asked about a torn end too.
+interrupted. To give up records is to report them as lost, and to write placeholders over them.
+`accept_damage` is an operator's consent to start without messages that had been on disk.
+
+The *watermarks* are the saved offsets up to which the files were on disk. They are up to a second
+old, and damage after them may look like a torn end, which is why the other replica is asked about a
+torn end too.
 """
 
 from typing import Final, final
@@ -183,7 +187,7 @@ class StartRepair:
         return chunk.slice(position, position + size)
 
     async def read_and_adopt(self, position: int, size: int) -> bytes:
-        """Read for the scan of a log without checksums, and adopt those of the chunk before.
+        """Read for the scan of a log without checksums, and compute those of the chunk before.
 
         The scan has found all records before `position` valid. This saves `complete_checksums`
         a second read of the log, up to the first repair.
@@ -304,7 +308,7 @@ class StartRepair:
         )
 
     async def give_up_end(self, finding: DamageFinding) -> None:
-        """Record the loss and, in a pair, resign. Call it before durable records are cut."""
+        """Record the loss, and stop counting as in sync. Call it before durable records are cut."""
         self._integrity.findings.note(finding)
         await self._integrity.findings.save()
         if self._repair.peer is not None:

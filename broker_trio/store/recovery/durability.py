@@ -2,6 +2,10 @@
 
     units, index ──fsync──▶ queues_durable, indexed_durable ──▶ watermarks.cbor, checkpoint
 
+A *watermark* is the commit-log offset up to which one kind of file is on disk: the log itself, the
+entries (*units*) of the consume queues, or the key index. After a crash, recovery reads the log
+only from the lowest one on. `checkpoint` is Apache's file for the same purpose, with times.
+
 A watermark moves only after the fsync that it stands for, and the files with the watermarks are
 replaced after that. So a crash at any time leaves watermarks that are old, but true.
 
@@ -77,7 +81,7 @@ class DerivedFlush:
         self._queues_durable = self._indexed_durable = 0
         self._queues_ms = self._index_ms = 0
         self._saved = checkpoints.Checkpoint()  # as it is on disk
-        self._turn = trio.Lock()
+        self._turn = trio.Lock()  # Flushes, checkpoints and cuts take turns with the watermarks.
         self._rest: Rest | None = None
         self._pauses_end_at = 0.0
 
@@ -103,7 +107,8 @@ class DerivedFlush:
     def needed_from(self) -> int:
         """The first offset of the log that a start after a crash now would read.
 
-        It scans from the lowest watermark on disk, and compares the anchor with the log.
+        It scans from the lowest watermark on disk. It also reads the watermarks' *anchor*, the
+        newest flushed record, whose checksum shows that they belong to this log.
         """
         marks = self._marks
         return (
@@ -141,7 +146,10 @@ class DerivedFlush:
         return self._log.max_offset - self._queues_durable > busy_bytes
 
     async def _pause(self) -> bool:
-        """See `Pause`. A flush is urgent if anything waits for it, or the log grows fast."""
+        """Sleep between two fsyncs and return True, unless the flush is urgent.
+
+        A flush is urgent if anything waits for it, or the log grows fast.
+        """
         is_awaited = (
             self._turn.statistics().tasks_waiting > 0
             or self._queues.is_flush_awaited

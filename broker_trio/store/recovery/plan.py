@@ -2,6 +2,10 @@
 
     facts ──▶ begin_at ──▶ (scan of the log) ──▶ make_plan ──▶ RecoveryPlan
 
+`Recovery` gathers the facts, and carries out the plan. The *watermarks* (`marks`) are our saved
+offsets up to which log, queues and index were on disk. The *checkpoint* is Apache's file for the
+same purpose, with store times in place of offsets.
+
 The scan begins (`begin_at`)
 
     with valid watermarks       at the lowest one: all files had everything before it on disk
@@ -16,11 +20,11 @@ get further, the start raises `StoreCorrupt`, unless `accept_damage` allows the 
 count as a loss:
 
     P is before `log_flushed` of the watermarks
-    only the process has died, which tears no write but its last: yet a record follows behind P, or
+    only the process has died, which tears no write but its last: yet a record follows after P, or
         the file ends in the middle of the record at P
-    without watermarks: a record behind P is no newer than the checkpoint's physicMsgTimestamp, or
+    without watermarks: a record after P is no newer than the checkpoint's physicMsgTimestamp, or
         all records before P are older than that
-    without watermarks and checkpoint: there is any record behind P
+    without watermarks and checkpoint: there is any record after P
     without watermarks: there are consume queues, and no segment
 """
 
@@ -43,7 +47,7 @@ class StoreFacts(NamedTuple):
     """Facts about the store's files, known before the log is scanned."""
 
     clean: bool
-    marks: Watermarks | None  # None also if the log has another record at their anchor
+    marks: Watermarks | None  # None also if they were written for another log
     checkpoint: Checkpoint | None
     segments: tuple[FirstRecord, ...]
     missing_from: int | None  # first offset whose file is missing or too short
@@ -105,7 +109,7 @@ class RecoveryPlan(NamedTuple):
     """The changes to the log, with texts for the operator."""
 
     end: int  # the log's end
-    cut: bool  # whether to remove everything behind it
+    cut: bool  # whether to remove everything after it
     rewrite_from: int  # [rewrite_from, end) is written again and fsynced; `end` for nothing
     lost: str  # the durable messages that are missing, or ""
     reason: str

@@ -4,25 +4,29 @@
        ─▶ lower the watermarks ─▶ drop segments ─▶ cut ─▶ write the tail again ─▶ fsync
        ─▶ queues and index to the same end ─▶ fsync ─▶ watermarks, checkpoint ─▶ open
 
+The *watermarks* are the saved offsets up to which log, queues and index were on disk. Their
+*anchor* is the checksum of the newest flushed record, which shows that they belong to this log. To
+*dispatch* a record is to add its entry (*unit*) to its consume queue, and its keys to the index.
+
 * Unless the watermarks vouch for the log, a first scan only reads it, so that a refused start
   changes no file. What Apache's broker left in its queues is saved next (`adoption.py`).
-* A restored store has no such files to spare. Its log is read once, for the queues and the
-  checksums together, and its key index is built after the start (`IndexRepair`).
+* A store restored from a backup has only its log, so it needs no such first scan. The log is read
+  once, for queues and checksums together, and the key index is built later (`IndexRepair`).
 * The scan dispatches records before the plan is known. That is safe: only valid records are
-  dispatched, and units and keys behind the plan's end are removed with the log's tail.
+  dispatched, and units and keys beyond the plan's end are removed with the log's tail.
 * Before the plan is known the log changes only by repairs (`damage.py`). It is not cut if the plan
   says that messages are `lost`.
 * The tail is written again because a page that can be read need not be on disk: after a failed or
   missing fsync Linux may keep it in the page cache as clean. For the same reason the directory is
   synced, also after a clean stop: a file that is listed need not be on disk, and an expired segment
   could come back although the queues begin after it.
-* A cut shortens the file and extends it again, so that everything behind the end is zero and no old
+* A cut shortens the file and extends it again, so that everything beyond the end is zero and no old
   record can follow a new one. The cut, and the removal of later segments, is durable before the
   store opens.
 * A full disk prevents only the last line of the drawing: the store opens for reading, missing units
   and keys wait in memory, and `finish` is tried until there is space. Until then appends are
   refused.
-* After a crash in the middle the next start comes to the same end: only bytes behind the plan's end
+* After a crash in the middle the next start comes to the same end: only bytes beyond the plan's end
   are removed, and if they had been durable, the watermarks are lowered first.
 """
 
@@ -396,7 +400,7 @@ class Recovery:
     async def _repair_end(
         self, facts: StoreFacts, scan: scans.Scan, plan: RecoveryPlan, later: RecordInfo | None
     ) -> bool:
-        """Repair the place at which a scan has ended too early; returns whether it may go on."""
+        """Repair the log where a scan has ended too early; returns whether the scan may go on."""
         problem = f"a bad record ({plan.reason})"
         if plan.end < scan.begin:
             await self._damage.restore_files(plan.end, scan.begin)

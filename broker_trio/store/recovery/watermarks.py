@@ -48,7 +48,7 @@ class Watermarks(msgspec.Struct, frozen=True, kw_only=True):
     anchor: Anchor | None = None
     checkpoint_ms: int = 0  # physicMsgTimestamp of the checkpoint that was written after them
     has_checksums: bool = False  # Releases that do not keep the log's checksums drop this field.
-    cache_life: str = ""  # See `Disk.cache_life`.
+    cache_life: str = ""  # the host's boot id: while it is the same, the page cache lost no write
     is_closed: bool = False  # whether a clean stop wrote these watermarks
     # Set only by a recovery, so that the doubt survives if that start is interrupted.
     end_doubt: EndDoubt = ""

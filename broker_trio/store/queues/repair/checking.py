@@ -1,7 +1,11 @@
 """Checks an entry (*unit*) of a consume queue against the log. It yields the reads it needs.
 
-So the same steps run from memory, with reads that wait, and with reads that block. They read the
-log without its checksums, because damage would not make a unit and a record agree by chance.
+A unit is right if the record that it points at has its topic, queue, offset and size. For a lost
+message that record is a *placeholder*, which stands in for the original.
+
+A check is a generator that does no I/O: `QueueRepair` sends it the bytes that it asks for. So the
+same steps run from memory, with reads that wait, and with reads that block. They read the log
+without its checksums, because damage would not make a unit and a record agree by chance.
 """
 
 from collections.abc import Generator

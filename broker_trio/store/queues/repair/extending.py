@@ -2,6 +2,10 @@
 
     deletions of the other replica ─▶ units below the min offsets ─▶ fsync ─▶ min offsets ─▶ marks
 
+In both cases the commit log has records that lie before the first readable message (the *min
+offset*) of their consume queues. This module writes their queue entries (*units*), lowers the min
+offsets, and saves these in the *marks*, the file with the bounds of all queues.
+
 Nobody reads below a min offset, so this can be interrupted anywhere and run again. The positions of
 groups, delay levels, timers and transactions stay, so nothing is delivered twice.
 """
@@ -31,7 +35,11 @@ SCANNED_AT_ONCE: Final = 256 << 10
 async def extend_queues(
     commit_log: CommitLog, queues: ConsumeQueues, span: range, peer: PeerStore
 ) -> None:
-    """The `ExtendBack` of the consume queues."""
+    """Add the messages of a segment that was fetched back from the other replica to their queues.
+
+    That replica is asked which topics were deleted, so that their messages stay hidden. This is the
+    `ExtendBack` of the consume queues.
+    """
     data = await peer.fetch_file(DELETIONS_PATH)
     theirs = None if data is None else snapshot.decode(data, Deletions)
     if theirs is None:

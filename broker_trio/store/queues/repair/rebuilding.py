@@ -3,8 +3,11 @@
     queue   … right │ ?  ?  wrong  ? │ right …      at most one file at a time
     log         └──────── scanned ───────┘
 
-Where the log has no record for an offset, the unit refers to the unnamed placeholder in its place.
-Without one a plausible unit stays, since a repair of the log needs it to name the message.
+The rebuild is a generator that yields the reads it needs, and `QueueRepair` runs it.
+
+A *placeholder* stands in for lost records, and an *unnamed* one does not say for which. Where the
+log has no record for an offset, the unit refers to the unnamed placeholder that lies there. Without
+one a plausible unit stays, since a repair of the log needs it to name the message.
 """
 
 from typing import Final, final

@@ -1,4 +1,8 @@
-"""Derives consume-queue entries (*units*) from records, and compares the stored ones. No I/O."""
+"""Derives consume-queue entries (*units*) from records, and compares the stored ones. No I/O.
+
+A caller feeds `UnitRuns` a part of the commit log, and takes out the units that each queue should
+have. scrub.py and stopped.py compare those with the files, and extending.py writes them.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -74,7 +78,8 @@ class UnitRuns:
 def is_right_unit(topic: str, stored: bytes, expected: bytes) -> bool:
     """Return whether a stored unit matches the expected one.
 
-    The unit of a lost message may still have its tags code, which its placeholder lacks.
+    The unit of a lost message may still have the hash of its tag, which the record that stands in
+    for it lacks.
     """
     position, size, code = UNIT.unpack(stored)
     right_position, right_size, right_code = UNIT.unpack(expected)

@@ -1,4 +1,9 @@
-"""Compares the consume queues on the device with the records of a segment, and corrects them."""
+"""Compares the consume queues on the device with the records of a segment, and corrects them.
+
+The scrubber (the store's background check for damage) makes a `QueueScrub` for each segment of the
+commit log, and gives it the records through `take`. From those it computes the entries (*units*)
+that the queues should have, and overwrites the stored ones that differ.
+"""
 
 from typing import final
 
@@ -17,7 +22,7 @@ from broker_trio.store.queues.units import UNIT, UNIT_BYTES
 
 @final
 class QueueScrub:
-    """The `SegmentCheck` of the consume queues."""
+    """Checks and corrects the units of one segment's records (a `SegmentCheck`)."""
 
     def __init__(
         self,

@@ -32,7 +32,11 @@ log = structlog.get_logger()
 
 @final
 class QueueRepair:
-    """The `UnitGuard` of one store."""
+    """Checks a unit against its record in the commit log, and rebuilds the units around a bad one.
+
+    Each `ConsumeQueue` calls it, as its `UnitGuard`. It does the reads that checking.py and
+    rebuilding.py ask for: from memory only (`nowait`), blocking the event loop, or with awaits.
+    """
 
     def __init__(self, commit_log: CommitLog, levels: DelayLevels, note: NoteFinding) -> None:
         self._log = commit_log
