@@ -2,7 +2,7 @@
 
 The names below are the Python client's. Each is imported at its first use, so that `import
 broker_trio` costs nothing in brokers and tools. Type checkers read the import statements, Python
-reads `_HOME_OF`; a test holds the two together.
+reads `_HOME_OF`; a test checks that the two agree.
 """
 
 TYPE_CHECKING = False  # True for type checkers; importing `typing` would cost more than the rest

@@ -1,7 +1,8 @@
 """Names the command that adds a missing package to this installation.
 
-A hint names the missing packages, and never our own with an extra: that is in no index, so anybody
-could publish one there.
+Errors about an optional dependency include this hint. It names the missing packages themselves,
+and never our own package with an extra: ours is in no package index, so anybody could publish one
+there under that name.
 """
 
 import shlex

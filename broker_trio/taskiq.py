@@ -123,7 +123,10 @@ class RocketMQBroker(AsyncBroker):
                 yield AckableMessage(data=message.body, ack=message.ack)
 
     def _is_runnable(self, message: Delivered) -> bool:
-        """Settle what Taskiq would acknowledge without running it."""
+        """Return whether this worker can run the task. If not, reject or retry its message.
+
+        Taskiq itself would acknowledge such a message without running it.
+        """
         try:
             name = self.formatter.loads(message.body).task_name
         except Exception as error:  # noqa: BLE001 -- a formatter's own

@@ -1,6 +1,6 @@
 """Accounts and rights in a broker or nameserver; `control.py` puts the parts together.
 
-gate.py lets requests in, by the decisions of judge.py, and tells audit.py about them.
+gate.py lets requests in, by the decisions of judge.py, and reports them to audit.py.
 table.py holds the accounts, table_file.py saves them, and spreading.py merges them with the tables
 of other servers. user_requests.py changes them, and queries.py answers queries about access.
 """

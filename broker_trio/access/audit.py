@@ -33,9 +33,11 @@ log = structlog.get_logger("audit")
 
 @final
 class AccessAudit:
-    """Counts and logs the decisions of the gate.
+    """Counts and logs the decisions of `AccessGate`, which checks each request of a server.
 
-    `results`, `failures` and `old_secrets` are the counters of the metrics.
+    `results`, `failures` and `old_secrets` are the counters of the metrics. The result "gap" is a
+    would-be denial that was served. `old_secrets` counts, by account, the requests that are still
+    signed with the previous secret during a rotation.
     """
 
     def __init__(self, clock: Clock) -> None:

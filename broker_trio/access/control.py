@@ -1,4 +1,13 @@
-"""Puts together what a server needs for accounts, in any mode of [auth]."""
+"""Puts together what a server needs for accounts, in any mode of [auth].
+
+Each broker, nameserver and proxy has one `AccessControl`, with these parts:
+
+    table, file        the cluster's accounts, in memory and on disk
+    gate               checks the signature and the rights of each request
+    audit, changes     log refused requests, and administrative ones
+    _spreading         merges the table with those of the nameservers
+    cluster_identity   signs this server's own requests with the cluster secret (`inner_file`)
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
@@ -148,7 +157,7 @@ class AccessControl:
             await trio.sleep(TIDY_S)
 
     def routes(self) -> tuple[Route[Any], ...]:
-        """Return the routes of the requests about accounts, access and the timeline."""
+        """Return the handlers of the requests about accounts, access and the server's events."""
         assert self._server is not None, "a proxy has no such routes"
         report = partial(self._report, self._server)
         asked = partial(respond_to_query, self.table, self._mode)

@@ -3,6 +3,11 @@
     request ─▶ signed in? ─▶ rights by header and body? ─▶ handler ─▶ rights by the stored record?
                    └─ no ───────────┴─ no ─▶ served under `permissive`, else refused ◀─ no ─┘
 
+There is no login: each request names its account, and is signed with that account's secret. A
+*sign-in* is the check of that signature. Unsigned requests run as the account `anonymous`, if it
+exists. A `Need` is one right that a request requires, such as Pub on a topic. A request that fails
+a check is a *would-be denial*: the mode `enforcing` refuses it, and `permissive` only notes it.
+
 A refused sign-in gets only "not allowed", a second late to slow down guessing. A server
 without accounts has no gate.
 """
@@ -72,7 +77,11 @@ Otherwise an unauthenticated client could create an account that outlasts that m
 
 @final
 class RequestSender:
-    """The sender of one request: a `Caller`. Without an `account`, `cause` says why it has none."""
+    """The sender of one request, which handlers get as `request.caller`.
+
+    `claimed` is the account that the request names, and `account` is set once that is proven.
+    Otherwise `cause` says why it is not.
+    """
 
     __slots__ = (
         "_gate",
@@ -113,6 +122,7 @@ class RequestSender:
         return self.is_enforced and self._gate.judge.active(self.claimed or ANONYMOUS) is None
 
     def require(self, *needs: Need) -> None:
+        """Check further rights, or without any the request's own again. May raise `Refused`."""
         if needs or self.is_enforced:  # else a would-be denial would be counted twice
             self._refresh()
             self._gate.decide(self, needs or self.needs)
@@ -211,7 +221,8 @@ class AccessGate:
     def check_burst(self, session: Session, sends: Sequence[DecodedSend]) -> str | None:
         """Return the account of a burst if each send is signed by it and allowed.
 
-        After None each send must pass `check_request`, which finds and records the cause.
+        A *burst* is several sends that arrived together on one connection. After None each send
+        must pass `check_request`, which finds and records the cause.
         """
         permit = self._find_permit(session, sends[0])
         if permit is None:
@@ -388,6 +399,7 @@ class AccessGate:
             sender.account = active.account
 
     def _turn_away(self, request: Request, sender: RequestSender, rule: rights.Needs) -> Later:
+        """Record a failed sign-in, and return the task that refuses the request after a delay."""
         command = request.command
         session = request.session
         # An unauthenticated client's body is neither decoded nor kept.

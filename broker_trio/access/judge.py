@@ -1,4 +1,9 @@
-"""Decides who has signed a request and whether an account has a right. Does no I/O."""
+"""Decides who has signed a request and whether an account has a right. Does no I/O.
+
+`AccessGate` asks this for each request. A `Need` is one right that a request requires: any of some
+actions on a resource, such as Pub on `Topic:orders`. A `Super` account has every right except
+`CLUSTER_WORK`, which belongs to the account that the cluster's own servers sign with.
+"""
 
 from collections.abc import Sequence
 from hmac import compare_digest

@@ -1,4 +1,9 @@
-"""Signs a server's own requests with the secret in a file, which may change while it runs."""
+"""Signs a server's own requests with the secret in a file, which may change while it runs.
+
+The servers of a cluster authenticate to each other with the *cluster secret*, whose file is the
+setting `auth.inner_file`. During a rotation that file has several secrets: the first one signs, and
+all are accepted.
+"""
 
 from typing import Final, final
 
@@ -42,6 +47,7 @@ class SigningFile:
         return command if self._signer is None else self._signer(command)
 
     def known(self) -> list[str]:
+        """Return a fingerprint of each secret, which can be reported without revealing it."""
         return [known_as(secret.reveal().encode()) for secret, _ in self.keys]
 
     async def watch(self) -> None:

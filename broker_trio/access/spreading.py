@@ -5,9 +5,13 @@
                                      ◀──    digests, the rows of some buckets that differ
     digests, the rows that it lacked ──▶    and so on, until the digests are equal
 
-A change reaches the nameservers at once, and every other server at its next request. A server
-without a table has the cluster's once it is equal to a server that has it. If no nameserver can
-give one, because all are new or keep no accounts, its own table counts.
+Each account and each policy entry is a *row* with a timestamp. Rows are hashed into *buckets*, and
+each bucket has a *digest*, so that only the buckets that differ are sent.
+
+A change reaches the nameservers at once, and every other server at its next request. A new server
+does not know whether its table has all the cluster's accounts. The table becomes *complete*
+(`AccountFile.met`) once it equals a complete one. If no nameserver can give one, because all are
+new or keep no accounts, the server's own table counts as complete.
 """
 
 from collections import deque

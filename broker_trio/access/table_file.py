@@ -52,6 +52,7 @@ class AccountFile:
         return self.met_day is not None
 
     def met(self) -> None:
+        """Note that the table has all the cluster's accounts as of today."""
         if not self.is_complete:
             log.info("accounts.complete", accounts=self.table.count)
         self.met_day = self._clock.wall_ms() // DAY_MS

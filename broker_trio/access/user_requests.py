@@ -1,8 +1,11 @@
 """Answers Apache's requests about users and policies, 3001 to 3010, at brokers and nameservers.
 
-`mqadmin` and the dashboard send a change to every broker in turn and stop at the first refusal,
-while the change also spreads by itself. So slaves take changes, and a change that is made already
-is a success. A server first asks the nameservers, so that it judges by the latest accounts.
+Apache's *users* are our accounts, and its ACLs are their policy entries. Each server has a copy of
+all accounts, and a change spreads to the others through the nameservers.
+
+`mqadmin` and the dashboard do not know that. They send a change to one broker after the other, and
+stop at the first refusal. So slaves take changes, and a change that is made already is a success.
+A server first asks the nameservers, so that it judges by the latest accounts.
 """
 
 from collections.abc import Callable

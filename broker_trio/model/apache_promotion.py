@@ -1,5 +1,8 @@
 """Checks the promotion of a slave of an Apache master, and names what it may lose.
 
+In a migration our broker first runs as the slave of an Apache master, and is then promoted to
+replace it. `Following` is what that slave knows of the master.
+
 Apache's classic replication has no epochs, so no replica can refuse a second master: the operator
 must prevent one. The safety checks require that the old master no longer responds, and that this
 slave has the log up to the last end that the master reported. What the master wrote after that

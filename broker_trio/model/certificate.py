@@ -14,7 +14,8 @@ ROTATE_CA: Final = "ansible-playbook -i INVENTORY broker_trio.cluster.rotate -e 
 class Certificate(NamedTuple):
     """The names and the expiry of a certificate.
 
-    `subject` and `issuer` are common names, `names` the hosts for which it is valid.
+    `subject` and `issuer` are common names, `names` the hosts for which it is valid. The `say_`
+    methods return the error texts for a peer that has presented it.
     """
 
     subject: str

@@ -25,8 +25,11 @@ LITE_TYPE: Final = "LITE"  # the parent's `message.type`
 LITE_NAME_LENGTH_MAX: Final = 64
 LITE_QUEUE_PREFIX: Final = LMQ_PREFIX + "$"
 RETURNED_OFFSETS: Final = 10**15
-"""A lite pop adds this to the offset of a dead letter that was sent back. Whatever a proxy keeps
-of the handle, the ack then cannot be taken for that of another message of the lite topic."""
+"""A pop from a lite topic adds this to the offset of a dead letter that was sent back for a retry.
+
+A proxy may keep only a part of the message's receipt handle. With such an offset, its ack still
+cannot be mistaken for that of another message of the lite topic.
+"""
 
 # Attributes of a parent
 LITE_EXPIRATION: Final = "lite.topic.expiration"  # minutes after the last send; -1 or 0: never

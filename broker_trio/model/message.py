@@ -66,7 +66,7 @@ PROPERTY_TIMER_ROLL_TIMES: Final = "TIMER_ROLL_TIMES"
 PROPERTY_TIMER_DEL_UNIQKEY: Final = "TIMER_DEL_UNIQKEY"
 PROPERTY_TIMER_DELAY_LEVEL: Final = "TIMER_DELAY_LEVEL"
 OUR_PREFER_TIMER: Final = "__RMQ.TRANSIENT.PREFER_TIMER"
-"""Ours: the message's DELAY is only for brokers that do not know this name; its timer counts."""
+"""Ours: use the message's timer. Its DELAY is a fallback for brokers that do not know this name."""
 # Inner batches, light queues and lite topics
 PROPERTY_LITE_TOPIC: Final = "__LITE_TOPIC"  # see model/lite.py
 PROPERTY_INNER_NUM: Final = "INNER_NUM"

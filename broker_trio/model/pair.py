@@ -8,11 +8,21 @@
       record   {A,B} min 2  {A} min 1      {A,D} min 2        each change of master or of copies
       floor    1            2 = its own    3 = its own        is a new record, never an edit
 
+A *pair* is a master and its slave. A, B and D above are *store ids*, random names of the replicas'
+data directories. `min` is the number of copies that an acknowledgement needs, so the master of
+epoch 2 runs degraded. Replicas and nameservers both keep the records. A master's *lease* is its
+time-limited permission to accept sends.
+
 A replica has *proposed* a record that it made and that is not yet in force. It has *settled* a
 record that is in force for it. *Promised* is the highest epoch that it has accepted or made.
 
 A store whose settled epoch is below a record's *floor* may lack acknowledged messages. `why_not` is
-rule 1 of docs/internals/failover-rules.md, which replicas and nameservers both apply.
+rule 1 of docs/internals/failover-rules.md, which replicas and nameservers both apply. Other rule
+numbers here, such as T12, refer to the same page.
+
+`MemberStatus` and its parts are what a server reports about a pair. Their fields are JSON keys, in
+which "owner" means master, "witness" a nameserver, "takeover" an automatic failover, "handover" a
+switchover, "order" a failover action, and "restore" counting the slave as in sync again.
 """
 
 from collections.abc import Iterable
@@ -68,11 +78,11 @@ class EpochRecord(msgspec.Struct, frozen=True, kw_only=True):
     epoch: Epoch
     members: tuple[StoreId, ...]  # one or two, the master among them
     min: int  # copies that SEND_OK needs; with 2 and only one member, nothing is acknowledged
-    floor: Epoch
+    floor: Epoch  # a store whose settled epoch is lower may lack acknowledged messages
     prev: Epoch  # the master's settled epoch when it made this epoch record
     start: int
     wait: bool = False  # the master waits for one lease period before its first write
-    handover: bool = False
+    handover: bool = False  # made for a switchover, a planned change of master
     risk: Risk | None = None  # set if an operator forced the record
 
     @property
@@ -109,7 +119,7 @@ class DurableState(msgspec.Struct, frozen=True, kw_only=True):
     proposed: EpochRecord | None = None
     promised: Epoch = NO_EPOCH
     epochs: tuple[EpochStart, ...] = ()
-    fenced: bool = False
+    fenced: bool = False  # the replica is forbidden to become the master
     cache: str = ""  # identifies the page cache in which the log was written (rule 9)
 
     @property
@@ -233,11 +243,11 @@ class Following(msgspec.Struct, frozen=True, kw_only=True):
     master: str
     promoted: bool = False
     following: bool = False
-    answers: bool = False
-    master_end: int = 0
-    answered_ms: int = -1
+    answers: bool = False  # the master responds to requests
+    master_end: int = 0  # the end of the master's log, as it last reported
+    answered_ms: int = -1  # age of the master's last response
     still_ms: int = 0
-    tables_ms: int = -1
+    tables_ms: int = -1  # age of the copy of its topics, groups and offsets
     unserved: dict[str, int] = {}
     problem: str = ""
     heard_ms: int = -1
@@ -385,7 +395,7 @@ class FailoverStatus(msgspec.Struct, frozen=True, kw_only=True):
     would: str = ""
     obstacle: str = ""
     peer_is_auto: bool = False
-    goes_on_alone: bool = False
+    goes_on_alone: bool = False  # as the master, it would run degraded if its slave were lost
     vitals: Vitals | None = None
     disk_ms: AgeMs = 0
     paused_ms: AgeMs = 0  # time left of an operator's pause of automatic actions

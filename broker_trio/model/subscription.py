@@ -29,9 +29,9 @@ class SubscriptionData(msgspec.Struct, frozen=True, rename="camel"):
     class_filter_mode: bool = False
 
     def matches(self, tags_code: int) -> bool:
-        """Whether a consume-queue unit with this tags code passes.
+        """Whether a message passes, by the tags code in its consume-queue entry.
 
-        A unit has 64 bits for the code. As in RocketMQ, only the low 32, a tag's hash, count.
+        An entry has 64 bits for the code. As in RocketMQ, only the low 32, a tag's hash, count.
         """
         return not self.code_set or signed32(tags_code) in self.code_set
 

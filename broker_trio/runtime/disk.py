@@ -1,5 +1,7 @@
 """Implements the interface `Disk` on a real directory, without blocking the event loop.
 
+Servers use files only through `Disk` (seams.py), so that the simulator can replace it.
+
     call                     where it runs      waits for the device?
     write_at, write_parts    the loop           no: page cache (the callers bound dirty bytes)
     read_at_nowait           the loop           no: WouldBlock instead
@@ -227,7 +229,7 @@ class RealDisk:
     ) -> None:
         """Replace a file; calls are served in their order, so the data of the last one stays.
 
-        A call cancelled while it waits for its turn changes nothing. Once begun it runs to its end.
+        A call cancelled while it waits for earlier ones changes nothing. Once begun it completes.
         """
         full = self._resolve_path(path)
         kept = self._resolve_path(keep) if keep else ""

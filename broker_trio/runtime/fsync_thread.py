@@ -1,10 +1,11 @@
-"""Implements the FsyncWorker seam with a thread that does nothing but fdatasync.
+"""Implements the interface `FsyncWorker` with a thread that does nothing but fdatasync.
 
     start ─▶ pipe: a descriptor ─▶ thread: fdatasync ─▶ pipe: an error number ─▶ wait
 
 The commit log is flushed hundreds of times a second. `trio.to_thread` would take three loop
-iterations for each. Here `start` takes none and `wait` one. With the native module the thread never
-takes the GIL, so it neither waits for the event loop nor interrupts it.
+iterations for each. Here `start` takes none and `wait` one. If the optional C module is built,
+`@compiled` replaces the thread's loop with its C version. The thread then never takes the GIL, so
+it neither waits for the event loop nor interrupts it.
 
 The thread uses a duplicate of the file's descriptor, so the file may be closed during its fsync.
 """

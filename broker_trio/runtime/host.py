@@ -1,4 +1,4 @@
-"""Reads facts of the host: open files and their limit, CPUs, key files.
+"""Reads and tunes what a server uses of its host: descriptors, memory, CPUs, key files, syncfs.
 
 Segments, key indexes and connections need file descriptors. A broker without any left refuses
 connections first and then fails to begin a new segment, so operators watch their number.
@@ -96,7 +96,7 @@ def share_heap_between_threads() -> None:
     """Keep glibc from giving each thread a heap. Call it before threads start.
 
     `release_memory` does not shorten those heaps, so each keeps the largest buffers that a read of
-    its thread ever needed. They save no time either, since Python's threads allocate in turns.
+    its thread ever needed. They save no time either: under the GIL one thread allocates at a time.
     """
     _set_malloc_option(M_ARENA_MAX, 1)
 
@@ -109,7 +109,7 @@ def _set_malloc_option(option: int, value: int) -> None:
 def can_sync_file_system(descriptor: int) -> bool:
     """Whether syncfs is as good as an fsync of every file on this descriptor's file system.
 
-    It reports failed writes only since Linux 5.8, and FUSE may not pass it on at all.
+    It reports failed writes only since Linux 5.8, and a FUSE file system may ignore the call.
     """
     if [int(part) for part in re.findall(r"\d+", os.uname().release)[:2]] < [5, 8]:
         return False

@@ -160,7 +160,7 @@ class TcpStream(trio.abc.HalfCloseableStream):
         await self._stream.send_eof()
 
     def receive_nowait(self, max_bytes: int) -> bytes | None:
-        """See `PolledStream`."""
+        """Read without waiting: None if nothing has arrived, b"" at the end of the stream."""
         try:
             return os.read(self.descriptor, max_bytes)
         except BlockingIOError:

@@ -1,4 +1,6 @@
-"""Implements the Database seam on a real SQLite file, in worker threads.
+"""Implements the interface `Database` on a real SQLite file, in worker threads.
+
+`RealDisk.open_database` returns it, for the index of lite topics.
 
 With a write-ahead log, queries run beside a commit, each on a connection of its own. A commit needs
 no fsync: SQLite syncs when it moves that log into the file, which is enough to keep both
@@ -47,7 +49,7 @@ T = TypeVar("T")
 
 @contextmanager
 def translate_errors(path: str) -> Iterator[None]:
-    """Raise the seam's errors in place of SQLite's."""
+    """Raise `DatabaseDamaged` or `OSError` in place of SQLite's errors."""
     try:
         yield
     except UnicodeDecodeError as error:  # SQLite's message quotes damaged bytes

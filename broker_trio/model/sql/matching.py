@@ -2,6 +2,9 @@
 
 Only the properties that the expression names are extracted. If a name occurs several times, its
 last non-empty value counts. Each filter caches its results (*verdicts*) for short values.
+
+The expression is an SQL92 filter. In stored form a property is its name, 0x01, its value and 0x02.
+`@compiled` replaces a function with its C version, if that is built.
 """
 
 import re
@@ -64,6 +67,7 @@ def verdict_of(
 ) -> bool:
     """Tell whether a message's properties pass the filter.
 
-    `find` returns the pairs that begin with a label, which the C function seeks itself.
+    `find` returns the properties that the filter names. The C version searches for them itself, by
+    `_labels`: each name with its 0x01.
     """
     return verdicts[b"".join(find(b"\x02" + properties))]

@@ -1,5 +1,7 @@
 """Adds, announces and removes a floating IPv4 address on a Linux host.
 
+A pair's floating address is held by the host of its current master, and moves with a failover.
+
 It needs `ip` and `ss` of iproute2, CAP_NET_ADMIN to change addresses and CAP_NET_RAW for ARP.
 The playbooks' preflight runs this file on hosts where nothing is installed yet, so it imports the
 standard library alone: with the arguments ADDRESS and PEER it prints the obstacle, if there is one.

@@ -1,5 +1,8 @@
 """Finds out whether this host can open a TCP connection to a server, and for how long it could not.
 
+Replicas and nameservers probe the client ports of a pair, so that automatic failover can replace a
+master that runs but cannot be reached.
+
 A probe sends no byte. The server's kernel completes the handshake, so a process that is busy, or
 that has stopped reading its connections, passes. A probe that fails for a reason of this host or of
 DNS is *inconclusive*, and ends a run of failures as a success does.

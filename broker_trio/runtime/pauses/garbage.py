@@ -1,7 +1,7 @@
 """Decides when the garbage collector runs, so that it does not block the event loop for long.
 
 Reference counts free nearly everything; the collector only finds cycles. Python's own schedule
-makes long task steps in two ways. It visits all objects whenever their number has grown by a
+causes long pauses in two ways. It visits all objects whenever their number has grown by a
 quarter, which is just when thousands of clients connect. And it counts allocations less
 deallocations, so that young objects pile up unnoticed while each held pull replaces an older one.
 

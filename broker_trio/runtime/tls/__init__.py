@@ -1,4 +1,5 @@
-"""The Tls seam: seam.py defines it, openssl.py implements it, stream.py puts it on a Trio stream.
+"""TLS behind an interface that the simulator can replace (a *seam*).
 
+seam.py defines it, openssl.py implements it, and stream.py puts it on a Trio stream.
 Only stream.py imports Trio, which a user's program on asyncio must not pay for.
 """

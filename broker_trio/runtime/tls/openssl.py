@@ -1,4 +1,10 @@
-"""Implements the Tls seam with the module ssl, on buffers in memory."""
+"""Implements the TLS interfaces of seam.py with the module ssl, on buffers in memory.
+
+An `OpenSslSession` is one end of one connection. It touches no socket: the caller gives it the
+received bytes, and sends the bytes that it returns. `load` builds a server's contexts from its
+certificate and CA files, and `client_context` builds that of a user's program. OpenSSL's errors are
+turned into texts that say what to fix.
+"""
 
 import ssl
 import sys
@@ -66,7 +72,7 @@ CERTIFICATE_ALERTS: Final = (
 
 @final
 class OpenSslSession:
-    """Implements `TlsSession`."""
+    """One end of a TLS connection: does the handshake, encrypts and decrypts (a `TlsSession`)."""
 
     def __init__(
         self,
@@ -244,9 +250,10 @@ def unchecked_server(certificate_file: str, protocol: str) -> SSLContext:
 def load(
     settings: TlsSection, certificate_pem: bytes, ca_pem: bytes, *, protocol: str = ""
 ) -> TlsIdentity:
-    """Implements `Tls`; its server offers `protocol` by ALPN.
+    """Load a server's certificate and CAs, and test them in a handshake with itself.
 
-    OpenSSL reads the files once more, since it takes keys only by path.
+    This implements `Tls`, and raises `ConfigError`. The server offers `protocol` by ALPN. OpenSSL
+    reads the files once more, since it takes keys only by path.
     """
     with _convert_read_errors("certificate_file", settings.certificate_file):
         chain = split_pem(certificate_pem)

@@ -32,7 +32,10 @@ def why_unavailable() -> str:
 
 
 def self_signed(_settings: TlsSection, _own: bytes, _ca: bytes, *, protocol: str) -> TlsIdentity:
-    """Implements `Tls` for a server that has no files, and opens no connections by it."""
+    """Return the TLS identity of a proxy that has no certificate file, for accepting only.
+
+    It has the signature of `Tls`, and ignores the settings and the files' contents.
+    """
     problem = why_unavailable()
 
     @cache

@@ -1,8 +1,10 @@
 """Runs a `TlsSession` on a Trio stream.
 
-Unlike `trio.SSLStream` it has `send_nowait`, and returns all records of a socket read at once, so
-that a burst of sends is still handled together. A close without close_notify is not an error:
-whatever these streams carry states its own length.
+A `TlsSession` encrypts and decrypts in memory, and `TlsStream` moves its bytes over the connection.
+
+Unlike `trio.SSLStream` it has `send_nowait`, and returns all TLS records of a socket read at once,
+so that sends which arrived together are still handled together. A close without close_notify is not
+an error: whatever these streams carry states its own length.
 """
 
 from collections.abc import Callable
@@ -14,14 +16,15 @@ import trio
 from broker_trio.runtime.seams import Buffer
 from broker_trio.runtime.tls.seam import CUT_OFF, TlsError, TlsSession
 
-ENCRYPT_BYTES_MAX: Final = 256 << 10  # at a time, so that other tasks get their turn
+ENCRYPT_BYTES_MAX: Final = 256 << 10  # at a time, so that other tasks can run in between
 HANDSHAKE_READ_BYTES: Final = 16 << 10
 
 
 @final
 class HandshakeTurns:
-    """Lets one new and one begun handshake do a step in each iteration of the event loop.
+    """Makes the handshakes that share it, such as those of one listener, take turns with the CPU.
 
+    In each iteration of the event loop, one new and one begun handshake may do a step.
     So a thousand clients that connect at once do not hold up leases and sends. With a single queue
     a begun handshake would wait behind all new ones, and under overload none would end in time.
     """
@@ -89,7 +92,10 @@ class TlsStream(trio.abc.Stream):
         return data[:size]
 
     def receive_nowait(self, max_bytes: int) -> bytes | None:
-        """See `PolledStream`. It returns whole records, which may be more than `max_bytes`."""
+        """Read without waiting: None if no TLS record is complete, b"" at the end of the stream.
+
+        It returns whole records, which may be more than `max_bytes`.
+        """
         if self._unread or self._session.has_ended:
             data = self._unread
             self._unread = b""
