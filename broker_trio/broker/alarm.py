@@ -1,4 +1,8 @@
-"""Lets plain functions shorten the sleep of a task."""
+"""Lets synchronous code wake a sleeping background task, at once or within a given time.
+
+The task loops on `await alarm.wait()`. Code that has work for it calls `alarm.within(seconds)`.
+The lease journal of pop, for example, uses this to batch its writes.
+"""
 
 from math import inf
 from typing import final
@@ -14,10 +18,12 @@ class Alarm:
         self._scope = trio.CancelScope()
 
     def within(self, seconds: float) -> None:
+        """Make the current or next `wait` return in `seconds` at the latest."""
         deadline = trio.current_time() + max(seconds, 0.0)
         self._scope.deadline = min(self._scope.deadline, deadline)
 
     async def wait(self, seconds_max: float = inf) -> None:
+        """Sleep until the alarm rings, or for `seconds_max`. Only one task may wait."""
         self.within(seconds_max)
         with self._scope:
             await trio.sleep_forever()

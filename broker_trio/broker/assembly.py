@@ -81,7 +81,7 @@ from broker_trio.store.store import Store
 
 
 class RequestService(Protocol):
-    """A service that answers requests."""
+    """A service that handles requests. A `Route` maps a request code to its handler."""
 
     def routes(self) -> tuple[Route[Any], ...]: ...
 

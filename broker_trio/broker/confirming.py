@@ -3,8 +3,12 @@
     a request with the effect "changes" ─┐            ┌─▶ this disk ─────────────┐
     a group's first offset in a queue ───┴─▶ confirm ─┴─▶ the slave's (a marker) ┴─▶ the response
 
-A handler only changes tables in memory. While a change waits for the slave, an automatic pair
-degrades as it does for a send. Any other pair responds with success, and says `oneCopy`.
+A handler only changes tables in memory. The pipeline then holds its response until the tables are
+saved here and on the slave. A *marker* is a numbered frame that follows the change on the
+replication stream, and that the slave echoes once it has saved the change.
+
+If the slave does not echo it, a pair with automatic failover drops the slave and runs degraded, as
+it does for a send. Any other pair responds with success and the warning `oneCopy`.
 """
 
 from typing import Final, final
@@ -56,8 +60,9 @@ class ChangeConfirmer:
     async def confirm(self, step_downs: int | None, *, is_start: bool) -> list[str]:
         """Wait until all changes so far are durable. Return the applicable `CHANGE_WARNINGS`.
 
-        The result has their keys. `step_downs` is what `count_step_downs` returned before the
-        change. Raises `Refused`.
+        The result lists the warnings' keys. `step_downs` is what `count_step_downs` returned
+        before the change, which shows whether this replica has lost the master's role since.
+        Raises `Refused`.
         """
         markers = self._role.markers
         start_count = self._starts.count

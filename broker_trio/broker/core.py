@@ -4,7 +4,8 @@
     tables      settings, topics, groups, consumer offsets
     services    delayed messages, sessions, queue locks, held pulls, registrar
 
-Each row uses those above it. assembly.py adds the handlers.
+Each row uses those above it. `BrokerParts` in assembly.py extends `BrokerCore` with the handlers.
+A *table* is metadata that is kept in memory, saved in a file of its own, and copied to the slave.
 """
 
 from typing import TypeVar
@@ -224,6 +225,7 @@ class BrokerCore:
         )
 
     def _build_starts(self, clock: Clock, config: BrokerConfig) -> None:
+        """Create the parts that know where groups begin to consume, and what they have not read."""
         self._lookup = RouteLookup(self._client, config.nameservers)
         self._wanted = WantedMessages(
             queues=self.store.queues,

@@ -160,7 +160,7 @@ class BrokerTotals(msgspec.Struct):
 
 
 class Receipts(msgspec.Struct):
-    """Sends answered, by the durability that their response states."""
+    """Counts the responses to sends, by the durability that they state."""
 
     memory: int = 0
     disk: int = 0
@@ -171,7 +171,7 @@ class Receipts(msgspec.Struct):
     slave_timeouts: int = 0
 
     def add(self, durability: str, count: int = 1) -> None:
-        """Count sends that were answered with this durability."""
+        """Count sends that were acknowledged with this durability."""
         setattr(self, durability, getattr(self, durability) + count)
 
     def fail(self, code: int, count: int = 1) -> None:

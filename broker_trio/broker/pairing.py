@@ -1,7 +1,13 @@
-"""Connects the replica, its lease and its replication streams to the other parts of a broker.
+"""Builds the parts that a broker needs as a replica of a master-slave pair, and connects them.
+
+`BrokerApp` calls `Pairing.open` once during the start, if `replication.peer` is set. The parts are
+the replica's role (`PairReplica`), the task that renews a master's lease, the replication streams
+and, under automatic failover, the `Autopilot`.
 
 store recovered ─▶ pair.cbor ─▶ PairReplica ─▶ Replication ─▶ the broker listens, and sends
                    store id     who may write  the streams    wait for their copies
+
+The *store id* identifies this replica's data directory in epoch records.
 """
 
 from collections.abc import Callable
@@ -71,7 +77,11 @@ async def open_replica(
 
 
 def failover_settings(pair: ReplicationSection) -> FailoverSettings:
-    """Convert the settings. A master degrades before the sends that wait have timed out."""
+    """Convert `[replication]` into the settings of automatic failover.
+
+    The slave may be silent for only two thirds of its timeout, so that a master degrades before
+    the sends that wait for the slave time out.
+    """
     return FailoverSettings(
         after_s=pair.takeover_after_ms / 1_000,
         may_degrade=pair.alone == "go_on",
@@ -188,7 +198,7 @@ class Pairing:
         return self.replication.lags(now)
 
     async def ask_other_log(self) -> range | None:
-        """Return the offsets that the other replica has, or None if it does not respond."""
+        """Return the other replica's range of commit-log offsets; None if it does not respond."""
         return await ask_log_range(self.client, self.replica.settings)
 
     def choose_space_policy(self) -> SpacePolicy:
@@ -218,9 +228,10 @@ class Pairing:
         )
 
     def _act(self, request: Request, header: object) -> Later:
-        """Run a PAIR_ORDER command. After a pause, respond only once no send or change waits.
+        """Run a failover command (PAIR_ORDER), such as a promotion or a pause.
 
-        The switchover that follows the pause would fail whatever still waited.
+        A pause stops the master's writes before a switchover. Its response waits until no send or
+        change waits for the slave, because the switchover would make those fail.
         """
         obey = self.requests.act(request, header)
 

@@ -17,8 +17,12 @@ broker only here: a connection calls the methods of `Dispatcher`, the replicatio
     wake pulls  wake_pulls            HeldPulls.arrived, PullRequests._resume_pull
 
 No step awaits. A send that must wait is an entry in a table, and the event that ends the wait takes
-it further in its own task step. All connections of a round share one append and one write.
-docs/architecture.md draws the steps and the tasks.
+it further in its own task step (the code between two awaits).
+
+In each iteration of the event loop, the connections that have requests are served in rotation. That
+is a *round*, and one connection's share of it is its *turn*. The sends of one turn are a *burst*.
+All connections of a round share one append and one write. docs/architecture.md draws the steps and
+the tasks.
 """
 
 from collections.abc import Iterable
@@ -116,7 +120,7 @@ class Pipeline(Dispatcher):
     def handle_request(
         self, request: Request, route: Route[Any], header: Any
     ) -> Response | Parked | Later:
-        """Handle a request that has passed the gate. A send is appended, but not yet written."""
+        """Handle a request that has passed access control. A send is appended, not yet written."""
         if self._stop_refusals.is_active:  # This spares each request a call until the stop.
             refusal = self._stop_refusals.find_refusal(request)
             if refusal is not None:
@@ -156,11 +160,11 @@ class Pipeline(Dispatcher):
     # -- once for all requests of a loop iteration ------------------------------------------------
 
     def measure_congestion(self) -> float:
-        """See `RoundSteps`."""
+        """Return how congested the broker is, for the scheduler. See `RoundSteps`."""
         return self._congestion.measure()
 
     def refuses_for_load(self) -> bool:
-        """See `Dispatcher`."""
+        """Return whether sends may now be refused, because the disk seems to hang."""
         return self._congestion.is_disk_overdue()
 
     def store_batch(self) -> None:

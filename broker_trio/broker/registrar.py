@@ -66,7 +66,7 @@ class BrokerIdentity(NamedTuple):
     broker_id: int
     address: str
     ha_address: str
-    store_id: str = ""  # in a pair, nameservers compare it with the master in the pair's record
+    store_id: str = ""  # in a pair, nameservers compare it with the master in the epoch record
     floating_address: str = ""  # the pair's floating or balancer address, while it leads here
 
 

@@ -4,6 +4,10 @@ A single broker is always the master. A broker that is configured as a replica, 
 Apache master, refuses writes until its replication is attached. That happens once, before the
 broker listens. It cannot happen in the constructor, because replication needs the tables, and
 some of them need the role.
+
+A *feature* is any part that writes to the commit log, such as sends, timers or pop. It calls
+`check_write` or `check_master` before a write. Afterwards it waits until the write is *confirmed*:
+as durable as the flush mode and the replication mode require for SEND_OK.
 """
 
 from collections.abc import Callable, Sequence
@@ -119,7 +123,7 @@ class BrokerRole:
         return () if self.pair is None else self.pair.list_lags(now)
 
     def choose_space_policy(self) -> SpacePolicy:
-        """Return how far retention may delete for space in this role."""
+        """Return how much retention may delete from a full disk in this role."""
         if self.pair is not None:
             return self.pair.choose_space_policy()
         if self._is_in_pair:  # The replica does not know its role yet.

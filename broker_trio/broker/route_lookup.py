@@ -1,4 +1,8 @@
-"""Asks the nameservers for the route of a topic, on behalf of a broker."""
+"""Asks the nameservers for the route of a topic, on behalf of a broker.
+
+A broker needs a route to find the other brokers of a topic: to assign queues to consumers, to
+place retries, and to share where groups have started.
+"""
 
 from typing import final
 

@@ -1,4 +1,10 @@
-"""Tells the store what the broker's groups, pending work and other replica still need."""
+"""Tells the store which old messages the broker still needs, before retention deletes them.
+
+The store cannot import the broker, so it asks through the interface `StoreUser`, which this module
+implements by delegation. Messages may be needed by a consumer group that has not read them, by the
+other replica, or by *pending work*: delayed messages, timers, open transactions and popped messages
+without an ack.
+"""
 
 from typing import final
 
@@ -13,7 +19,7 @@ from broker_trio.store.user import UnreadBy
 
 @final
 class BrokerStoreUser:
-    """Implements `StoreUser` (store/user.py), which describes each method."""
+    """Implements `StoreUser` (store/user.py) for a running broker."""
 
     knows_groups = True
 
@@ -36,18 +42,23 @@ class BrokerStoreUser:
         return self._role.choose_space_policy()
 
     async def list_holds(self) -> list[int]:
+        """Return the first commit-log offset that each kind of pending work needs."""
         return [await kind.needed_from() for kind in self._pending.kinds]
 
     async def find_unread(self, end: int) -> UnreadBy | None:
+        """Return a group with an unconsumed message before this commit-log offset."""
         return await self._unread.find(end)
 
     async def ask_other_log(self) -> range | None:
+        """Return the other replica's range of commit-log offsets; None if it does not respond."""
         pair = self._role.pair
         return range(0) if pair is None else await pair.ask_other_log()
 
     def restart_topic(self, topic: str) -> None:
+        """Reset a topic's groups, because its queues begin at offset 0 again."""
         if self._role.is_master():  # A slave gets its offsets from the master.
             self._offsets.restart_topic(topic)
 
     def find_leased_end(self, parent: str, name: str) -> int:
+        """Return the offset behind all messages that groups have popped from a lite topic."""
         return self._lite.find_leased_end(parent, name)
