@@ -1,4 +1,4 @@
-"""Answers the requests of admin tools such as `mqadmin`, the dashboard and our command line.
+"""Handles the requests of admin tools such as `mqadmin`, the dashboard and our command line.
 
 topics.py        topics; groups.py: consumer groups; attributes.py: the attributes of both
 offsets.py       consumer progress and resets; queues.py: consume queues; connections.py: clients

@@ -1,4 +1,4 @@
-"""Answers the requests by which Java's push consumers learn whether to pull or pop, and where.
+"""Handles the requests by which Java's push consumers learn whether to pull or pop, and where.
 
 A consumer asks only if it does not rebalance by itself (`clientRebalance = false`). It asks any one
 broker of the topic for its queues on all of them, so the broker needs the topic's route.

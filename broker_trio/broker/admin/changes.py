@@ -1,4 +1,8 @@
-"""Checks an administrator's change, and delays its response until the nameservers have it."""
+"""Provides two helpers that the admin requests about topics and about groups share.
+
+One checks the names of a batch deletion. The other delays a response until the nameservers have
+the change.
+"""
 
 from typing import Final
 

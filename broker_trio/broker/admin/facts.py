@@ -1,4 +1,7 @@
-"""Reports this broker's clock, disk, open files, nameservers and disagreeing groups to `doctor`.
+"""Reports facts about this broker and its host to the diagnostic command `broker-trio doctor`.
+
+They include its clock, disk, open files, load and nameservers, the groups whose members subscribe
+differently, and the attributes of topics and groups that have no effect on this broker.
 
 `doctor` compares the reports of all servers of a cluster. A report has no path and no secret,
 and the request never makes the broker connect to an address.
@@ -35,7 +38,7 @@ JUDGED_A_STEP: Final = 1_000  # topics, and as many groups
 
 @final
 class FactsAdmin:
-    """Answers HOST_FACTS from local state."""
+    """Handles HOST_FACTS from local state."""
 
     def __init__(
         self,
@@ -81,6 +84,7 @@ class FactsAdmin:
         return later
 
     async def _judge_attributes(self) -> None:
+        """Find the attributes that have no effect here, unless the tables are unchanged."""
         versions = (self._topics.data_version, self._groups.data_version)
         if versions == self._judged_versions:
             return

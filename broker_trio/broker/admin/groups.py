@@ -1,4 +1,4 @@
-"""Answers the admin requests that create, change, pause, list and delete consumer groups.
+"""Handles the admin requests that create, change, pause, list and delete consumer groups.
 
 For a new group the response waits until the nameservers have its retry topic, because tools find
 the group by that route.

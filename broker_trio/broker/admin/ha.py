@@ -26,7 +26,11 @@ MEASURED_S: Final = 0.5
 
 @final
 class HaAdmin:
-    """Reads the state from `pairing`, `classic` or `serving`, whichever the broker has attached."""
+    """Handles GET_BROKER_HA_STATUS, for whichever kind of replication the broker has attached.
+
+    `pairing` is set in a pair, `classic` on the slave of an Apache master, and `serving` on a
+    master that accepts Apache slaves.
+    """
 
     def __init__(self, store: Store, clock: Clock, config: BrokerConfig) -> None:
         self._store = store

@@ -1,8 +1,12 @@
-"""Answers the admin requests that show, reset, copy and delete consumer offsets.
+"""Handles the admin requests that show, reset, copy and delete consumer offsets.
 
 A reset happens in the broker: the group's offset moves, and the next pull of each queue gets
 PULL_OFFSET_MOVED (21). This works for every client that obeys that response, and for
-offline groups. An orderly consumer that has stopped pulling is told by offset_requests.py.
+offline groups. If Java's orderly consumer has stopped pulling, broker/consume/offset_requests.py
+pushes the reset to it.
+
+Our own tools send their requests as CBOR, and get more than Apache's fields: above all the group's
+*balances*, which count the messages of each topic by state, such as waiting, in flight or dead.
 """
 
 from typing import Any, Final, final
@@ -365,7 +369,7 @@ class OffsetAdmin:
                 raise Refused(ResponseCode.INVALID_PARAMETER, text)
         topics = [header.topic] if header.topic else self._offsets.topics_of(header.src_group)
         topics = [topic for topic in topics if topic != names.retry_topic(header.src_group)]
-        if not header.topic:  # the gate has judged only the group
+        if not header.topic:  # access control has checked only the group
             request.require(*[on_topic(UPDATE, topic) for topic in topics])
         for topic in topics:
             self._topics.require(topic)

@@ -1,7 +1,10 @@
-"""Answers OVERVIEW: one short row for each topic, group or consumer that the sender may inspect.
+"""Handles OVERVIEW: one short row for each topic, group or consumer that the sender may inspect.
+
+The web console builds its lists from these rows.
 
 Apache's requests give these figures for one name at a time, or queue by queue for all groups, which
-is too much for a list of thousands. An account without rights on the cluster gets its own names.
+is too much for a list of thousands. An account without rights on the cluster gets only the topics
+and groups on which it has rights.
 """
 
 from collections import defaultdict

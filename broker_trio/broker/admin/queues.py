@@ -1,4 +1,4 @@
-"""Answers the admin requests that inspect the consume queues of a topic.
+"""Handles the admin requests that inspect the consume queues of a topic.
 
 `time_spans` shows how far a group is behind in time. `corrections` compares a group with the
 slowest of the others; unlike Apache's broker, it does not delete the offsets of the groups that the

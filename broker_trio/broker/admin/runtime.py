@@ -1,10 +1,15 @@
-"""Answers the admin requests that read or change the broker's settings and show its statistics.
+"""Handles the admin requests that read or change the broker's settings and show its statistics.
 
-The live settings change for good (retention/settings.py), and the fields of `Settings` on this
-replica until its restart. A name that stands for a path, a command or an address gets
-NO_PERMISSION (16) whatever its value. A change of any other known setting gets SYSTEM_ERROR (1),
-since it would have no effect. Unknown names are ignored, as in RocketMQ. The requests to clean
-consume queues succeed and do nothing: retention does their work every few seconds.
+UPDATE_BROKER_CONFIG can change two kinds of settings. The *live settings* (retention, disk limits
+and quotas) are saved, and reach the slave: see retention/settings.py. The few switches of
+`Settings` change only on this replica, and only until its restart.
+
+A name that stands for a path, a command or an address gets NO_PERMISSION (16) whatever its value.
+A change of any other known setting gets SYSTEM_ERROR (1), since it would have no effect. Unknown
+names are ignored, as in RocketMQ.
+
+The requests to clean consume queues succeed and do nothing: retention does their work every few
+seconds.
 """
 
 import re

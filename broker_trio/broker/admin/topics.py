@@ -1,9 +1,9 @@
-"""Answers the admin requests that create, change, list and delete topics.
+"""Handles the admin requests that create, change, list and delete topics.
 
-A change is answered once every nameserver has it or has failed, because tools ask
-for the route next. Kinds of topics that this broker cannot store (inner batches, compaction) are
-refused at their creation, not at their first message. A reserved broker refuses a new topic without
-a retention.
+The response to a change waits until every nameserver has it or has failed, because tools ask for
+the route next. Kinds of topics that this broker cannot store (inner batches, compaction) are
+refused at their creation, not at their first message. A *reserved* broker (`topics.reserved`) is
+set aside for topics that have a retention of their own, and refuses any other new topic.
 """
 
 from typing import Any, Final, final
@@ -271,8 +271,8 @@ class TopicAdmin:
                 names.pop_retry_topic_v1(group, topic),
                 names.pop_retry_topic_v2(group, topic),
             ):
-                owner = name.removeprefix(names.RETRY_PREFIX)
-                if self._topics.get(name) is not None and self._groups.get(owner) is None:
+                namesake = name.removeprefix(names.RETRY_PREFIX)
+                if self._topics.get(name) is not None and self._groups.get(namesake) is None:
                     found.append(name)
         return found
 

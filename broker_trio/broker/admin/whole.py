@@ -1,4 +1,8 @@
-"""Encodes a response that carries a whole table: a small one at once, a large one in slices."""
+"""Encodes a response that carries an entire table, such as all topics, groups or offsets.
+
+A small table is encoded at once. A large one is encoded by a task in *slices*, short pieces of work
+between which other requests are served.
+"""
 
 import msgspec
 

@@ -1,7 +1,11 @@
 """Finds the topics that hold lite topics (parents), their groups, and a group's progress.
 
-The index has a group's offset as of about a second ago. While the group is consuming a lite topic
-(the name is *in work*), the lease table has the newer offset.
+A *lite topic*, or *name*, is a small ordered queue inside its parent. The admin requests of this
+package read their figures through `LiteLookup`.
+
+The store's index of lite topics has a group's offset as of about a second ago. While the group is
+consuming a lite topic (the name is *in work*), the newer offset is in the lease table, which tracks
+popped messages in memory.
 """
 
 import heapq
@@ -88,7 +92,7 @@ class LiteLookup:
         return 0 if totals is None else totals.count
 
     def count_unclaimed(self, parent: str) -> int:
-        """The stored messages that none of the parent's lite groups has in its lag or has passed.
+        """Count the stored messages that no lite group of the parent has consumed or waits for.
 
         The totals do not tell which lite topics two groups share, so only the group with the most
         messages counts. Groups that divide a parent among them make the result too high.

@@ -1,4 +1,4 @@
-"""Answers the requests that change retention, disk limits and quotas, and that free disk space.
+"""Handles the requests that change retention, disk limits and quotas, and that free disk space.
 
 settings.py      checks, previews and applies changes of the live settings
 freeing.py       deletes old segments on request; holds.py: what must stay

@@ -1,10 +1,14 @@
-"""Answers the requests that free disk space now.
+"""Handles the requests by which an operator frees disk space now, as with `cluster free`.
 
     DELETE_EXPIRED_COMMITLOG   the expired segments, whatever the hour
     FREE_SPACE at a master     the oldest segments, as far as nothing keeps them (holds.py)
     FREE_SPACE at a slave      what its master has deleted
 
-Retention's own task deletes, so a closed connection interrupts nothing.
+Each deletes old segments of the commit log. A *hold* is a reason to keep the log from some offset
+on, such as a group's unread messages or an unfinished backup. PLAN_FREEING lists the holds, and a
+backup reports its progress by NOTE_BACKUP.
+
+The deletion runs in the store's retention task, so a closed connection does not interrupt it.
 """
 
 from functools import partial

@@ -2,7 +2,9 @@
 
     oldest  | free | free | a group's first unread message … | … | being written |  newest
 
-Each reason names the first offset that it needs, and the lowest one ends the deletion.
+Such a reason is a *hold*: unread messages, dead letters, delayed messages, a topic's retention, or
+a slave or backup that has not copied the segment yet. Each hold names the first offset that it
+needs, and `cluster free` deletes only up to the lowest one.
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,8 @@
-"""Counts the messages in the oldest part of the commit log, by topic and group."""
+"""Counts the messages that deleting the oldest part of the commit log would lose.
+
+Operators see these counts, by topic and group, before they free space or lower the retention. A
+dead letter counts as *waiting* until it is sent back to its group, or dismissed by an operator.
+"""
 
 from collections import Counter
 from collections.abc import Iterator

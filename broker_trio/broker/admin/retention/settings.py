@@ -4,6 +4,7 @@
     RELOAD_SETTINGS        the broker's file ├─▶ `check_change` ─▶ this replica
     PREVIEW_SETTINGS       either, or a text ┘                 └─▶ what it would delete
 
+These are the *live settings*: those that change without a restart, and are saved.
 broker/tables/live_settings.py keeps the values, and says which one wins after a restart.
 """
 
@@ -129,7 +130,7 @@ class LiveSettingsAdmin:
         """Apply what `read_changes` has returned, and respond once the slave has it too."""
         before = self.live.config
         if self._role.markers is not None and not self._role.is_master():
-            if replace_values(before, values) == before:  # `mqadmin` may ask each replica in turn.
+            if replace_values(before, values) == before:  # `mqadmin` may ask every replica.
                 return Response()
             raise Refused(
                 ResponseCode.NO_PERMISSION,
