@@ -1,11 +1,18 @@
-"""Finds the queues that an Apache master has deleted, of which the copied log shows nothing.
+"""Finds the queues that an Apache master has deleted, so that its slave here drops them too.
+
+Apache's broker writes nothing into the commit log when it deletes a topic. A slave that only copied
+the log would keep the old messages, and serve them if the topic were created again. So tables.py
+calls `DeletedQueues.sweep` in each round of copying the master's tables, about once a second.
 
     its topics change ─▶ both brokers dispatch the log up to where it ended then
                       ─▶ for each topic: is the queue whose last message is oldest empty there?
 
+To *dispatch* the log is to add its records to the consume queues. A queue that has messages here,
+but is empty at the master once both have dispatched them, was deleted.
+
 A topic may be deleted and created again between two copies of the table, so every change starts a
 sweep of all topics. A deletion takes all of a topic's queues, so the first one that the master
-still has ends the requests about that topic. See `store/queues/deletions.py` for the result.
+still has ends the requests about that topic. The result is kept by store/queues/deletions.py.
 """
 
 from collections.abc import Awaitable, Callable

@@ -7,8 +7,12 @@
 
     classic.serve    ClassicMaster beside an ordinary lone master
 
-PAIR_ORDER (26004) promotes and PAIR_STATUS (26003) reports, as in a pair, but there are no records.
-The broker runs `apache_promotion.safety_checks` itself, unless the operator accepts a loss.
+Both serve a migration from or to Apache RocketMQ. "Classic" is Apache's master-slave replication,
+and a *lone* master is one that is in no pair.
+
+PAIR_ORDER (26004) promotes and PAIR_STATUS (26003) reports, as in a pair, but without epoch
+records. Before a promotion the broker runs `apache_promotion.safety_checks` itself, unless the
+operator accepts a loss.
 """
 
 from collections.abc import Callable
@@ -207,7 +211,7 @@ class ApacheFollower:
         return Response(body=bodies.encode(self.status()))
 
     def act(self, request: Request, _header: object) -> Later:
-        """PAIR_ORDER: promote this slave and respond with its status. Other verbs are refused."""
+        """PAIR_ORDER: promote this slave and respond with its status. Refuse any other command."""
         action = bodies.decode(request.command.body, bodies.PairAction)
         self._check_name(action.broker_name)
         request.notes.action = describe_action(action)

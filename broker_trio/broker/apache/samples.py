@@ -7,7 +7,7 @@ from broker_trio.metrics.collector import Sample, sample
 
 
 def classic_samples(classic: ApacheFollower, now: float) -> Iterator[Sample]:
-    """Yield its counters, and its lag until it is promoted. `now` is the monotonic clock."""
+    """Yield the slave's counters, and its lag until it is promoted. `now` is monotonic."""
     yield sample("brokertrio_master", float(classic.is_master))
     yield sample("brokertrio_may_write", float(classic.is_master))
     watch = classic.slave.watch

@@ -4,7 +4,9 @@
        ▲                                                   │ differs
        └────── wait a little ◀── anything wrong ◀── cut, the tail in a side file
 
-A second task copies the tables. Neither task changes anything on the master.
+`ApacheFollower` runs this during a migration, until the broker is promoted. The *overlap* is the
+end of this log, which is fetched again and compared with the master's. A second task copies the
+tables: topics, groups and offsets. Neither task changes anything on the master.
 
 Consumers see all that was received, because an Apache master sends no confirm offset. The log
 always ends at a whole record, so a promotion has nothing to repair.
@@ -163,7 +165,7 @@ class ClassicSlave:
             await self._keep_following()
 
     async def answers(self) -> bool:
-        """Return whether the master answers a request now."""
+        """Return whether the master responds to a request now."""
         try:
             await self.master.facts()
         except LOST as lost:

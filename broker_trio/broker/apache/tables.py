@@ -1,12 +1,17 @@
 """Polls an Apache master for its topics, groups, offsets and progress of timers.
 
+Apache's replication stream carries only the commit log, so the slave (slave.py) fetches these
+tables by admin requests, in a *round* about once a second. The *delay offsets* and the progress of
+timers say how far the master has delivered its delayed messages and timers.
+
 The master's topics and groups replace ours in one task step. Its consumer offsets do too,
 even lower ones after a reset. The exception is an offset that a consumer committed here while the
 master was away: the larger one counts until the master has caught up.
 
 Delay offsets apply once this disk holds the log up to the end that the master reported after them
-(see delays.py). Otherwise a delivered message could be skipped. They and the progress of timers are
-taken only while one connection shows that both logs agree, because a master may have lost its tail.
+(see broker/produce/delays.py). Otherwise a delivered message could be skipped. They and the
+progress of timers are taken only while one connection shows that both logs agree, because a master
+may have lost its tail.
 """
 
 from collections.abc import Callable, Mapping
@@ -101,7 +106,7 @@ class MasterTables:
         return decode_kv_table(response.body, response.serialize)
 
     async def ask(self, code: int) -> Command:
-        """Send a request. Raises one of `LOST` unless it is answered with SUCCESS."""
+        """Send a request. Raises one of `LOST` unless the response is SUCCESS."""
         response = await self._call(code)
         if response.code != ResponseCode.SUCCESS:
             text = f"request {code} failed with code {response.code}: {response.remark}"
@@ -174,7 +179,7 @@ class MasterTables:
             self._tables.groups.modes.replace_all(received.modes())
 
     async def _fetch_optional_table(self, code: int) -> bytes:
-        """Fetch a table. A master that lacks it answers SYSTEM_ERROR, which gives no bytes."""
+        """Fetch a table. Return no bytes for SYSTEM_ERROR, which means that the master lacks it."""
         response = await self._call(code)
         if response.code == ResponseCode.SYSTEM_ERROR:
             return b""
