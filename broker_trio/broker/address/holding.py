@@ -1,9 +1,14 @@
 """Decides whether a host may have its pair's floating address. It does no I/O.
 
-Each status of a master with a lease grants the address for a short time. Silence
-grants nothing, so a stalled broker loses the address before its slave may take over.
+The *floating address* is an IP address that moves to the host of the pair's master. On each host a
+keeper process (keeper.py) polls the local broker's status, and passes it to `AddressGrant`.
 
-A broker that changes its epoch record uses up its last grant, without announcing the address.
+A *grant* is the host's right to have the address until a certain time. Each status of a master with
+a lease extends it by up to `GRANT_S`. Silence extends nothing, so a stalled broker loses the
+address before its slave may take over.
+
+While a broker changes its epoch record, its host keeps the address until the last grant ends, but
+does not announce it by ARP.
 
 A send that is under way when the address moves may fail. So after a switchover the former master
 keeps the address while it forwards sends, and the new one waits for it. Routes show the new
@@ -34,7 +39,10 @@ class AddressGrant:
         self.reason = "the broker has not responded yet"
 
     def answered(self, asked_at: float, status: MemberStatus) -> None:
-        """Take the broker's status. Times count from the request, since responses may be late."""
+        """Update the grant from the broker's status.
+
+        Times count from the request, since responses may be late.
+        """
         self._leads = status.state in LEADING
         failover = status.takeover
         kept = status.kept

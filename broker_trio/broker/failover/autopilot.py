@@ -1,6 +1,14 @@
-"""Takes the actions that an operator would take, when the rules of automatic failover allow them.
+"""Runs automatic failover for one replica: collects facts, asks the rules, and takes the action.
 
-The *survey* polls the other replica and the nameservers for their statuses.
+An action is one that an operator could also take. Its `verb` is one of:
+
+    takeover   the slave replaces a failed master
+    degrade    the master drops its slave from the in-sync members, and acknowledges without it
+    renew      the master starts a new epoch, to supersede an unfinished one
+    handover   the master switches over to its slave, because it stops or its disk is full
+
+Each leads to a new epoch record. That is a *proposal* until its master has a lease for it, and then
+*in force*. The *survey* polls the other replica and the nameservers for their statuses.
 
     survey, probes, slave watch, memory ─▶ Situation ─▶ rules.intent ─▶ replica.propose
 
@@ -80,7 +88,7 @@ class ClientForwarding(Protocol):
 
 @final
 class Autopilot:
-    """Runs automatic failover for one replica. Implements `Automation`."""
+    """Runs automatic failover. The pair's modules call it through the protocol `Automation`."""
 
     beat_s = BEAT_S
 
@@ -238,7 +246,11 @@ class Autopilot:
         return situation
 
     def _find_rival_epoch(self, now: float) -> Epoch:
-        """Return the highest epoch that keeps a peer from accepting ours, and is not in force."""
+        """Return the highest epoch that keeps a peer from accepting ours, and is not in force.
+
+        Example: the slave proposed a failover that never got a lease. It has promised that epoch,
+        and refuses this master's lower one until the master renews its record above it.
+        """
         peer = self._survey.peer(now).status
         epochs = [self._replica.refused_epoch]
         if peer is not None and peer.kept is not None and self._is_confirmed(now):
@@ -356,7 +368,7 @@ class Autopilot:
             self._is_leaving_full_disk = False
 
     def note(self, verb: AutomaticVerb, cause: Cause) -> None:
-        """Note the proposal of an action that no person asked for. It counts once it settles."""
+        """Note the proposal of an automatic action. It is counted once it is in force."""
         self._last_refusal = ""
         if cause == "master_full":
             self._switchover_barred_until = self._clock.monotonic() + rules.BARRED_S
@@ -431,7 +443,7 @@ class Autopilot:
     # -- what the lease and the status ask --------------------------------------------------------
 
     def may_announce(self) -> bool:
-        """T6: return whether the current record may be sent now. An operator's always may."""
+        """T6: return whether the current epoch record may be sent. An operator's always may."""
         state = self._machine.state
         is_operators = state.promised == self._replica.requested_epoch
         if state.proposed is None or is_operators or state.settled.epoch == NO_EPOCH:

@@ -1,4 +1,8 @@
-"""Detects a hanging disk, by fsyncing a probe file whenever the commit log has no fsync."""
+"""Detects a hanging disk, by fsyncing a probe file whenever the commit log has no fsync.
+
+Automatic failover reads `silent_s`, so that a master whose process responds but whose disk hangs
+is replaced too.
+"""
 
 import errno
 from contextlib import closing

@@ -1,4 +1,8 @@
-"""Connects a helper process to the broker on its host, which it knows by that broker's settings."""
+"""Lets a helper process request the pair status of the broker on its own host.
+
+The keeper of the floating address is such a helper. It reads the broker's settings file, and takes
+from it the address, the TLS settings and the cluster secret.
+"""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager

@@ -28,10 +28,10 @@ log = structlog.get_logger()
 class Remembered(msgspec.Struct, frozen=True):
     """The content of the file. Its times are by the wall clock, which survives a reboot."""
 
-    peer_is_auto: bool = False
-    is_barred: bool = False
-    paused_until_ms: int = 0
-    deleted_ms: int = 0  # See `Retention.deleted_ms`.
+    peer_is_auto: bool = False  # the other replica last reported automatic failover too
+    is_barred: bool = False  # the cooldown after a failover is running, and forbids another
+    paused_until_ms: int = 0  # the end of an operator's pause of automatic actions
+    deleted_ms: int = 0  # the last write time of the latest segment that was deleted for space
 
 
 @final

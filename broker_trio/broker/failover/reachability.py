@@ -1,6 +1,10 @@
-"""Collects what a replica knows about connections to the master's port (T13).
+"""Collects what a replica knows about whether others can connect to the master's port.
 
-A slave probes that port itself. A master cannot, so it keeps what the nameservers report.
+A master behind a blocked port still renews its lease, because it opens those connections itself.
+Automatic failover replaces such a master too (rule T13 in docs/internals/failover-rules.md).
+
+A *probe* opens a TCP connection to the port, and closes it. A slave probes its master itself. A
+master cannot test its own port from outside, so it keeps what the nameservers' probes have found.
 """
 
 from collections.abc import Callable

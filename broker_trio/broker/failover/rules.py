@@ -9,7 +9,14 @@ needless change of master. Each `against_…` function returns the first obstacl
 operator, or "" if there is none.
 
 The verb "takeover" is an automatic failover, and "handover" a switchover. "degrade" lets the master
-acknowledge without its slave, and "renew" starts a new epoch with the same master.
+acknowledge without its slave, and "renew" starts a new epoch with the same master. autopilot.py
+builds the `Situation`, and carries out the `Intent`.
+
+Each action creates an epoch record, which names the master and the in-sync members. A replica's
+`state` has its *proposed* record, which has no lease yet, and its *settled* one, the last that was
+in force. A record's `min` is the number of copies that SEND_OK needs, and its `floor` the oldest
+epoch whose members are sure to have every acknowledged message. A nameserver *hears* a master while
+that master's lease requests arrive, and report a working disk and a fresh lease.
 """
 
 from typing import Final, NamedTuple
@@ -72,8 +79,8 @@ class Situation(NamedTuple):
     is_confirmed: bool = False  # by a majority of the nameservers, within the last second
     log_end: int = 0
     disk_silent_s: float = 0.0
-    paused_s: float = 0.0
-    barred_s: float = 0.0
+    paused_s: float = 0.0  # time left of an operator's pause of automatic actions
+    barred_s: float = 0.0  # time left of the cooldown after the last failover
     outranked_s: float = 0.0  # how long another server has held a higher epoch that is not in force
 
     nameservers: tuple[MemberStatus, ...] = ()
@@ -82,7 +89,7 @@ class Situation(NamedTuple):
     peer_refuses: bool = False  # the other replica's host refused a new connection
     master_lost_s: float = 0.0
     peer_unreachable_s: float = -1.0  # how long our probes have failed; negative if they succeed
-    probes: tuple[ProbeReport, ...] = ()  # what the nameservers have told this master
+    probes: tuple[ProbeReport, ...] = ()  # what the nameservers' probes of this master found
     is_peer_due: bool = False  # the slave has lately said that it is about to take over
     slave_silent_s: float = 0.0
     slave_left: Cause | None = None  # why it is known that waiting for the slave is useless
@@ -318,7 +325,7 @@ def name_master_fault(situation: Situation) -> Cause:
 
 
 def has_working_disk(status: MemberStatus, within_s: float) -> bool:
-    """Return whether a replica's disk has answered lately, or the replica cannot say."""
+    """Return whether a replica's disk has responded lately, or the replica cannot say."""
     return status.takeover is None or status.takeover.disk_ms < within_s * 1_000
 
 
@@ -369,7 +376,10 @@ def may_be_replaced(situation: Situation) -> bool:
 
 
 def is_due(situation: Situation) -> bool:
-    """T13: return whether only T7 or T9 can keep this slave from replacing its master."""
+    """T13: return whether this slave will replace its unreachable master.
+
+    Only the cooldown after a failover (T7) or an operator's pause (T9) can still delay that.
+    """
     is_able = not situation.state.fenced and situation.disk_silent_s < situation.settings.after_s
     return is_able and _cannot_connect(situation) and not against_failover(situation)
 

@@ -1,5 +1,8 @@
 """Keeps fresh statuses of the other replica and, while they matter, of the nameservers.
 
+Automatic failover (autopilot.py) decides from these responses to PAIR_STATUS. The nameservers
+matter while a slave misses its master, or while a proposed epoch record waits for its lease.
+
 Each address has its own task, so one that hangs delays no other. The survey drops a connection that
 times out, so it cannot share the registrar's: a nameserver forgets a broker when that one closes.
 """

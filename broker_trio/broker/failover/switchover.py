@@ -1,4 +1,9 @@
-"""Hands the pair to the slave when the master stops (T8) or lacks space (T12)."""
+"""Makes the slave the master without losing a message, when the master stops or lacks space.
+
+autopilot.py calls this on the master, under rules T8 and T12 of docs/internals/failover-rules.md.
+The master pauses its writes, waits until the slave has everything, and sends the slave the command
+"handover", which is the name of a switchover on the wire.
+"""
 
 from typing import Final
 

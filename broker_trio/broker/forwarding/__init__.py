@@ -1,4 +1,7 @@
-"""Queues the requests that a replica may not handle now, then handles or forwards them (T10).
+"""Queues the requests that a replica may not handle now, then handles or forwards them.
+
+After a change of master, clients with an old route still send to the former one. It relays their
+requests, so that they do not fail (rule T10 in docs/internals/failover-rules.md).
 
 parts.py        creates all of the following for one replica
 router.py       decides by the role whether a request is handled, refused or forwarded

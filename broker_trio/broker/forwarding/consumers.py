@@ -5,9 +5,12 @@
     lock, unlock, query    forwarded, behind the commits   held until the former master attaches
 
 The former master brings its offsets and locks when it attaches (`table_sync.contribution`). So no
-queue is locked twice, and a member that gets a queue begins where the previous one stopped.
+queue is locked twice, and a member that gets a queue begins where the previous one stopped. A slave
+is *attached* while it has a replication connection to its master. Requests travel to the master in
+batches called *rounds*.
 
-A slave responds by itself if it has no master, or one of a release that lacks PAIR_PASS_CONSUMERS.
+A slave responds by itself if it has no master, or if the master's release does not know the
+forwarding request, PAIR_PASS_CONSUMERS.
 If it cannot reach an attached master, it responds to all requests but those for a lock.
 """
 
@@ -215,7 +218,8 @@ class ConsumerForwarder:
         """Return the master's responses. After a failure, back off and return None."""
         problem_before = self._link.problem
         responses = await self._link.send_round(frames)
-        if responses is RoundFailure.NOT_STORED:  # The first refusal brings the challenge.
+        # On a new connection the master refuses the first round, and sends a challenge to sign.
+        if responses is RoundFailure.NOT_STORED:
             responses = await self._link.send_round(frames)
         if not isinstance(responses, RoundFailure):
             return responses

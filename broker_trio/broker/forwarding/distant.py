@@ -1,4 +1,9 @@
-"""Defines the session of a client whose request the other replica has forwarded."""
+"""Defines the session of a client whose request the other replica has forwarded.
+
+Every handler expects a `Session`, which is normally the client's connection. The master has no
+connection to this client, so receiver.py gives the request a stand-in. It has the client's address,
+which is stored with the message, and it behaves like a closed connection.
+"""
 
 from typing import final
 

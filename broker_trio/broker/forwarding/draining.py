@@ -1,4 +1,9 @@
-"""Delays the clean stop of a replica while clients with an old route still use it."""
+"""Delays the clean stop of a replica while clients with an old route still use it.
+
+Under automatic failover, a master that is asked to stop first switches over to its slave. Clients
+learn of that only when they refresh their routes, so the former master stays up and forwards their
+requests. `BrokerApp` awaits `Draining.wait` before it goes on with the stop.
+"""
 
 from typing import Final, final
 
@@ -55,6 +60,7 @@ class Draining:
             self._put_at = self._clock.monotonic()
 
     def is_needed(self) -> bool:
+        """Return whether clients used this replica lately, and it has a master to forward to."""
         now = self._clock.monotonic()
         found = self._autopilot.describe_situation(now)
         has_master = not found.leads and not found.peer_refuses and found.master_lost_s < HOLD_S

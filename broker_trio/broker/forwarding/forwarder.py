@@ -4,13 +4,16 @@
                                   ├─ the other one is the master ──▶ forwarded, with its response
                                   └─ neither within HOLD_S ────────▶ refused
 
-An ordinary send never comes here. While any send is queued, all later ones queue behind it. If a
-queued send times out without a master, later sends are refused at once until there is a master
-again, so that clients try another broker. As the queue fills, further sends wait in their
-connections (broker/produce/congestion.py).
+This exists under automatic failover, so that clients with an old route do not notice a change of
+master. A send that the master can store at once never comes here.
 
-Sends are forwarded in rounds, and the master responds to a round as a whole. So the requests for
-which it may have to read its log travel in a lane of their own, where they delay no send.
+While any send is queued, all later ones queue behind it. If a queued send times out without a
+master, later sends are refused at once until there is a master again, so that clients try another
+broker. As the queue fills, further sends wait in their connections (broker/produce/congestion.py).
+
+Sends are forwarded in batches called *rounds*, and the master responds to a round as a whole. Some
+requests make it read its log first, such as a transaction's commit. So that they delay no send,
+they have a *lane* of their own: a separate queue and connection.
 
 After a host was unreachable, TCP delivers sends to it long after their clients have repeated them
 at the new master. So a master that was replaced without a switchover forwards nothing from the
@@ -158,7 +161,8 @@ class SendForwarder:
         if lane.has_timed_out or self._is_closed or not self._memory.peer_is_auto:
             return False
         # A request is forwarded only once, because its sender can repeat it. But nobody repeats a
-        # one-way decision, which may have waited for its half message until the role changed.
+        # transaction's one-way commit or rollback, which may have waited for its half message
+        # until the role changed.
         was_forwarded = isinstance(request.session, DistantSession)
         is_oneway_decision = lane is self._reading_lane and request.command.is_oneway
         if was_forwarded and not is_oneway_decision:
@@ -224,7 +228,9 @@ class SendForwarder:
             await trio.sleep(POLL_S if lane.has_timed_out else RETRY_S)
 
     def _store_queued(self, replay: Replay) -> None:
-        """Empty both lanes in one task step, because nothing is admitted while either has a
+        """Store the queued requests here, now that this replica may write again.
+
+        Both lanes are emptied in one task step, because no write is admitted while either has a
         request.
         """
         requests: list[Request] = []
@@ -267,7 +273,7 @@ class SendForwarder:
         while True:
             await trio.sleep(POLL_S)
             hold_began = trio.current_time() - HOLD_S
-            if lane.forwarded_at > hold_began:  # While rounds get through, all get their turn.
+            if lane.forwarded_at > hold_began:  # No send times out while rounds get through.
                 continue
             overdue = lane.queued.take_until(hold_began)
             if overdue and not lane.has_timed_out:

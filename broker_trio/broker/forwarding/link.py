@@ -1,6 +1,10 @@
 """Forwards clients' requests from a replica to its master, in batches called *rounds*.
 
 Only one round is under way at a time, which keeps the requests in order.
+
+Each round carries a *proof* that its sender has the pair's key: an HMAC of the *challenge* that the
+master has chosen for this connection. The master sends the challenge when it refuses a round
+without a valid proof.
 """
 
 from enum import Enum, auto
@@ -31,8 +35,8 @@ NOTHING_STORED: Final = frozenset(
 class RoundFailure(Enum):
     """Says what became of a round that brought no responses."""
 
-    NOT_STORED = auto()
-    UNKNOWN = auto()
+    NOT_STORED = auto()  # none of its requests was handled, so it may be sent again
+    UNKNOWN = auto()  # the master may have handled it
 
 
 @final

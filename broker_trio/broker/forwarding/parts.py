@@ -1,4 +1,9 @@
-"""Creates the parts with which a replica forwards requests to its master, or receives them."""
+"""Creates the parts with which a replica forwards requests to its master, or receives them.
+
+Clients with an old route still send requests to a former master. Either replica may be the master,
+so each has both ends: a forwarder with its link, and a receiver that *replays* the forwarded
+requests through the ordinary handlers. `BrokerParts.join_pair` builds them once, at the start.
+"""
 
 from collections.abc import Callable, Sequence
 from functools import partial

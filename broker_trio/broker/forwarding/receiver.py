@@ -1,6 +1,7 @@
 """Receives at the master the batches (*rounds*) of requests that the other replica forwards.
 
-Their request codes are 26006 and 26007.
+PAIR_PASS (26006) carries sends, and PAIR_PASS_CONSUMERS (26007) the offset and lock requests of
+consumers. The requests go through the ordinary handlers, and their responses return together.
 
 A round is handled as a whole or refused as a whole, so that no send overtakes a refused one. Its
 sender names the clients' addresses, and must therefore prove that it has the pair's key.

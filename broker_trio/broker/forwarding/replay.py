@@ -1,4 +1,9 @@
-"""Handles the requests that were queued here or forwarded by the other replica."""
+"""Handles the requests that were queued here or forwarded by the other replica.
+
+A request from a socket reaches its handler through broker/pipeline.py. These requests come from
+elsewhere: they have waited during a change of master, or a slave has relayed them for a client with
+an old route. To *replay* one is to call its ordinary handler now.
+"""
 
 from collections.abc import Iterable
 from typing import Any, final
@@ -37,7 +42,7 @@ class SendReplay(Dispatcher):
         store: Store,
     ) -> None:
         """`routes` are only those of the requests that may be forwarded."""
-        super().__init__(routes)  # Each request has passed a gate, here or at the other replica.
+        super().__init__(routes)  # Rights were checked already, here or at the other replica.
         self._access_gate = gate
         self._router = router
         self._role = role
@@ -46,7 +51,7 @@ class SendReplay(Dispatcher):
         self._nursery: trio.Nursery
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Host the tasks that read the originals of messages sent back, until cancelled."""
+        """Host the tasks of handlers that must wait, as for a read of the log, until cancelled."""
         async with trio.open_nursery() as self._nursery:
             task_status.started()
             await trio.sleep_forever()
