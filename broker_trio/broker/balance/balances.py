@@ -3,8 +3,9 @@
 A *balance* counts the stored messages of a topic by their state in the group, such as waiting, in
 flight, dead or done. Lag, metrics and `group why` are computed from it.
 
-A retry or a dead letter counts in the balance of the topic that it came from. The retry topic has a
-balance of its own too, which shows its lag and its skips.
+The *copies* of a failed message are its retries and its dead letter. A copy counts in the balance
+of the topic that it came from, its *origin*. The retry topic has a balance of its own too, which
+shows its lag and its skipped messages.
 
 A copy whose origin is not known belongs to the group's only topic. With several topics it is given
 to the first, and the affected states of all are marked as estimates. A dead letter that retention
@@ -52,7 +53,7 @@ log = structlog.get_logger()
 
 
 class TopicSheet(NamedTuple):
-    """A group's balance in one topic, and by queue id in the queues that have had a message."""
+    """A group's balance in one topic: the total, and that of each queue that has had a message."""
 
     total: Balance
     queues: dict[int, Balance]
@@ -117,7 +118,8 @@ class Balances:
     def of_group(self, group: str, with_offsets: Sequence[str]) -> dict[str, TopicSheet]:
         """The balances in the topics that a group has offsets in or subscribes to, by topic.
 
-        A topic that only copies name has a balance too, since its queues may be at other brokers.
+        A topic that is known only as the origin of copies has a balance too, since its queues may
+        be at other brokers.
         """
         online = self._sessions.consumer_group(group)
         subscribed = online.topics if online else ()

@@ -4,8 +4,12 @@
     %RETRY%<group> ──────┼─ each record is read once ─▶ its offset, by group and RETRY_TOPIC
     %DLQ%<group> ────────┘
 
-Only the records name a copy's origin. The index is in memory, and is built from the commit log, so
-it is right after a restart and a failover. Counts say how many records it has not read yet.
+Retries and dead letters are *copies* of a failed message, and its topic is their *origin*.
+balances.py needs the origin to count each copy under the right topic, but only the copy's record
+names it. So `CopyIndex` reads the records and keeps their offsets by origin.
+
+The index is in memory, and is built from the commit log, so it is right after a restart and a
+failover. Each count also says how many records the index has not read yet.
 """
 
 from array import array
@@ -43,7 +47,7 @@ class QueueCopies:
     """The copies from `begin` up to `end` of a queue: offsets by target topic, then by origin."""
 
     queue: ConsumeQueue
-    opening: int  # of the commit log, which changes when it is cut
+    opening: int  # `log.openings` when this was built; a truncation of the log changes it
     begin: int
     end: int
     offsets: "dict[str, dict[str, array[int]]]" = field(default_factory=dict)

@@ -1,9 +1,12 @@
-"""Keeps which dead letters an operator has dismissed. They stay stored, and count as dead.
+"""Keeps which dead letters an operator has dismissed, that is, marked as needing no attention.
+
+Dismissed letters stay stored and count as dead, but no longer as waiting.
 
     request ─▶ a record in rmq_sys_dismissals ─▶ confirmed as a send is ─▶ read into the table
 
-The table is in memory, and every replica builds it from the commit log. A record lies behind the
-letters that it names, so retention deletes them first, and a log that has lost them has lost it.
+The table is in memory, and every replica builds it from the commit log. A dismissal's record comes
+later in the log than the letters that it names. So retention deletes the letters first, and a
+truncation that removes the letters removes the record too.
 An older release copies the records without reading them, and shows the letters as waiting.
 """
 
@@ -51,7 +54,7 @@ class Dismissals:
         self._clock = clock
         self._table: dict[tuple[str, int], list[OffsetRun]] = {}
         self._next = 0  # the queue offset of the first record that the table lacks
-        self._opening = -1  # of the commit log, which changes when it is cut
+        self._opening = -1  # `log.openings` when the table was built; a truncation changes it
 
     def runs(self, topic: str, queue_id: int) -> list[OffsetRun]:
         """The sorted runs of a queue, as of the last `catch_up`."""

@@ -1,13 +1,14 @@
 """Estimates the ages of the oldest stored message and of each group's oldest unconsumed one.
 
-Store times are in the commit log, and a scrape must not wait for the disk. So a task caches:
+The metrics report these ages. Store times are in the commit log, and a Prometheus scrape must not
+wait for the disk. So a task caches:
 
     every second   a mark: the end of the commit log and its time (store_times.py)
     every 10 s     the store time of each group's next message in each queue (unread_times.py)
 
     the next message is         its store time comes from               the age is too high by
     the cached one              the cache                               nothing
-    a recent one                its unit, in memory, and the marks      1 s at most
+    a recent one                its commit-log offset, and the marks    1 s at most
     later in an old backlog     the cached message before it            the progress of 10 s *
     none of these               nowhere: the age is unknown, not 0
 

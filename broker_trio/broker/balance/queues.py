@@ -6,8 +6,12 @@
     pop    … the same, and leases among them     │ deleted by retention │ waiting │
                                                cursor
 
-The offset is that of the first message which the group wants (wanted.py). Filtered messages behind
-that one are in flight or waiting until it is consumed.
+`offset` is that of the group's first unconsumed message (wanted.py). Later messages that the
+group's filter rejects count as in flight or waiting until that one is consumed. Under pop, `cursor`
+is the first offset that was never delivered, and a *lease* is a delivered message without an ack.
+
+The counts before the offset come from the queue's *tally*, the saved account of which messages the
+group has received, filtered out or skipped. balances.py adds up the queues of a topic.
 """
 
 from typing import Final, NamedTuple

@@ -1,4 +1,9 @@
-"""Responds to the requests that say which dead letters were sent back or dismissed."""
+"""Handles the requests by which tools list and record what became of dead letters.
+
+A dead letter waits until an operator has it *returned* (sent back to its group for another try) or
+*dismissed* (marked as needing no attention). It stays stored either way, so the broker remembers
+the offsets of such letters as *runs*: ranges with a begin and an exclusive end.
+"""
 
 from typing import Any, final
 

@@ -1,5 +1,7 @@
 """Maps commit-log offsets to store times, from one mark a second.
 
+message_ages.py uses it to estimate the age of a recent message without reading the disk.
+
     log    ──●────────●───────●───────────●·········   the end at the last mark
     marks    o1,t1    o2,t2   o3,t3       o4,now
 

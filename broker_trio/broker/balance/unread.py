@@ -1,6 +1,8 @@
 """Finds a group that has not consumed the oldest part of the commit log, for retention.
 
-wanted.py decides which messages count. Dead letters and topics that no group reads do not.
+Such messages are kept by `cluster free`, and on a full disk with `when_disk_full = "refuse"`.
+wanted.py decides which messages count as unconsumed. Dead letters do not count, nor do topics that
+no group reads.
 """
 
 from collections import Counter

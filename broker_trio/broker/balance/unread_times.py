@@ -2,6 +2,8 @@
 
     consumer offsets ─▶ poll: the next `QUEUES_PER_POLL` queues ─▶ store times by group and queue
 
+message_ages.py calls `poll` every 10 s, and computes the age of each group's lag from the cache.
+
 The store time at an offset that does not move is read once. A round over all groups usually takes
 one call of `poll`. With more queues it takes several, so the cost of one call is bounded.
 """
@@ -78,11 +80,11 @@ class UnreadTimes:
             self._to_come = list(reversed(self._offsets.table))
             self._room = QUEUES_MAX
         left = QUEUES_PER_POLL
-        turn = QUEUES_PER_POLL
+        left_at_checkpoint = QUEUES_PER_POLL
         while self._to_come and left > 0:
             left -= await self._poll_one(self._to_come.pop())
-            if turn - left >= QUEUES_A_STEP:
-                turn = left
+            if left_at_checkpoint - left >= QUEUES_A_STEP:
+                left_at_checkpoint = left
                 await trio.lowlevel.checkpoint()
         if not self._to_come:
             self.unconsumed.end_round()

@@ -102,7 +102,10 @@ class WantedMessages:
         return config is not None and queue.queue_id < config.read_queue_nums
 
     def list_kept_queues(self, group: str, topic: str) -> list[ConsumeQueue]:
-        """Return the queues in which the group's messages are worth refusing sends for."""
+        """Return the queues whose unconsumed messages retention should keep for the group.
+
+        With `when_disk_full = "refuse"`, the broker refuses sends rather than delete them.
+        """
         if self._groups.get(group) is None or is_tool_group(group):
             return []
         if not self.wants_topic(group, topic):

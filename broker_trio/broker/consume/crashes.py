@@ -1,10 +1,12 @@
 """Remembers which messages were in handlers when their consumer's process died.
 
-Our client reports when a handler starts and ends a message that was delivered before. A start
-without an end, by a client that is no longer a member of the group, is a crash. The client decides
-what follows from that: see client/consume/queues/crash_guard.py.
+This finds a poison message, which crashes its consumer at each delivery. Our client reports when a
+handler starts and ends a message that was delivered before. A start without an end, by a client
+that is no longer a member of the group, is a crash. The client then handles that message *alone*,
+with no other message in a handler, so that another crash proves it to be the cause. The client
+decides what follows from that: see client/consume/queues/crash_guard.py.
 
-The table is in memory only. A broker that loses it costs a consumer two more crashes.
+The table is in memory only. If a broker loses it, the consumer crashes two more times.
 """
 
 from dataclasses import dataclass
@@ -45,7 +47,7 @@ class _HandledMessage(NamedTuple):
 class _CrashHistory:
     """What is known about the crashes during one message's deliveries.
 
-    `client_id` has the message in a handler; it is empty if no client has.
+    `client_id` names the client that has the message in a handler, and is empty if none has.
     """
 
     client_id: str = ""

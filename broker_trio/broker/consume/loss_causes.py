@@ -41,7 +41,7 @@ class LossCauses:
         """Record loss points if recovery doubts the log's end. Load topics and points first."""
         recovered = self._store.recovered
         assert recovered is not None
-        # That release has neither expired the points nor noted their readers.
+        # The other release has neither expired the points nor noted which consumers passed them.
         if recovered.was_other_release:
             self._points.clear()
             self._is_new_release = is_pair
@@ -74,7 +74,8 @@ class LossCauses:
     def note_apache_promotion(
         self, *, has_whole_log: bool, has_all_topics: bool, knows_all_ends: bool
     ) -> None:
-        self._points.clear()  # Apache's master has made up for what this slave's starts had lost.
+        """Record loss points when the slave of an Apache master is promoted, unless it has all."""
+        self._points.clear()  # What this slave lost at earlier restarts, it has copied again.
         cause = "the promotion in place of Apache's broker"
         if not has_whole_log:
             default_point = NO_POINT if has_all_topics else 0

@@ -1,4 +1,10 @@
-"""Describes a connected client and an online consumer group. sessions.py keeps them current."""
+"""Describes a connected client and an online consumer group.
+
+sessions.py keeps these structs current from the clients' heartbeats. Members of one group may
+subscribe differently, as during a rolling deployment. Each distinct set of subscriptions is a
+*variant*. A *weight* is an estimate of memory in bytes, by which the broker limits what heartbeats
+can make it store.
+"""
 
 from collections.abc import Collection
 

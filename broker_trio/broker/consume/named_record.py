@@ -1,4 +1,8 @@
-"""Reads the record that a request names by its position, if the sender may read its topic."""
+"""Reads the record that a request names by its commit-log offset, if the sender may read it.
+
+In a request such as VIEW_MESSAGE_BY_ID, the offset may point into any topic. So the sender's right
+can be checked only here, once the record is read.
+"""
 
 from broker_trio.remoting.dispatch import Request
 from broker_trio.store.queues.units import decode_unit

@@ -1,4 +1,9 @@
-"""Answers the requests by which consumers read and commit their offsets."""
+"""Handles the requests by which consumers read and commit their offsets.
+
+A group's *start* is its first offset in a queue. A new group chooses its start itself. But if the
+group has already started in the topic, in another queue or at another broker, this broker tells it
+where to go on, so that it skips no message that was stored since.
+"""
 
 from functools import partial
 from typing import Any, Final, final
@@ -116,9 +121,8 @@ class OffsetRequests:
             return Response(ext=to_ext(found))
         if start == first or self._chooses_the_end(group):
             return _build_offset_response(start)
-        raise _build_no_offset_refusal(
-            header
-        )  # Apache's client would take the offset, and may want an earlier
+        # Apache's client would accept any offset that it gets, although it may want an earlier one.
+        raise _build_no_offset_refusal(header)
 
     def _chooses_the_end(self, group: str) -> bool:
         online = self._sessions.consumer_group(group)
@@ -147,7 +151,10 @@ class OffsetRequests:
         self, request: Request, header: UpdateConsumerOffsetRequestHeader
     ) -> Response | Later:
         """UPDATE_CONSUMER_OFFSET (15): commit, at most the queue's end, so no message is skipped.
-        While a reset is pending nothing is stored, and the response is SUCCESS with a remark."""
+
+        An operator's reset is *pending* until a consumer has followed it. Meanwhile nothing is
+        stored, and the response is SUCCESS with a remark.
+        """
         group = header.consumer_group
         topic = header.topic
         queue_id = header.queue_id
@@ -184,7 +191,8 @@ class OffsetRequests:
     def _push_reset(self, request: Request, header: UpdateConsumerOffsetRequestHeader) -> None:
         """Send a pending reset to Java's orderly consumer, if it commits and has not pulled since.
 
-        It stops pulling when 1,000 messages wait behind one that fails, but commits every 5 s.
+        That consumer stops pulling when 1,000 messages wait behind one that fails, so no pull can
+        bring it the reset. But it still commits every 5 s.
         Other consumers get no such request: Java's concurrent one would pause all queues for 10 s.
         """
         group, topic, queue_id = header.consumer_group, header.topic, header.queue_id

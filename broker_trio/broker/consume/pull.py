@@ -8,9 +8,10 @@
 The checks and the reading are in reading.py. A pull's first attempt may commit an offset and may be
 held. The attempt after a wake-up does neither. Records are sent undecoded, as the commit log has
 them. If a read from the disk finds nothing, the pull is held, unless a message arrived meanwhile.
-Only a few pulls read a backlog from the disk at a time, since no round bounds the work of tasks.
+Only a few pulls read a backlog from the disk at a time, because these reads run in tasks, whose
+work the fair scheduler of connections does not limit.
 
-If a group changed a filter while its pull waited, the consumer is told to pull the same offset
+If a group changed a filter while its pull waited, the response asks for a pull at the same offset
 again. A response by the old filter would move it past messages that the new one wants.
 
 The pull of a paused group commits its offset, and is held as if its queue had no more messages. It

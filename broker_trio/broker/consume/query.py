@@ -1,6 +1,6 @@
-"""Answers the requests that look up messages by key or id, and the offsets and times of a queue.
+"""Handles the requests that look up messages by key or id, and the offsets and times of a queue.
 
-A queue's bounds are in memory and are answered at once. Requests that read the commit log or search
+A queue's bounds are in memory and are returned at once. Requests that read the commit log or search
 a queue may wait for the disk, so they return a `Later`. Responses carry records as stored. Clients
 filter by the exact key themselves, so a hash collision only costs bytes.
 """

@@ -127,9 +127,10 @@ class ConsumerReader:
 def note_undelivered(
     tallies: GroupTallies, key: str, queue_id: int, read: range, got: GetResult, wanted: Wanted
 ) -> None:
-    """Report the messages that a read has passed over, after the read itself was noted.
+    """Count the messages that a read has passed over as filtered out, deleted or damaged.
 
-    A filtered read does not tell which of them were damaged, so it is taken to be the first ones.
+    The counts go into the group's `tallies`, which must know of the read itself already. A filtered
+    read reports only how many messages were damaged, so the first undelivered ones count as such.
     """
     runs = []
     if len(read) > got.count:

@@ -1,9 +1,13 @@
-"""Compiles and applies the SQL92 filters of consumers, and answers CHECK_CLIENT_CONFIG (46).
+"""Compiles and applies the SQL92 filters of consumers, and handles CHECK_CLIENT_CONFIG (46).
 
-All filters of a broker share one allowance of work (store/log/sieve.py). While some is left, a pull
-is served at once. Then pulls wait in line: one goes on in each round of the event loop, and renews
-the allowance. So other clients are served in between, however many filters there are. The time
-between two pulls also renews it, unless it is used up, so that cheap filters seldom wait.
+Filters cost CPU time, so all filters of a broker share one *allowance* of work. Its unit is one
+operator applied to one byte of properties (store/log/sieve.py). While some is left, a pull is
+served at once. Once it is used up, pulls wait in a queue and take *turns*: in each iteration of the
+event loop, one pull goes on with a full allowance. So other clients are served in between, however
+many filters there are.
+
+An allowance that is not used up also grows back with the time between two pulls, so that cheap
+filters seldom wait. A *cold* pull is one that must read from the disk.
 
 Nothing is stored: clients send the expression with each heartbeat or pull.
 """
@@ -26,7 +30,7 @@ from broker_trio.wire.bodies.client import decode_check_client_config
 
 KEPT_MAX: Final = 1_024  # compiled filters; a dropped one is compiled again when it is needed
 KEPT_CHARACTERS_MAX: Final = 256 << 10
-FORGET_EVERY: Final = 16  # compilations; only the filters that are still in use get new verdicts
+FORGET_EVERY: Final = 16  # compilations, after which the cached results of all filters are dropped
 COMPILE_WORK: Final = 400  # the cost of one character; each compilation is charged 100 extra
 WORK_PER_S: Final = 400_000_000
 RENEWED_PER_S: Final = 5 * WORK_PER_S
@@ -111,7 +115,7 @@ class SqlFilters:
         return selector.matches(properties)
 
     async def _turn(self) -> None:
-        """Wait in line.
+        """Wait for this request's turn, and refill the allowance.
 
         After one very long task step, leave about as much time to other clients.
         """

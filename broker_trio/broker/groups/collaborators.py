@@ -1,4 +1,8 @@
-"""Names what the state of groups needs from the rest of the broker."""
+"""Declares the interfaces through which this package uses the rest of the broker.
+
+`ConsumerOffsets` (offsets.py) gets an implementation of each in its constructor, so that it need
+not import the sessions, the held pulls or pop. A `key` is `topic@group`.
+"""
 
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple, Protocol
@@ -21,7 +25,7 @@ class QueueRanges(Protocol):
 
 
 class ConnectedMembers(Protocol):
-    """Knows the heartbeats of consumers."""
+    """Says whether a group's online members subscribe to a topic with a filter."""
 
     def subscribes_with_filter(self, key: str) -> bool: ...
 
@@ -46,7 +50,11 @@ class PopProgress(NamedTuple):
 
 
 class PoppedQueues(Protocol):
-    """The cursors and leases of popped groups, by the keys of the table of offsets."""
+    """The state of the groups that consume by pop, by `topic@group`.
+
+    A queue's *cursor* is its first offset that was never delivered. A *lease* is a delivered
+    message that is not yet acknowledged.
+    """
 
     @property
     def groups(self) -> Mapping[str, object]: ...

@@ -1,7 +1,11 @@
 """Reads the offsets of a store that Apache's broker ran with `enableLmq=true`.
 
-That broker keeps the offsets of all groups in `lmqConsumerOffset.json`, and leaves an old
-`consumerOffset.json` as it was. The newer of the two counts. We write only the usual one.
+This matters when our broker first starts on Apache's data directory. LMQ means light message
+queues, on which Apache builds its lite topics.
+
+With that setting, Apache's broker keeps the offsets of all groups in `lmqConsumerOffset.json`, and
+leaves an old `consumerOffset.json` (the *usual* file) as it was. The newer of the two counts. Our
+broker writes only the usual one.
 """
 
 from typing import Final

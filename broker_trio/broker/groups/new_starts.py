@@ -1,6 +1,8 @@
 """Lists the groups whose first offsets in a topic (their *starts*) are not durable yet.
 
-broker/confirming.py waits for them, and makes them as durable as a send.
+A lost commit only repeats messages, but a group whose start is lost may start again at the queue's
+end, and skip messages. So broker/confirming.py waits for entries in this list, and makes them as
+durable as a send.
 """
 
 from typing import final

@@ -13,17 +13,20 @@ messages. `clamp` lowers and logs such offsets, at the start and whenever they a
 
 A reset stays pending until a consumer pulls from the new offset, and commits are ignored meanwhile.
 The first pull, and each one from another offset, gets PULL_OFFSET_MOVED (21) with the new offset,
-so clients need no support for resets, and a lost response does no harm. The queue's tally has the
-mark, which therefore survives a restart and a failover together with the offset.
+so clients need no support for resets, and a lost response does no harm. A pending reset is saved
+with the offset, so it survives a restart and a failover. Each reset or deletion also raises the
+*generation* of `topic@group`, a counter by which a master recognises a slave's outdated offsets.
 
 In a queue that its group pops, the offset is the lowest unacknowledged one (`advance`). A commit
-that changes it, a reset and a deletion drop the group's cursor and leases there. Only an ack ends a
+that changes it, a reset and a deletion drop the group's pop state there: its *cursor* (the first
+offset never delivered) and its *leases* (the delivered messages without an ack). Only an ack ends a
 pending reset, because the pop that a reset wakes may be that of a member that has left.
 
 A group that has started at another broker gets *tentative* offsets here. The first consumer that
-comes may still choose an earlier start, so until then the balance counts all messages as waiting.
+comes may still choose an earlier start, so until then all messages count as waiting.
 
-Every move is reported to the tallies (tallies.py), which the same file keeps.
+Every move of an offset is reported to the *tallies* (tallies.py), which record for each queue what
+the group has received, filtered out or skipped. They are saved in consumerOffset.json too.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -346,7 +349,7 @@ class ConsumerOffsets:
     ) -> int | None:
         """Return the offset to which a pending reset moves a pull, or None if the pull may read.
 
-        Even a consumer that is at the new offset is told once, so that it drops what it holds.
+        Even a consumer at the new offset is redirected once, so that it drops what it holds.
         """
         key = f"{topic}@{group}"
         if not self.tallies.has_pending_reset(key, queue_id):
@@ -361,7 +364,7 @@ class ConsumerOffsets:
         return offset
 
     def has_unannounced_reset(self, group: str, topic: str, queue_id: int) -> bool:
-        """Whether a reset is pending that no pull has been told of."""
+        """Whether a reset is pending that has not been reported to any pull."""
         key = f"{topic}@{group}"
         is_announced = queue_id in self._announced_resets.get(key, ())
         return self.tallies.has_pending_reset(key, queue_id) and not is_announced

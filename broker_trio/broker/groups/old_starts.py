@@ -1,6 +1,7 @@
 """Reads the file in which release 0.8.0 kept where each group began in each queue.
 
-The tallies have replaced it (tallies.py), and take its starts over when they are first made.
+Later releases keep these offsets in consumerOffset.json, as part of each queue's tally
+(tallies.py). table.py reads the old file at a start only if consumerOffset.json has no tallies yet.
 """
 
 from typing import Final

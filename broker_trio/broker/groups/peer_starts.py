@@ -1,5 +1,9 @@
 """Shares among a topic's brokers which groups have started in it.
 
+A group *starts* in a topic when it stores its first offset at any broker. All messages from then on
+are meant for it, also at a broker that it contacts only later. Without this exchange, the group
+would look new there, and might begin at the end of the queues.
+
     a group starts here                  ─▶ GROUP_STARTED to the others  ─▶ offsets there
     a topic is new or changed here,
     or this broker has become the master ─▶ STARTED_GROUPS for all groups ─▶ offsets here
@@ -7,7 +11,8 @@
 
 The first two make lag, metrics and retention know a group at a broker that it has never contacted.
 They run in the background, and are repeated while a broker is silent. The third covers a consumer
-that is faster. It does not wait for a silent broker: it then chooses its start as a new group does.
+that arrives before them. It does not wait for a silent broker: the consumer then chooses its start
+as a new group does.
 """
 
 from collections.abc import Callable

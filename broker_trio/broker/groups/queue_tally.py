@@ -1,5 +1,9 @@
 """Records what became of the messages that a group has passed in one queue. No I/O.
 
+An offset alone does not say whether the earlier messages were delivered. This record, the queue's
+*tally*, says which were delivered, filtered out, or *skipped* (as by a reset or by retention).
+tallies.py updates it, and broker/balance/ computes the counts for operators from it.
+
     offset   0 ──── origin ──── start ──── unknown_to ─────────────────────────▶ the group's offset
               of a deleted │ started later │ nobody counted │ skipped, filtered, delivered, unseen
               topic        │               │                │
@@ -8,7 +12,8 @@ Skips are ranges of offsets, so a skip that is noticed twice counts once, and a 
 offset takes it back. Filtered messages are too many for that, and are only counted.
 
 A message is *seen* if a broker has read it for the group and has then watched the group pass it.
-Only that is evidence of a delivery. It costs a commit one assignment, to `seen_to`.
+Only that is evidence of a delivery. A message that a commit passes without such a read, as after a
+restart of the broker, is *unseen*. An ordinary commit only has to move `seen_to`.
 """
 
 from collections import Counter
@@ -83,6 +88,7 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
         return self.filtered_to if is_rejected else offset
 
     def mark_seen(self, begin: int, end: int) -> None:
+        """Record that the group has read and passed these offsets. A gap before them is unseen."""
         if begin > self.seen_to:
             self.unseen += ((self.seen_to, begin),)
             self._sum_up_unseen()

@@ -4,8 +4,12 @@
                              ▲        └──── one run ─────┘
                              offset of group TOOLS_CONSUMER
 
-Whoever lacks this table, as an older release does, counts these letters as waiting. They may then
-be sent back twice, and none is lost. So the file is optional.
+An operator *sends a dead letter back* to give its group another try. The offset of the tools' group
+in the dead-letter queue marks how far all letters were sent back. If the operator selects only some
+letters, the offset cannot pass those that still wait, so this table keeps the later ones.
+
+Without this table, as under an older release, these letters count as waiting. They may then be sent
+back twice, and none is lost. So the file is optional.
 """
 
 from bisect import bisect_left

@@ -3,13 +3,17 @@
     a pull or a pop ─▶ `QueueReads`, in memory ── the offset passes ──▶ `QueueTally`
     a first offset, a reset, deleted messages ───────────────────────▶ `QueueTally`
 
+Pulls, pops and `ConsumerOffsets` report here. broker/balance/ reads the tallies, to show operators
+what became of each message. A `key` is `topic@group`.
+
 A key's tallies are saved and replicated in one task step with its offsets, so both are of
 one moment after a restart or a failover. Offsets that come without tallies were moved by Apache's
 broker or an older release, and what they have passed is unknown. A queue with nothing to record has
 no tally.
 
-A first commit shows the start only if this process has also seen the group ask for its offset.
-Otherwise it may have consumed before a restart or at the other replica.
+A group's *start* is the offset at which it began in a queue. A first commit shows the start only if
+it is *expected*: this process has seen the group ask for its offset, and found none. Otherwise the
+group may have consumed before a restart or at the other replica.
 """
 
 from collections import deque

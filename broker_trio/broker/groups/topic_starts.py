@@ -68,7 +68,7 @@ class TopicStarts:
         return max(first, min(start.ends.get(queue_id, 0), end))
 
     def owed_from(self, key: str, queue_id: int) -> int | None:
-        """Like `start_in_queue`, but as if retention had deleted nothing, for the balance."""
+        """Like `start_in_queue`, but as if retention had deleted nothing, to count such losses."""
         topic, _, group = key.rpartition("@")
         if topic == retry_topic(group) and key not in self._stored.generations:
             return 0
