@@ -1,9 +1,9 @@
 """Connects the repairs of a store (store/integrity) to the other replica and to operators.
 
 other_replica.py  asks the other replica for its copy; source.py: responds to that
-requests.py       reports what was found, and starts a pass
+requests.py       reports the damage that was found, and starts a check of the store
 
-The small files, which are replaced as a whole:
+The *small files* are the tables and state files, which are always replaced as a whole:
 
 start_files.py    repairs them at a start, with inspection.py, lost_tables.py and lost_state.py
 file_scrub.py     writes them again while the broker runs, from remembering_disk.py

@@ -1,4 +1,9 @@
-"""Writes a running broker's small files again from memory, if they are damaged or deleted."""
+"""Writes a running broker's small files again from memory, if they are damaged or deleted.
+
+The *small files* are its tables and state files, such as config/topics.json and the checkpoint.
+`check` compares their contents as part of the store's *scrub*, its periodic search for damage.
+`watch` runs all the time, and looks only for deleted files.
+"""
 
 import errno
 from contextlib import closing

@@ -1,4 +1,9 @@
-"""Reads and judges the small files of a store that is not running. It changes nothing."""
+"""Finds damage in the small files of a store that is not running, and changes nothing.
+
+The *small files* are the tables and state files, such as config/topics.json and the checkpoint. A
+starting broker inspects them before it repairs them (start_files.py). The tools that verify a
+stopped store or a backup call `check_small_files`.
+"""
 
 from collections.abc import Collection
 from typing import Final

@@ -1,12 +1,16 @@
-"""Brings a replica back whose `pair.cbor` is damaged or deleted, from the copy beside it.
+"""Decides how a starting replica recovers from a damaged or deleted `pair.cbor`.
+
+That file has the replica's epoch records, and its *store id*, by which those records name the
+master and the in-sync members. With a new id, the replica no longer counts as in sync. Each save
+also writes the *copy*, `pair_copy.cbor`. start_files.py carries out the recovery:
 
     damaged   the copy takes its place
     deleted   a new store id, as for an old disk image; but the log keeps its epochs, so it stays
     no copy   a new store, whose log has nothing in common with any other
 
 Deleting the file is how an operator says that a store may be old. Only a master that acknowledged
-sends alone keeps its id then, if it is shown that nothing newer exists: no other replica could
-take its place without a loss.
+sends without its slave keeps its id then, because no other replica could replace it without a loss.
+The nameservers and the other replica must show that no newer epoch or longer log exists.
 """
 
 import structlog
@@ -35,7 +39,8 @@ log = structlog.get_logger()
 async def remove_stale_copy(disk: Disk, *, is_pair: bool) -> None:
     """Remove the copy unless the last broker on this store has kept it up to date.
 
-    The watermarks tell that, so this must precede the recovery. Raises `OSError`.
+    An older release does not. The store's watermarks file shows whether one ran last, but the
+    recovery rewrites that file, so this must precede it. Raises `OSError`.
     """
     marks = load_watermarks(disk)
     checkpoint = load_checkpoint(disk)
@@ -63,7 +68,7 @@ async def is_irreplaceable_master(
     client: RemotingClient,
     config: BrokerConfig,
 ) -> bool:
-    """Return whether this store acknowledged alone in the pair's newest epoch."""
+    """Return whether this store acknowledged sends without its slave in the pair's newest epoch."""
     record = copy.current
     has_acked_alone = 1 in {copy.settled.min, record.min}
     if record.master != copy.store_id or record.epoch != copy.promised or not has_acked_alone:

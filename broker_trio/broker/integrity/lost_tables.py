@@ -4,9 +4,12 @@
     else the other replica's table or the own `.bak`, whichever has seen more changes
     else nothing: `MetadataFile.load` then starts empty or refuses
 
-A master sends its tables to its slave, so a start with a stale one would spoil the good copy. That
-is why it waits for the other replica. It does so for a limited time only, if `.bak` merely repeats
-deliveries or the other replica was not in sync anyway.
+A *table* is a metadata file, such as that of the topics or the consumer offsets, and `.bak` is its
+previous version. start_files.py calls `LostTables.find_copy` for each table that is lost.
+
+A master sends its tables to its slave, so a start with a stale table would spoil the good copy.
+That is why the start waits for the other replica. It waits only for a limited time if using `.bak`
+would merely repeat deliveries, or if the other replica was not in sync anyway.
 """
 
 from typing import Final, NamedTuple, final
@@ -37,7 +40,11 @@ log = structlog.get_logger()
 
 
 class TableCopy(NamedTuple):
-    """A table's content. Its offsets mean this store's messages up to `valid_to` in the log."""
+    """A replacement for a table, and a description of where it came from.
+
+    Beyond the commit-log offset `valid_to` the two replicas' logs may differ, so offsets in `data`
+    that lie further on may refer to other messages.
+    """
 
     data: bytes
     origin: str

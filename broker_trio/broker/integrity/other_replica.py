@@ -1,4 +1,7 @@
-"""Asks the other replica for its copy of the store, whichever of the two is the master.
+"""Fetches parts of the commit log and tables from the other replica, to repair damage here.
+
+The store's repairs and a starting broker use it, whichever of the two replicas is the master.
+source.py responds at the other end.
 
 Each request has a connection of its own to the replication port. So it needs no role and no
 attached slave, and works before this store is open.
@@ -122,7 +125,10 @@ class OtherReplica:
         await self._has_served.wait()
 
     async def resign(self) -> None:
-        """Take a new store id, with which no epoch record counts this store as in sync."""
+        """Stop counting as in sync, because an operator has accepted damage in this store.
+
+        The store takes a new id, which no epoch record names as a member.
+        """
         state = None if self._role is not None else self._load_state()
         if state is not None:
             new_id = new_store_id(self._entropy)

@@ -1,4 +1,4 @@
-"""Answers the requests of `verify`, which report this store's damage or start a check of it."""
+"""Handles the requests of `verify`, which report this store's damage or start a check of it."""
 
 from typing import Any, final
 

@@ -2,8 +2,13 @@
 
     inspect ─▶ (the store recovers) ─▶ pair.cbor ─▶ tables ─▶ the rest ─▶ (the store's tasks start)
 
-All waiting happens before retention runs. A table's replacement stays in memory until the broker
-saves its tables, so an interrupted start finds the same damage again.
+The *small files* are the tables, such as topics and consumer offsets, and the state files, such as
+`pair.cbor` with a replica's epoch records. `BrokerApp` calls the methods of `StartFiles` in the
+order in which they stand here.
+
+A repair may wait for the other replica, and all such waiting happens before retention runs. A
+table's replacement stays in memory until the broker saves its tables, so an interrupted start finds
+the same damage again.
 """
 
 from collections.abc import AsyncIterator, Iterable

@@ -2,7 +2,7 @@
 
 Offline groups have a balance too. The offsets of a deleted group are kept for a later group of that
 name, and have no samples. A figure that is not known has no sample either. Nor has the default
-group of `broker-trio consume`, or one look at a topic would raise alerts for ever.
+group of `broker-trio consume`: after one use of that command, its lag would raise alerts for ever.
 
 Only a master reports states and skips: a slave's retention deletes at other moments, and its
 groups would seem to lose messages that the master still has.

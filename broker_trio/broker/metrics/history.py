@@ -1,7 +1,9 @@
-"""Records each minute the rates and the lag of every topic and group, and answers HISTORY.
+"""Records each minute the rates and the lag of every topic and group, for the console's charts.
+
+The request HISTORY returns the last hour of one *subject*: a topic, a group or the cluster.
 
     in         how far the ends of the queues have moved
-    lag        that of the group's balance
+    lag        the messages that the group has not consumed
     consumed   what came in, less the growth of the lag, and what retention deleted unread
 
 All three follow from offsets, which a slave has too, so the hour outlasts a failover. It is kept

@@ -10,7 +10,7 @@ def integrity_samples(store: Store) -> Iterator[Sample]:
     report = store.integrity.report()
     if not report.since_ms:
         return  # The findings are not loaded yet.
-    # A pass also leaves what has no range in the log, such as a table that cannot be written.
+    # Some damage has no range in the log, such as a table that the last scrub could not rewrite.
     has_other_damage = bool(store.progress.obstacle) or (
         report.last is not None and report.last.left_damage
     )

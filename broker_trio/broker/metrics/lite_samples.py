@@ -1,4 +1,7 @@
-"""Shows the index of lite topics in a scrape. No series has a label for a name."""
+"""Turns the state of the store's index of lite topics into metric samples.
+
+A broker may have millions of lite topics, so series are labelled only by their parent topic.
+"""
 
 from collections.abc import Iterator
 

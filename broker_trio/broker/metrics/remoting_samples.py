@@ -84,7 +84,7 @@ def _count_by_processor(*waiting: Mapping[str, int]) -> dict[str, int]:
 
 
 def rejected_samples(by_code: ByCode, dispatcher: Dispatcher) -> Iterator[Sample]:
-    """Count the requests that were answered SYSTEM_BUSY or REQUEST_CODE_NOT_SUPPORTED."""
+    """Count the requests that got SYSTEM_BUSY or REQUEST_CODE_NOT_SUPPORTED."""
     found: dict[tuple[str, str], int] = {}
     for (request, response, _), stats in by_code.items():
         if response == ResponseCode.SYSTEM_BUSY:

@@ -58,7 +58,7 @@ def process_samples(
 ) -> Iterator[Sample]:
     """The samples that exist from the start, even while the store recovers.
 
-    `role`: `master`, `slave`, or `joining` while a replica of a pair has not read its record.
+    `role`: `master`, `slave`, or `joining` until a replica of a pair has read its epoch record.
     """
     python = ".".join(map(str, sys.version_info[:3]))
     yield sample("brokertrio_ready", float(ready))
