@@ -3,9 +3,13 @@
 A *name* is one lite topic. It is *in work* while the group is consuming it, and its *cursor* is the
 group's offset there. The counts come from running totals in the store's index.
 
-The totals know the cursors in the index. Only the names in work are visited, whose cursors in the
-lease table are newer. A group consumes the names in which it has a cursor, and the messages of all
-others count as filtered out. A wildcard group *is owed* every name.
+The totals are based on the cursors saved in the index. A name in work has a newer cursor in the
+lease table, which tracks popped messages in memory, so only those names are visited to correct the
+totals.
+
+A group consumes the names in which it has a cursor, and the messages of all others count as
+filtered out. A wildcard group subscribes to all names of its parent topic, so it *is owed* every
+name, even one in which it has no cursor yet.
 """
 
 from collections import Counter

@@ -1,14 +1,17 @@
 """Moves a group's cursor in a lite topic between the store's index and the lease table.
 
-The *cursor* is the group's offset there. The *lease table* is in memory, and tracks the messages
-that are delivered and not yet acknowledged.
+A *lite topic*, or *name*, is a small ordered queue inside a parent topic, and the *cursor* is the
+group's offset there. There may be millions of names, so only those that a group is consuming (*in
+work*) are in memory. They are in the *lease table*, which tracks *leases*: messages that are
+delivered and not yet acknowledged. The cursors of all others are only in the index, on disk.
 
     idle: a row of the index ── a pop, a reset ──▶ in work: an ordered queue of the lease table
               ▲                                       │ has no lease
               └── applied: the queue is dropped ◀── a record of the cursor
 
-While the queue exists it is the truth, and the row may be older. A cursor's record lies behind all
-messages that it passes, so retention deletes these first: the record is never written again.
+While the queue exists its cursor counts, and the row may be older. A row is updated by a record in
+the commit log. That record comes after all messages that the cursor has passed, so retention
+deletes those messages first, and the record never has to be written again.
 """
 
 from collections.abc import Iterable
@@ -40,7 +43,8 @@ RETIRED_A_STEP: Final = 500
 class LiteCursors:
     """The lite topics in work, on the master. Implements `MessageSource`.
 
-    Plain methods raise `trio.WouldBlock` unless the name was loaded in the same task step.
+    A name must be *loaded* from the index into its cache. Synchronous methods raise
+    `trio.WouldBlock` unless that happened since the caller's last await.
     """
 
     def __init__(self, state: PopState) -> None:
@@ -77,7 +81,8 @@ class LiteCursors:
     def open(self, parent: str, topic: LiteTopic, group: str, *, is_owed: bool) -> QueueLeases:
         """Return a name's queue, which is made if needed. Without a cursor it is at the start.
 
-        `is_owed` says that the group was to get all messages of the name, even before it knew it.
+        `is_owed` says that the group was to get all messages of the name, as a wildcard group is.
+        Messages that retention has already deleted then count as lost, not as before its start.
         """
         queue = self.find(parent, topic.name, group)
         if queue is not None:
@@ -152,7 +157,7 @@ class LiteCursors:
         self._write([CursorChange(part.parent, part.name, queue.group, cursor, skipped)])
         part.skipped = skipped
 
-    # -- for the taker ----------------------------------------------------------------------------
+    # -- `MessageSource`: the reads of a pop ------------------------------------------------------
 
     def find_end(self, queue: QueueLeases) -> int:
         topic = self._find_topic(queue)

@@ -1,4 +1,8 @@
-"""Checks that a client may consume a parent's lite topics, and keeps it known while it asks.
+"""Checks that a client may consume a parent's lite topics, and tracks it as a group's member.
+
+A *lite topic* is a small ordered queue inside a *parent* topic. A lite group is *bound* to one
+parent by its attribute `lite.bind.topic`. Pops and subscription requests both call `check_access`.
+A client that sends neither for `FORGOTTEN_AFTER_S` is dropped, with its subscriptions.
 
 Every refusal names its cause and the remedy, since clients show the remark to their users.
 """

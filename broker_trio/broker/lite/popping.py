@@ -1,6 +1,8 @@
-"""Answers POP_LITE_MESSAGE, and the notifications of lite consumers.
+"""Handles POP_LITE_MESSAGE, and the notifications by which lite consumers wait for a message.
 
-A *name* is one lite topic, and a client's *ready list* has those with a message for it.
+A *name* is one lite topic: a small ordered queue inside a parent topic. A client's *ready list* has
+the names with a message for it. A request that finds nothing waits in a *line*, a queue of long
+polls. Each client has its own, except that a wildcard group, which gets all names, shares one.
 
 A lite pop is an ordered pop whose queues are the first names of its client's ready list. One batch
 may have messages of many names, and one record of the lease journal covers them all.

@@ -2,6 +2,9 @@
 
 By itself, a pop reads only the queue at which it has stopped. That is enough for a few long queues.
 With a backlog in many short lite topics, each response would carry only one of them.
+
+So popping.py calls `ReadAhead.read` before it tries such a pop again. A *name* is one lite topic,
+and the *ready* names are those that have a message for the client.
 """
 
 from collections.abc import Awaitable, Callable
@@ -18,7 +21,7 @@ NAMES_AHEAD: Final = 128
 
 
 class NextRead(NamedTuple):
-    """Where a group goes on in a lite topic. `repeats` counts the ready leases there."""
+    """Where a group goes on in a lite topic. `repeats` counts the messages due for redelivery."""
 
     name: str
     topic_id: int
@@ -28,7 +31,11 @@ class NextRead(NamedTuple):
 
 @final
 class ReadAhead:
-    """Brings units into the index's cache, or else messages into the pop's own cold reads."""
+    """Loads the index entries (*units*) of the next messages into the index's cache.
+
+    If there are none to load, it reads the messages themselves, and keeps them in `wish.cold` for
+    the pop's next attempt.
+    """
 
     def __init__(self, store: Store, cursors: LiteCursors, taker: PopTaker) -> None:
         self._index = store.lite

@@ -4,9 +4,13 @@
         ─▶ offer: does the name have a message for the group, and no running lease?
         ─▶ the list of each subscriber ─▶ its waiting pops are woken
 
+A *name* is one lite topic, a small ordered queue, and a *cursor* is a group's offset there. A
+*running lease* is a popped message that still waits for its ack, and so blocks its name.
+
 A pop applies the same test again, and drops the names that fail it. A name that is not in memory
-is listed untested. A wildcard group has one list of limited length, which a search of the index
-refills: once when the group gets its first member, and again if the list has overflowed.
+is listed untested. A wildcard group, which gets all names of its parent topic, has one list for all
+its clients. That list has a limited length, and a search of the index refills it: once when the
+group gets its first member, and again if the list has overflowed.
 """
 
 from collections import OrderedDict

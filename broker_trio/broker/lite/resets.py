@@ -1,4 +1,9 @@
-"""Moves a group's offsets (*cursors*) in lite topics, for a new subscriber or an operator."""
+"""Moves a group's offsets (*cursors*) in lite topics, for a new subscriber or an operator.
+
+A *lite topic*, or *name*, is a small ordered queue inside a parent topic. A subscription may bring
+a *start option*, such as the first message or a given offset, which `apply_option` applies. An
+operator resets one lite topic (`reset`), or all that the group consumes (`reset_all`).
+"""
 
 from typing import Final, final
 

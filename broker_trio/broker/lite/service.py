@@ -1,8 +1,12 @@
 """Creates the parts that serve lite groups, and runs their work in the background.
 
+A *lite group* consumes lite topics (*names*): small ordered queues inside one parent topic. The
+rest of the broker reaches this package through `BrokerLite`. A name is *in work* while a group's
+state for it is in memory, and a *lease* is a popped message that is not yet acknowledged.
+
     every second    names without a lease leave the memory
     every 5 s       silent clients are forgotten, leases of deleted messages and groups end, and
-                    each group's offsets in its parent follow
+                    each group's ordinary offsets in its parent's queues are brought up to date
 
 The tasks sleep while the broker has no lite group.
 """

@@ -1,8 +1,11 @@
 """Counts the messages that a group has passed in one lite topic without getting them. No I/O.
 
-The counts are stored with the cursor, by cause. The key `CHOSEN_TO` holds the offset at which the
-last deliberate skip (a reset or a later start) ended, so that a reset to an earlier offset can take
-skips back.
+cursors.py stores these counts with the group's offset, in a dict by cause, and balances.py reports
+them. The extra key `CHOSEN_TO` holds the offset at which the last deliberate skip (a reset or a
+later start) ended, so that a reset to an earlier offset can take skips back.
+
+Example: a reset from offset 10 to 30 gives {"reset": 20, "to": 30}. A reset back to 25 then gives
+{"reset": 15, "to": 25}.
 """
 
 from collections.abc import Mapping

@@ -1,10 +1,13 @@
-"""Answers LITE_SUBSCRIPTION_CTL, by which a client changes its set of lite topics.
+"""Handles LITE_SUBSCRIPTION_CTL, by which a client changes its set of lite topics.
 
     check ─▶ load the names ─▶ check again, move the cursors, change the set ─▶ wait for the log
 
-In an exclusive group a new subscription displaces the owner of a name. A complete set only repeats
-earlier subscriptions, so it displaces no owner that is still connected: its sender has missed the
-notice, and gets it again.
+A *name* is one lite topic, and a *cursor* is the group's offset there. A *partial* change adds or
+removes some names. Clients also send their *complete set* regularly, which replaces the known one.
+
+In an *exclusive* group a name has only one subscriber, its `owner`. A new subscription displaces
+that client, which gets a notice. A complete set only repeats earlier subscriptions, so it displaces
+no client that is still connected: its sender has missed the notice, and gets it again.
 """
 
 from shlex import quote

@@ -1,5 +1,9 @@
 """Keeps which client of which group subscribes to which lite topics. No I/O.
 
+A *lite topic*, or *name*, is a small ordered queue inside a *parent* topic, to which a lite group
+is bound. The clients of a *wildcard* group get all names of the parent without subscribing. In an
+*exclusive* group, each name has at most one subscriber.
+
 Subscriptions live in the master's memory only. After a restart or a failover clients send their
 complete sets again.
 """
@@ -52,14 +56,15 @@ def read_binding(config: SubscriptionGroupConfig | None) -> GroupBinding | None:
 class ReadyNames:
     """The lite topics in which a pop may find messages, oldest first. Some may be stale.
 
-    `line` names the line of the pops that wait for them, in place of a topic.
+    `line` is the key under which pops wait for these lite topics, where an ordinary pop waits under
+    its topic.
     """
 
     __slots__ = ("fresh", "line", "repeats")
 
     def __init__(self, line: str) -> None:
         self.line = line
-        self.repeats: OrderedDict[LiteName, None] = OrderedDict()  # they have ready leases
+        self.repeats: OrderedDict[LiteName, None] = OrderedDict()  # with a redelivery that is due
         self.fresh: OrderedDict[LiteName, None] = OrderedDict()
 
     def __len__(self) -> int:
@@ -71,7 +76,7 @@ class ReadyNames:
 
 
 def name_line(client_id: str, *, is_wildcard: bool) -> str:
-    """Return the line in which a client's pops wait. A wildcard group has one for all clients."""
+    """Return the key under which a client's pops wait. A wildcard group's clients share one."""
     return LITE_QUEUE_PREFIX if is_wildcard else LITE_QUEUE_PREFIX + client_id
 
 

@@ -1,7 +1,9 @@
 """Keeps a lite group's ordinary offsets in its parent's queues at its oldest unfinished message.
 
-The cursors of the lite topics decide what is delivered, and the balance counts the lag. These
-offsets serve what knows only queues: the age of the lag, `store.when_disk_full`, Apache's tools.
+A *lite topic*, or *name*, is a small ordered queue whose messages are stored in the queues of a
+*parent* topic. A lite group has a *cursor* (an offset) in each lite topic, and only these decide
+what is delivered. But some features know only queues: the age of the lag, `store.when_disk_full`
+and Apache's tools. For them, service.py calls `follow` every 5 s.
 
 A group without lag is at the end of each queue. Otherwise the offset passes message after message,
 as long as each is acknowledged or in a lite topic that the group does not consume.
@@ -21,7 +23,7 @@ from broker_trio.wire.records.properties import find_property
 from broker_trio.wire.records.record import decode_record, queue_offset_of, stored_properties
 
 READ_A_STEP: Final = 32
-STEPS_A_ROUND_MAX: Final = 1_000  # for one queue, so that the others get their turn
+STEPS_A_ROUND_MAX: Final = 1_000  # for one queue, so that it does not hold up the others
 REWINDS_MAX: Final = 100_000  # of one group; beyond it, its offsets go back to the queues' starts
 NAME_PROPERTY: Final = PROPERTY_LITE_TOPIC.encode()
 
@@ -50,7 +52,7 @@ class LiteWatermarks:
         reads.delivered_at = self._state.clock.monotonic()
 
     def note_rewind(self, group: str, parent: str, name: str) -> None:
-        """Note that messages wait for a group which its offsets may have passed."""
+        """Note that the queue offsets may have to move back, to a name's unconsumed messages."""
         names = self._rewinds.setdefault((parent, group), {})
         if len(names) < REWINDS_MAX:
             names[name] = None
