@@ -1,8 +1,8 @@
-"""Answers the requests of administrators: key-value settings, write permissions, topics, switches.
+"""Handles the requests of administrators: key-value settings, write permissions, topics, switches.
 
 100 101 102 219    key-value settings; a change responds with 0 once it is on disk
-205 327 216        write permissions and topics of the route table
-318 319            hot switches; the configuration as text
+205 327 216        remove or restore a broker's write permission in the routes; delete a topic
+318 319            changes of the switches in `[hot]`; the configuration as text
 """
 
 from typing import Any, Final, final

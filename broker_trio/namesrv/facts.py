@@ -20,7 +20,7 @@ from broker_trio.wire.bodies.facts import HostFacts
 
 @final
 class FactsRequest:
-    """Answers HOST_FACTS from local state."""
+    """Handles HOST_FACTS from local state."""
 
     def __init__(
         self,

@@ -87,7 +87,7 @@ class KeyValues:
     async def delete(self, namespace: str, key: str) -> None:
         """Delete one value, if there is one.
 
-        The namespace stays, even empty: requests answer differently for one that does not exist.
+        The namespace stays, even empty: a request for one that does not exist would get an error.
         """
         self._check_waiting()
         async with self._lock:

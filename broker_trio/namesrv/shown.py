@@ -1,4 +1,4 @@
-"""Lists a nameserver's settings under Apache's names, as GET_NAMESRV_CONFIG answers them."""
+"""Lists a nameserver's settings under Apache's names, as GET_NAMESRV_CONFIG returns them."""
 
 from typing import Final
 

@@ -2,6 +2,8 @@
 
     8f0c21aa [17,{"at_ms":1798734884000,"kind":"start","text":"started version 0.10.0"}]
 
+This is the format of the files in which a server keeps its events (files.py).
+
 A line has a line break at both ends, so that a damaged break or a torn write costs only one line.
 """
 

@@ -1,4 +1,8 @@
-"""Collects what the handler of an administrative request has changed, before and after."""
+"""Collects what the handler of an administrative request has changed, before and after.
+
+A handler writes to `request.notes`, for example by comparing a topic's old and new settings.
+access/change_audit.py then puts the notes into the event that `broker-trio events` shows.
+"""
 
 from typing import final
 

@@ -1,13 +1,21 @@
 """Stores the epoch records of pairs, serves requests about them, and recovers a lost file.
 
-    26001 confirm   from the record on disk, at once           26003 status
-    26002 record    rule 1, write, fsync, then the response    26005 adopt
+An *epoch record* names a pair's master and the replicas that are in sync. The nameservers keep the
+newest one of each pair, so that a majority of them can decide who the master is. In settings, file
+names and logs, this role of a nameserver is called `witness`.
+
+    26001 PAIR_CONFIRM   a master asks for its lease: granted if its epoch is the one on disk
+    26002 PAIR_RECORD    a replica sends a new record: checked, written and fsynced
+    26003 PAIR_STATUS    reports a pair's record, and what was last heard from its master
+    26005 PAIR_ADOPT     an operator supplies the records after their loss
 
     witness.cbor    all records, replaced as a whole; without it the nameserver has lost them
 
-The rules are those of docs/internals/failover-rules.md. A lost file is read again from the other
-nameservers (`[witness] others`); a single nameserver needs an operator for that. `[witness] new` is
-for the very first start of a cluster in an empty directory, as `broker-trio up` does it.
+epoch_table.py decides, by the numbered rules of docs/internals/failover-rules.md.
+
+A lost file is read again from the other nameservers (`[witness] others`); a single nameserver needs
+an operator for that. `[witness] new` is for the very first start of a cluster in an empty
+directory, as `broker-trio up` does it.
 """
 
 import errno
@@ -128,7 +136,7 @@ class EpochService:
         return self._respond_with_verdict(name, yes=yes, probes=found)
 
     def record(self, request: Request, _header: object) -> Later | Response:
-        """PAIR_RECORD: accept an epoch record by rule 1; answered once it is on disk."""
+        """PAIR_RECORD: accept an epoch record by rule 1, and respond once it is on disk."""
         body = bodies.decode(request.command.body, bodies.Telling)
         name = body.broker_name
         record = body.record

@@ -72,7 +72,11 @@ class EpochTable:
         return None if record is None else record.master
 
     def take(self, name: str, record: EpochRecord) -> str:
-        """Accept an epoch record by rule 1; return "" or the reason why not."""
+        """Accept an epoch record by rule 1; return "" or the reason why not.
+
+        Its epoch must be higher than the one held. Its master must be sure to have every
+        acknowledged message, unless an operator has accepted a loss.
+        """
         if self.state is None:
             return NO_FILE
         held = self.state.records.get(name, NO_EPOCH_RECORD)

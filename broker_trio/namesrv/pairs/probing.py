@@ -1,8 +1,11 @@
-"""Probes the replicas of each pair, so that a master which nobody can connect to is noticed (T13).
+"""Probes the replicas of each pair, so that a master which nobody can connect to is noticed.
+
+A *probe* opens a TCP connection to a replica's client port, and closes it. A slave reads the
+results in this nameserver's status, and may then replace its master (rule T13 of
+docs/internals/failover-rules.md).
 
 There is no timer: each lease request of a master starts the probes that are due. So only pairs that
-have a master are probed, and only at the addresses that the master names. T13 is a rule of
-docs/internals/failover-rules.md.
+have a master are probed, and only at the addresses that the master names.
 """
 
 from dataclasses import dataclass

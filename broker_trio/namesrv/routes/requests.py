@@ -1,4 +1,4 @@
-"""Answers requests about the route table: registrations of brokers, routes for clients, lists.
+"""Handles requests about the route table: registrations of brokers, routes for clients, lists.
 
     brokers   103 104 322 904 217            change the table
     clients   105                            one topic's route, counted and timed
@@ -8,7 +8,7 @@ Handlers decode, call the table (`table.py`) or a view of it (`views.py`), and e
 serialisation that the request came in. They are plain functions: each is one transaction, in the
 order in which requests arrived. A registration of many topics is read in slices first (`turns.py`).
 Changes on a connection that their broker has left are ignored: a nameserver that was stalled may
-read them after newer ones. The requests of administrators are in `admin.py`.
+read them after newer ones. The requests of administrators are in namesrv/admin.py.
 """
 
 import zlib

@@ -88,7 +88,7 @@ class RouteTable:
         4. Refuse a new broker that brings a single topic: its other topics would be missing.
         5. Store the topics, if this broker's topics count.
         6. Store the broker as live.
-        7. Answer a slave with its master's addresses.
+        7. Return its master's addresses to a slave.
 
         Before these steps (not in RocketMQ), ignore the registration if the broker has since
         registered over a newer connection. For example, a nameserver stalls, and the broker times
@@ -167,7 +167,7 @@ class RouteTable:
         return live is not None and live.data_version.state_version > new.data_version.state_version
 
     def _is_fenced(self, broker_name: str, broker_id: int, store_id: str) -> bool:
-        """Whether the broker claims to be the master of a pair whose record names another one."""
+        """Whether the broker claims to be a pair's master, but the epoch record names another."""
         master = self.master_of(broker_name)
         return broker_id == MASTER_ID and master is not None and store_id != master
 

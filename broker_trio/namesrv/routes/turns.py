@@ -1,5 +1,8 @@
 """Orders changes of the route table: short ones at once, long ones in slices.
 
+A long change, such as a registration of thousands of topics, runs in a task. It is cut into
+*slices*, between which other requests are served, so a later request could overtake it.
+
 Changes of one connection happen in the order of its requests: a broker that registers 10,000 topics
 and unregisters right after is gone, however long reading its topics took. Connections do not wait
 for each other, and a closed connection's waiting requests are dropped.
@@ -22,7 +25,11 @@ class _Turn(NamedTuple):
 
 @final
 class Turns:
-    """Runs the changes of each connection in order. A *turn* is one request's change."""
+    """Runs the changes of each connection in order.
+
+    The requests of one connection take *turns* at changing the table: each waits until the
+    previous one has finished.
+    """
 
     def __init__(self) -> None:
         self._last: dict[int, _Turn] = {}
