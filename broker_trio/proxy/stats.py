@@ -1,4 +1,8 @@
-"""Counts what one worker of a proxy does, and turns the counts into samples."""
+"""Counts what one process (a *worker*) of a proxy does, and turns the counts into metric samples.
+
+`summed` adds up the samples of several workers for `/metrics`. The gauges of open calls and
+buffered bytes also serve to enforce the limits of `[grpc]`.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator

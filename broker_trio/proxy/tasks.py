@@ -1,6 +1,7 @@
-"""Runs short pieces of work in tasks that are used again.
+"""Runs the proxy's short pieces of work, such as one gRPC handler, in a pool of reused Trio tasks.
 
-Starting and ending a Trio task costs as much as the rest of a send outside HTTP/2.
+A new task for each would be too slow: starting and ending one costs as much as all the rest of a
+send, apart from HTTP/2.
 """
 
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,10 @@
-"""Checks the signature and the rights of calls, by the same gate as a broker's requests.
+"""Checks the signature and the rights of gRPC calls, by the same code as a broker's requests.
 
-The signature covers only a date, and no part of the request. Whoever reads one can use the account,
-so it counts only over TLS, from loopback, or from `tls.plaintext_from`.
+`MessagingService` calls `sender_of` when a call opens, which authenticates it. Handlers then call
+`require` with the rights that they need.
+
+A gRPC client's signature covers only a date, and no part of the request. Whoever reads one can use
+the account. So a signature counts only over TLS, from loopback, or from `tls.plaintext_from`.
 """
 
 import hmac
@@ -65,7 +68,7 @@ class CallSender:
         return self.problem is NO_ACCOUNTS
 
     def tenant_at(self, peer_address: str) -> str:
-        """Return the tenant whose share of the proxy's limits this sender uses."""
+        """Return the sender's tenant: the account or address whose share of the limits it uses."""
         if self.known is not None and self.known.claimed and self.user:
             return f"account {self.user}"
         return f"address {host_of(peer_address)}" if self.may() else UNAUTHENTICATED

@@ -1,4 +1,8 @@
-"""Holds what all handlers share, and reads the fields that several requests have."""
+"""Holds what the proxy's gRPC handlers share, and reads the fields that several requests have.
+
+Each proxy process (a *worker*) has one `CallContext`, which all handlers get. The `read_…`
+functions validate a name or a filter. `succeed` and `finish_entries` send a response.
+"""
 
 from dataclasses import dataclass
 from typing import Final, NamedTuple
@@ -32,7 +36,7 @@ class FilterText(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class CallContext:
-    """The parts of one worker."""
+    """The parts of one worker that handlers use. `facts` caches topics and groups."""
 
     access: CallAccess
     masters: BrokerMasters

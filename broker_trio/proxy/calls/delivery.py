@@ -1,8 +1,12 @@
-"""Responds to a receive with popped messages, and gives back those that its client never reads.
+"""Responds to a ReceiveMessage call with popped messages, and gives back those that never arrive.
 
-A client may be unable to read a large message, and then drops the whole response. So a large one
-travels alone, and its loss counts as a failed attempt. So does the loss of a message that is lost
-again and again: it may kill its consumer before that has confirmed the response.
+receive.py calls `MessageDelivery.respond`. A response is *lost* if the client resets the call or
+disconnects before it has provably read the response. The proxy then *gives back* its messages: the
+broker makes them visible again at once, and counts no attempt.
+
+In two cases a loss counts as a failed attempt instead, so that the message ends as a dead letter. A
+large message may exceed the client's size limit, which drops the whole response, so it also travels
+alone. And a message that is lost again and again may be killing its consumer.
 """
 
 from functools import partial

@@ -1,7 +1,12 @@
 """Handles AckMessage, ChangeInvisibleDuration and ForwardMessageToDeadLetterQueue.
 
-Clients acknowledge each message by a call of its own. Those that come in one read go to a master as
-one request. All three requests can be repeated without harm, so they wait out a failover.
+These gRPC calls end or change a *lease*: the time for which a broker hides a received message from
+the group's other consumers. The client names the lease by the *receipt handle* that came with the
+message. A master gets the matching request of the pop protocol. All three can be repeated without
+harm, so they wait out a failover.
+
+Clients acknowledge each message by a call of its own. The acks that come in one socket read go to a
+master as one request.
 """
 
 from contextlib import suppress
@@ -208,7 +213,8 @@ def _read_refused_acks(broker: str, response: Command) -> dict[int, CallRefused]
 def _choose_revive_qid(handle: ReceiptHandle) -> int:
     """Return the revive queue id for a request about this handle.
 
-    A lite topic is ordered in any group, and masters must make changes of its leases durable.
+    This field of a pop handle marks an ordered pop by the value `ORDERED_REVIVE_QID`. A lite topic
+    is ordered in any group, and masters must make changes of its leases durable.
     """
     return 0 if handle.lite_topic is None else ORDERED_REVIVE_QID
 

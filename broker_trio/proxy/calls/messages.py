@@ -1,4 +1,9 @@
-"""Converts a gRPC message to what a broker stores, and a stored record to a gRPC message."""
+"""Converts a gRPC message to what a broker stores, and a stored record to a gRPC message.
+
+The proxy calls `to_broker` for each sent message, and `to_client` for each delivered one. gRPC has
+typed fields for the tag, keys, message group and delivery time, where a stored record has text
+properties.
+"""
 
 import re
 import zlib

@@ -1,9 +1,12 @@
-"""Handles SendMessage, EndTransaction and RecallMessage.
+"""Handles the gRPC calls of producers: SendMessage, EndTransaction and RecallMessage.
 
-A send waits for a master, but is never repeated once one may have stored it: the client decides.
+A send is checked, gets a queue, and goes to that queue's master. It waits while there is no master.
+Once a master may have stored it, the proxy never repeats it, and leaves a retry to the client.
 
-A send gets a task only to wait: for its topic's route, for room, for the message before it, or
-after its first attempt has failed. All other sends of a loop iteration leave in one write.
+Tasks are expensive, so a send gets one only to wait: for its topic's route, for *room*
+(`SendWindow` limits the sends that are under way to a broker), for the message before it in the
+same call, or after its first attempt has failed. All other sends of a loop iteration leave in one
+write.
 """
 
 from collections import defaultdict
@@ -245,7 +248,7 @@ class ProduceCalls:
             self._context.stats.messages_in += 1
 
     def _choose_queue(self, topic: str, facts: KnownTopic, message: BrokerMessage) -> BrokerQueue:
-        """Choose the queue by the message's key, or else in turn among brokers that respond."""
+        """Choose the queue by the message's key, or else round-robin among brokers that respond."""
         if topic == CANARY_TOPIC and message.queue_key in facts.brokers:
             return BrokerQueue(message.queue_key, 0)  # gRPC has no other way to name a broker.
         queues = facts.write_queues

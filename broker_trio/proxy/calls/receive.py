@@ -1,13 +1,17 @@
 """Handles ReceiveMessage: pops at the masters until there are messages, or the time is up.
 
     pop at each master ─▶ messages? ─▶ respond (delivery.py)
-            ▲                └─ no ─▶ wait at all masters ─▶ time is up: 40401
+            ▲                └─ no ─▶ wait at all masters ─▶ time is up: MESSAGE_NOT_FOUND
             └── at the one that has a message ◀──┘
 
-A push consumer receives from the broker that it names. A simple consumer names one queue after the
-other, and would wait at an empty one while another has messages, so it receives from all.
+A *pop* fetches messages and *leases* them: the broker hides them from the group's other consumers.
+gRPC clients have two kinds of consumer. A *push consumer* (`auto_renew`) keeps its leases while it
+is alive, and receives from the broker that it names. A *simple consumer* chooses how long its
+leases last. It names one queue after the other, and would wait at an empty one while another has
+messages, so the proxy receives from all brokers for it.
 
-In a group that is bound to a parent, the same steps pop the client's lite topics.
+For a lite group, which consumes small ordered queues (*lite topics*) inside one parent topic, the
+same steps pop the lite topics that the client subscribes to.
 """
 
 from contextlib import suppress
@@ -260,7 +264,11 @@ class ReceiveCalls:
         )
 
     async def _reclaim(self, broker: str, header: PopHeader) -> None:
-        """Give back what a pop without a response has leased, or its holder keeps it for hours."""
+        """Give back the messages that a pop without a response may have leased.
+
+        Repeating the pop with its attempt id returns them. Otherwise they would stay leased to the
+        push consumer for hours.
+        """
         context = self._context
         deadline = trio.current_time() + GIVE_BACK_S
         # If this fails too, the leases run out, because a new connection confirms no old lease.

@@ -1,7 +1,8 @@
-"""Handles QueryRoute and QueryAssignment.
+"""Handles the gRPC calls QueryRoute and QueryAssignment, which list a topic's queues.
 
-Every queue is served at the endpoints that the client has used, whatever they are. So a route is
-right behind any balancer, and does not change when a master does.
+The responses name no broker's address. For every queue they repeat the proxy's endpoints, as the
+client has given them in its request. So a route is valid behind any load balancer, and does not
+change when a master does.
 """
 
 from typing import Final, final

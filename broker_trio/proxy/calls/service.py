@@ -1,7 +1,10 @@
-"""Passes each call of MessagingService to its handler, and turns a refusal into its response.
+"""Passes each gRPC call of MessagingService to its handler, and turns a refusal into its response.
 
-A handler gets the call, its sender and the request. It finishes the call or raises `CallRefused`.
-One that is no coroutine runs within its connection's turn.
+`GrpcConnection` calls `open` when a call's headers arrive, and `request` for each complete message.
+A handler gets the call, its sender and the request. It finishes the call or raises `CallRefused`. A
+coroutine runs in a task; a plain function runs at once, while the connection's bytes are decoded.
+
+`open` also sets the call's *tenant*: the account or address whose share of the limits it uses.
 """
 
 from collections.abc import Awaitable, Callable
@@ -37,7 +40,7 @@ from broker_trio.runtime.seams import Clock
 STREAM_BYTES_MAX: Final = 60 << 10  # within the window that a stream has without asking
 REQUEST_BYTES_MAX: Final = 256 << 10
 BESIDE_BODY_BYTES: Final = 64 << 10
-SIGN_IN_LASTS_S: Final = 1.0  # the account may have changed before a slower request is whole
+SIGN_IN_LASTS_S: Final = 1.0  # the account may have changed before a slower request is complete
 PROBES: Final = "health checks"  # a tenant of their own, so that no client can make them fail
 NO_PULL: Final = "the pull calls are not supported: use a simple consumer or a push consumer"
 

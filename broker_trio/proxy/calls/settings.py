@@ -1,4 +1,9 @@
-"""Completes a client's settings with those of the cluster, in a form that every client survives."""
+"""Builds the settings that the proxy sends to a gRPC client on its Telemetry stream.
+
+A client sends its own settings, and gets them back completed with the cluster's: the size limit and
+retry policy for a producer, and the group's ordering and retry policy for a consumer. Some official
+clients fail at valid values, so the form depends on what each of them can read.
+"""
 
 from typing import Final
 

@@ -1,8 +1,14 @@
 """Handles Telemetry, Heartbeat and NotifyClientTermination, and forwards requests of brokers.
 
-No other call depends on these: after a proxy's restart some clients open no new stream for minutes.
-None of them refuses either, since clients hide such a refusal. A client without the right gets
-default settings and stays unknown, and its next real call says why.
+*Telemetry* is a long-lived gRPC stream. A client sends its settings on it, and gets them back
+completed with the cluster's. The proxy also uses it to forward two requests of brokers: the check
+of a transaction, and the notice that another member has taken an exclusive lite topic. A *sweep*
+(`run`) visits all streams every `SWEEP_S`.
+
+No other call depends on these three, because after a proxy's restart some clients open no new
+stream for minutes. None of the three is ever refused, since clients hide such a refusal. A client
+that lacks the right gets default settings and is not registered; its next send or receive gets the
+refusal.
 """
 
 from collections.abc import Iterator
@@ -98,7 +104,7 @@ class TelemetryCalls:
         self._context = context
         self._streams: dict[GrpcCall, TelemetryStream] = {}
         self._lite_streams: dict[LiteClientKey, TelemetryStream] = {}  # each client's latest
-        self._turns = count()
+        self._turns = count()  # spreads the checks of transactions round-robin over producers
 
     def heartbeat(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
         with suppress(CallRefused):  # a producer names no group
@@ -304,7 +310,7 @@ class TelemetryCalls:
     def _report_lost_lite_topic(self, address: str, command: Command) -> None:
         """Tell a client that another member has taken an exclusive lite topic.
 
-        If its stream is at another proxy it is not told, but the masters give it no more of it.
+        A client whose stream is at another proxy gets no notice; its messages just stop.
         """
         header = answered(command, NotifyUnsubscribeLiteRequestHeader)
         key = LiteClientKey(header.consumer_group, header.client_id)

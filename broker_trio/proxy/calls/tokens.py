@@ -4,8 +4,12 @@
     of a lite topic  2 lite_topic p|s retry queue offset attempt pop_time broker
     transaction id   1 offset position broker
 
+A gRPC client gets a *receipt handle* with each received message, and passes it back to acknowledge
+that message. It gets a *transaction id* with each half message, and passes it back to commit or
+roll back. Proxies store neither, so the second call may go to another proxy.
+
 Neither is signed. A broker looks a lease up under the group and the topic of the request, and
-checks that a half message is of that topic and has that id. So a forged one opens nothing.
+checks that a half message is of that topic and has that id. So a forged one gives no access.
 """
 
 import re
@@ -29,7 +33,8 @@ _TRANSACTION: Final = re.compile(
 class ReceiptHandle(msgspec.Struct, frozen=True, gc=False):
     """One delivery of a message. It never changes and does not expire.
 
-    After a failover the offset may be another message's. The new master tells that by `pop_time`.
+    `retry` is "0" for a message in the topic itself, and "1" or "2" for one in a retry topic. After
+    a failover the offset may be another message's. The new master detects that by `pop_time`.
     """
 
     is_push: bool

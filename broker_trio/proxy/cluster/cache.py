@@ -1,7 +1,8 @@
 """Caches what the cluster says about a topic or a group, and loads it again in the background.
 
-A value outlives any failure to load it again, unless the cluster says that the thing is gone. So a
-proxy without nameservers serves what it knows.
+`ClusterFacts` (facts.py) supplies the functions that load, and the proxy's gRPC handlers call
+`get`. A value outlives any failure to load it again, unless the cluster says that the topic or
+group is gone. So a proxy without nameservers serves what it knows.
 """
 
 from collections.abc import Awaitable, Callable, Hashable

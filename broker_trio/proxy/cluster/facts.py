@@ -1,4 +1,9 @@
-"""Loads the queues and types of topics, the settings of groups, and the limits of brokers."""
+"""Loads the queues and types of topics, the settings of groups, and the limits of brokers.
+
+These are the *facts* that the proxy's gRPC handlers need for a call. `ClusterFacts` gets them from
+nameservers and masters, and keeps them in caches that renew themselves (cache.py). Loading a group
+also creates it at brokers that lack it and allow that.
+"""
 
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
@@ -67,7 +72,10 @@ class KnownTopic:
         absent: dict[str, float],
         turns: Iterator[int],
     ) -> None:
-        """`absent` says since when no nameserver knows a broker. `turns` counts the sends."""
+        """`absent` says since when no nameserver knows a broker.
+
+        `turns` is the counter by which sends use the queues round-robin.
+        """
         self.brokers = {one.broker_name: one for one in sorted(brokers, key=_name_of)}
         self.type = kind
         self.absent = absent
@@ -166,7 +174,8 @@ class ClusterFacts:
     ) -> None:
         """Raise `CallRefused` with `code` unless the broker that a client names has the topic.
 
-        A cached route may be older than the one by which another proxy made that token.
+        The name may come from a receipt handle or a transaction id that another proxy made by a
+        newer route. So the cached route is loaded again before the call is refused.
         """
         if name in (await self.topics.get(topic, deadline)).brokers:
             return

@@ -1,7 +1,11 @@
-"""Remembers the lite topics of each client, and keeps the same set at every master of the parent.
+"""Remembers the lite topics of each gRPC client, and keeps the same set at every master.
 
-A master has the sets only in memory, and clients repeat theirs only every 30 s. So the proxy does
-it for them: when a master refuses a pop because it lacks the set, and when it has a new connection.
+A lite topic is a small ordered queue inside a *parent* topic. A client's *set* is the lite topics
+that it subscribes to, and calls/lite.py passes its changes here.
+
+A master has the sets only in memory, and clients repeat theirs only every 30 s. So the proxy
+repeats a set for its client: when a master refuses a pop because it lacks the set, and when the
+proxy has a new connection to a master.
 
 A change must reach the *home* of its lite topic: the broker to which producers send it. Other
 brokers have at most older messages of it, so one of them that is down gets the whole set later.

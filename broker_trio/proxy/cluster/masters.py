@@ -3,6 +3,10 @@
     attempt ─▶ response
        └─ not reached, or refused before anything was stored ─▶ poll the nameservers, wait, again
 
+The proxy's handlers send all their requests to brokers through `BrokerMasters`. `attempt` sends one
+once, and raises `MasterAway` if no master served it. `ask` and `retry` repeat it until a deadline,
+so that a gRPC call waits out a failover.
+
 One task for each nameserver polls its list of brokers: once a second, and ten times as often while
 requests wait. So a dead nameserver delays nothing. An address is only ever replaced, never dropped
 because a nameserver lacks it: that one may have just started.

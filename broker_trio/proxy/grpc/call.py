@@ -1,4 +1,9 @@
-"""Defines one gRPC call, as the handlers of `calls/` see it."""
+"""Defines one gRPC call, and the interfaces between the proxy's transport and its handlers.
+
+A connection (`CallCarrier`, implemented in connection.py) makes a `GrpcCall` for each HTTP/2
+stream, and passes it to the `GrpcService` (calls/service.py). A handler responds with `send`,
+`finish` or `fail`. A call's *tenant* is the account or address whose share of the limits it uses.
+"""
 
 import re
 from collections.abc import Callable

@@ -1,4 +1,9 @@
-"""Calls a proxy as a gRPC client does, for the ledger, the canary and `bench capacity`."""
+"""A minimal gRPC client, with which our own tools call a proxy as an application would.
+
+The tools are the ledger, which checks that no acknowledged message is lost, the canary, which
+probes a running cluster, and `bench capacity`. `ClientCalls` speaks HTTP/2 without I/O, and
+`ProxyConnection` runs it on a stream. The proxy itself does not use this module.
+"""
 
 import hmac
 from collections import deque

@@ -2,10 +2,19 @@
 
     receive ─▶ nghttp2 ─▶ a complete message ─▶ service ─▶ finish ─▶ nghttp2 ─▶ output
 
-Memory is bounded by flow control: a stream may send 64 KiB, and gets the window for a larger
-message when its turn comes. CPU time is bounded by `pause_s`. Bytes that serve no call, such as
-PINGs and resets, are *waste*: they are answered, but beyond `WASTE_BURST` they are read slowly.
-Each call brings a *credit*, a number of bytes that do not count as waste.
+server.py passes the socket's bytes to `receive`, and sends what `output` returns. The *service* is
+`MessagingService`, which runs the handlers.
+
+Memory is bounded by flow control. A stream may send 64 KiB. A larger message must be *granted* a
+larger window, and such messages get theirs oldest first, up to `GRANTED_MAX` together.
+
+CPU time is bounded by `pause_s`. Bytes that serve no call, such as PINGs and resets, are *waste*:
+they are answered, but beyond `WASTE_BURST` they are read slowly. Each call brings a *credit*, a
+number of bytes that do not count as waste.
+
+A call is *lost* when no response can reach its client. A response with received messages is
+followed by a PING, whose ack proves that the client has read it. If the connection ends before that
+ack, the call's `on_lost` runs, and gives the messages back to the broker.
 """
 
 from collections.abc import Callable
@@ -269,7 +278,7 @@ class GrpcConnection:
         if call is None or call.trailers is not None:
             return
         if not call.is_started:
-            call.fail(INTERNAL, "the request ended before its message was whole")
+            call.fail(INTERNAL, "the request ended before its message was complete")
         elif call.is_stream:
             _tell_lost(call)
 
@@ -492,7 +501,7 @@ class GrpcConnection:
             if now - call.began <= limits.request_s:
                 break
             if not call.is_started and call.trailers is None:
-                text = f"the request was not whole within grpc.request_s = {limits.request_s:g} s"
+                text = f"the request was incomplete after grpc.request_s = {limits.request_s:g} s"
                 self._refuse(call, StatusCode.REQUEST_TIMEOUT, text)
         self._grant()
         return None

@@ -1,4 +1,6 @@
-"""Accepts connections, tells TLS from plaintext by the first byte, and moves their bytes.
+"""Accepts the proxy's gRPC connections, and moves bytes between sockets and `GrpcConnection`s.
+
+`ProxyApp` runs one `GrpcServer`. The first byte of a connection tells TLS from plaintext.
 
 One task reads all sockets, and one writes to all. A connection's own task runs only to open it, to
 pause its reading, and to close it.
@@ -69,7 +71,7 @@ class GrpcServer:
         self._stats = stats
         self._now: Callable[[], float] = running_loop().now
         self._per_host = Counter[str]()
-        self._turns = HandshakeTurns()
+        self._turns = HandshakeTurns()  # limits the TLS handshake steps of each loop iteration
         self._scheduler = FairScheduler(RoundSteps(), ROUND_S)
         self._reads = SocketReads(self._scheduler)
         self._unflushed: dict[GrpcConnection, None] = {}  # an ordered set
