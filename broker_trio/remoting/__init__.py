@@ -1,4 +1,4 @@
-"""Connections that speak the remoting protocol.
+"""Serves and opens connections that speak remoting, RocketMQ's request protocol over TCP.
 
 `RemotingServer` accepts them, `Connection` reads requests and sends responses, and
 `Dispatcher` finds the handler of each request. `RemotingClient` opens connections and sends

@@ -1,5 +1,8 @@
 """Lets one of many callers do what all of them need, such as connecting; uses AnyIO.
 
+The holder of the lock makes the *attempt*, and the others wait for its result. `RemotingClient`
+connects under such a lock, and the client's route cache asks the nameservers under one.
+
 An attempt ends at its caller's deadline. A plain lock would then go to the oldest waiter, whose own
 deadline comes next. With 200 calls a second, every further attempt would get 5 ms, and none would
 succeed while the calls keep coming. So the waiter with the most time left makes the next attempt.

@@ -1,6 +1,12 @@
 """Encodes a client's requests and decodes their responses, in C where the frames are in CBOR.
 
-A client with many sends in flight makes a frame for each, and gets tens of responses in one read.
+This is the hot path of `RemotingClient`: with many sends in flight it makes a frame for each, and
+gets tens of responses in one read. CBOR is the header format that our clients and servers use with
+each other.
+
+Both functions are `@compiled`: where the optional C module is built, a C function with the same
+result replaces each. It gets the decorator's arguments as constants, and with `falls_back` it
+leaves unusual input to the Python code.
 """
 
 from struct import Struct

@@ -4,9 +4,14 @@
                                               └─ other requests ─▶ dispatch ─┤
     later responses: held pulls, confirmed sends, tasks ─────────────────────┘
 
+`RemotingServer` runs one `Connection` for each client of a broker or nameserver. Its requests are
+handled in its *turn*: its share of a *round*, the part of a loop iteration that handles requests.
 The scheduler (`turns/scheduler.py`) decides when a connection has its turn, and for how much work.
-One send carries all responses of a loop iteration (`outgoing.py`). A task is needed only for what
-the kernel does not take at once. Turns and reading pause meanwhile, so TCP slows the peer.
+The sends of one turn are a *burst*, and the bursts of a round are stored together as its *batch*. A
+request is *parked* while it waits without a task, as a held pull does.
+
+One socket write carries all responses of a loop iteration (`outgoing.py`). A task is needed only
+for what the kernel does not take at once. Turns and reading pause meanwhile, so TCP slows the peer.
 
 A turn also ends after a slow request, and once the outbox holds `outbound_bytes_max`, because small
 requests may ask for gigabytes. A later response, such as that of a held pull, cannot wait. Past the
@@ -247,7 +252,7 @@ class Connection:
     # -- a turn -----------------------------------------------------------------------------------
 
     def take_turn(self, work_max: float, now: float, *, may_send: bool) -> TurnEnd:
-        """See `TurnTaker`."""
+        """Handle waiting requests until their work reaches `work_max`; the scheduler calls this."""
         if not self._inbox.has_requests or self._is_blocked():
             return DRAINED  # `_resume` asks for the next turn.
         self.last_active = now
@@ -325,7 +330,7 @@ class Connection:
             self._stats.parked += 1
 
     def handle_singly(self, burst: Burst) -> None:
-        """See `BurstSession`."""
+        """Dispatch each send of a burst as an ordinary request."""
         try:
             for send in burst.sends:
                 if not self.intake.is_dropped:
@@ -334,7 +339,7 @@ class Connection:
             self._close_after_error(error)
 
     def park_burst(self, burst: Burst) -> None:
-        """See `BurstSession`."""
+        """Count the sends of a stored burst that have no response yet as parked."""
         burst.sends = []  # The commit log has the bodies, so they are freed for the wait.
         burst.parked = True
         if not self._closed:
@@ -510,7 +515,10 @@ class Connection:
         return True
 
     async def call(self, command: Command) -> Command:
-        """See `Session.call`. If the caller is cancelled, the response is dropped when it comes."""
+        """Send a request to the peer and return its response, without a timeout.
+
+        If the caller is cancelled, the response is dropped when it comes.
+        """
         if self._closed:
             raise trio.ClosedResourceError("the peer has gone")
         if len(self._calls) >= self._limits.calls_max:

@@ -10,7 +10,12 @@ arrived, so each one is atomic. A handler raises `Refused`, or returns one of th
                a pull that must read from the disk.
 
 A handler sees the connection only as a `Session`. One-way requests have the same handlers, and the
-connection drops their responses.
+connection drops their responses. A `Route` ties a request code to its handler, and is unrelated to
+a topic's route.
+
+A broker stores ordinary sends in bulk, without calling a handler for each. A *round* is the part of
+a loop iteration that handles requests, and a *turn* is one connection's share of it. The sends of a
+turn are a *burst*, and the bursts of a round are its *batch*.
 """
 
 from collections.abc import Awaitable, Callable, Iterable
@@ -91,7 +96,7 @@ class Caller(Protocol):
         ...
 
     def require(self, *needs: Need) -> None:
-        """See `Request.require`."""
+        """Raise `Refused` if the sender lacks one of these rights."""
         ...
 
     def may(self, need: Need) -> bool:
@@ -262,7 +267,7 @@ class Burst(msgspec.Struct, eq=False):
     sends: list[DecodedSend]
     received: float
     account: str = ""
-    waiting: int = 0  # So many of its stored sends have no response yet.
+    waiting: int = 0  # The number of its stored sends that have no response yet.
     parked: bool = False
 
 

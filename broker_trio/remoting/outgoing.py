@@ -4,6 +4,9 @@
     connection 2: requests ──┼─▶ flush ─▶ finish_iteration: one write of the log, and then
     fsync or ack: responses ─┘                              one send for each connection
 
+A connection that has queued responses registers with `add_sender`. `flush` then makes one system
+call for each connection, however many responses it has.
+
 No response leaves while the server has unwritten data, so an acknowledged message is at least in
 the page cache. The broker's `finish_iteration` is in broker/pipeline.py.
 """
@@ -78,7 +81,10 @@ class Outgoing:
             send()
 
     async def run(self) -> None:
-        """Flush whenever there is work, until cancelled. Of several callers, one works."""
+        """Flush whenever there is work, until cancelled.
+
+        Each listener of a server calls this. One call runs, and the others wait to replace it.
+        """
         async with self._running:
             while True:
                 await self._flush_wanted.wait()

@@ -1,4 +1,8 @@
-"""Receives the PROXY header with which a load balancer begins a connection."""
+"""Receives the PROXY header with which a load balancer begins a connection.
+
+In HAProxy's PROXY protocol, this header gives the address of the real client. It has nothing to do
+with our gRPC proxy.
+"""
 
 import trio
 

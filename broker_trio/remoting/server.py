@@ -1,5 +1,8 @@
 """Accepts connections, closes those that pass a deadline or limit, and stops them in order.
 
+Brokers and nameservers serve their clients with a `RemotingServer`. Each accepted socket becomes a
+`Connection`, which passes its requests to the server's `Dispatcher`.
+
 Once a second a sweep closes the connections that are idle, do not complete a frame in time, or do
 not accept their responses. An error of a connection ends that connection; any other exception stops
 the process.

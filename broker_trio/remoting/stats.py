@@ -32,8 +32,9 @@ class RemotingStats:
         self.buffered_bytes = 0  # gauge: unfinished frames
         self.outbound_bytes = 0  # gauge: responses that were not sent yet
         self.parked = 0  # gauge: requests waiting for a flush or a message
-        self.waiting: dict[str, int] = {}  # gauges: requests that became tasks, by processor
-        self.queued_bytes = 0  # gauge: requests that wait for their turn
+        # gauges: requests that became tasks, by processor (a family such as send, pull or admin)
+        self.waiting: dict[str, int] = {}
+        self.queued_bytes = 0  # gauge: requests that were read and are not handled yet
         self.accepted = 0
         self.bytes_in = 0
         self.bytes_out = 0
@@ -53,8 +54,8 @@ class RemotingStats:
     ) -> None:
         """Count responses that took equally long. `parked`: they waited for a flush or a message.
 
-        Peers may send any code: unknown ones share the entry (-1, 3, False), so that the table is
-        bounded.
+        Peers may send any request code. Unknown ones get the response code 3 (not supported), and
+        share the entry (-1, 3, False), so that the table is bounded.
         """
         key = (request_code, response_code, parked)
         stats = self.by_code.get(key)

@@ -1,7 +1,8 @@
 """Suspends and wakes one task with the event loop's own means, on Trio or asyncio.
 
 AnyIO looks up the running loop for every event and every reading of the clock, and wraps the loop's
-objects in its own. A request is too short for that, so the loop is looked up once for each client.
+objects in its own. That is too slow to do for every request. So `RemotingClient` and the proxy call
+`running_loop` once, and keep its clock and its maker of `Waiter`s.
 """
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator

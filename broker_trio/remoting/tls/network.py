@@ -1,7 +1,8 @@
 """Gives TLS to a server's connections as `[tls]` says, and reads its files again as they change.
 
-Changed files are loaded beside the old ones, which stay in use if that fails. Open connections go
-on either way.
+Brokers, nameservers and proxies wrap their `Network`, the interface through which they listen and
+connect, in a `TlsNetwork`. The files are the certificate and the CAs. Changed files are loaded
+beside the old ones, which stay in use if that fails. Open connections go on either way.
 """
 
 from typing import Final, final
@@ -31,10 +32,10 @@ log = structlog.get_logger("tls")
 
 @final
 class TlsNetwork:
-    """A `Network` whose `connect` follows the mode. Raises `ConfigError` for unusable files.
+    """A `Network` whose `connect` follows `tls.mode`. Raises `ConfigError` for unusable files.
 
-    Its listeners give plain streams, since each protocol has its own way to refuse plaintext; the
-    servers call `accept` for those that begin with `HELLO`.
+    Its listeners give plain streams, since each protocol has its own way to refuse plaintext. The
+    servers call `accept` for streams that begin with `HELLO`, the first byte of a TLS handshake.
     """
 
     def __init__(

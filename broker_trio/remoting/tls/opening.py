@@ -1,7 +1,8 @@
 """Tells TLS from plaintext by the first byte of a connection to a remoting port.
 
-A client that speaks the wrong one gets a response before it is closed. Without one it could
-not tell its own mistake from a server that is restarting.
+`RemotingServer` calls `PortOpening.open` for each new connection, which also does the handshake. A
+client that uses plaintext where TLS is required, or the reverse, gets an error response before it
+is closed. Without one it could not tell its own mistake from a server that is restarting.
 """
 
 from contextlib import suppress
@@ -26,7 +27,7 @@ LINGER_S: Final = 1.0
 
 @final
 class PortOpening:
-    """Opens the connections of one server, whose handshakes take turns."""
+    """Opens the connections of one server. Only a few handshakes advance in each loop iteration."""
 
     def __init__(self, network: TlsNetwork) -> None:
         self._network = network

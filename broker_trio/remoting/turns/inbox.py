@@ -1,4 +1,7 @@
-"""Holds the bytes that a connection has read until its turn. Does no I/O.
+"""Holds the bytes that a server has read from one connection until they are handled; no I/O.
+
+The scheduler gives each connection a *turn*: a share of a loop iteration, in which its requests are
+handled. `RequestIntake` adds each socket read here, and takes the reads out in those turns.
 
 When an inbox is full, reading pauses. The kernels' buffers then fill, and TCP slows the sender.
 """

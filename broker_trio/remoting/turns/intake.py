@@ -4,6 +4,12 @@
                 ├─ an ordinary send ───────────────────────▶ the batch of the round
                 └─ anything else ──────────────────────────▶ its handler
 
+Each `Connection` has one `RequestIntake`, whose *inbox* holds the bytes that were read. A *round*
+is the part of a loop iteration that handles requests, and a *turn* is one connection's share of it,
+measured in units of *work*: the cost of one small send. The ordinary sends of a turn are a *burst*,
+and the bursts of all connections are the round's *batch*. A broker is *congested* while its disk or
+its slave is behind.
+
 No send is refused for the time that it has waited: most clients do not repeat a refused send, and
 only they know their timeouts.
 
@@ -88,7 +94,7 @@ class RequestIntake:
     def take_turn(
         self, session: IntakeSession, work_max: float, now: float, may_send: bool
     ) -> TurnEnd:
-        """See `TurnTaker`. Raises `RemoteProtocolError`."""
+        """Handle requests until their work reaches `work_max`. Raises `RemoteProtocolError`."""
         if self._lookahead is not None:
             self._take_urgent(session, self._lookahead, work_max)
         end = self._handle_frames(session, work_max, may_send)
@@ -216,9 +222,10 @@ class RequestIntake:
 
 
 def _may_overtake(command: Command, burst: Burst) -> bool:
-    """Return whether a request is a decision, and only half messages come before it.
+    """Return whether a request may be handled before the connection's burst is stored.
 
-    Each thread of a producer sends the two in turns. A decision names the offset of a half message
+    That is so for a transaction's commit or rollback, if the burst has only half messages. Each
+    thread of a producer alternates between the two. The commit or rollback names a half message
     that is acknowledged already, and no consumer sees the new ones.
     """
     if command.code != END_TRANSACTION:

@@ -6,6 +6,9 @@ which fails all sends in flight and loses the one-way ones. So heartbeats pass t
 do requests for a group's members, which a consumer in the same process makes in the same way.
 Neither depends on a send.
 
+`RequestIntake` starts a `Lookahead` when a connection's requests have waited long. It handles the
+*urgent* frames that `take_urgent` finds at once, and skips them when it reaches them in order.
+
 Only the length and the first bytes of each frame are read. A request whose header does not begin
 as Java writes it stays in its place.
 """

@@ -4,8 +4,12 @@
           │     ▲ └─▶ stalled: heavy senders, while disk or slave are behind   ├─▶ a round
           └─▶ readers of a backlog, one after the other ─▶ up to BACKLOG_WORK ─┘
 
-A *round* is the part of a loop iteration that handles requests. It is bounded however many
-connections wait, so replication, leases and scrapes run between any two rounds.
+Each broker, nameserver and proxy process has a `FairScheduler`. A *round* is the part of a loop
+iteration that handles requests, and a *turn* is one connection's share of it. A round is bounded
+however many connections wait, so replication, leases and scrapes run between any two rounds.
+
+A *reader of a backlog* is a connection whose last turn read messages far behind the end of a queue.
+Such readers yield to all other connections with requests, which are the *live* ones.
 
 Work is counted in units of one small send. Each connection has a *level*, which its work raises,
 and the lowest level goes first (start-time fair queueing). The *mark* follows the levels of the
@@ -148,7 +152,10 @@ class FairScheduler:
             self.serve_round()
 
     async def run(self) -> None:
-        """Serve rounds while requests wait, until cancelled. Of several callers, one works."""
+        """Serve rounds while requests wait, until cancelled.
+
+        Each listener of a server calls this. One call runs, and the others wait to replace it.
+        """
         async with self._running:
             self._now = trio.lowlevel.current_clock().current_time  # This one is faster.
             while True:
