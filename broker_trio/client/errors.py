@@ -188,7 +188,7 @@ class MessageIllegal(InvalidArgument):
 
 
 class UnsupportedDelay(InvalidArgument):
-    """The delay is not a duration, is negative, or for a retry is not one of the 18 levels."""
+    """The delay is not a duration, is negative, or is too long: a retry waits at most a day."""
 
 
 class BatchFailed(ClientError):
