@@ -1,9 +1,10 @@
 """Lists every metric family of broker_trio: for the exposition, the dashboards' lint and the docs.
 
+A *family* is one metric name with all its series.
 `rocketmq_*` are RocketMQ 5.3's own families, with the same names and labels, so that existing
 dashboards work. We never add a name with that prefix, because RocketMQ may use the name later.
 `brokertrio_*` are the metrics that RocketMQ lacks, in base units. `process_*` and `python_gc_*`
-come from prometheus-client, without our identity labels.
+come from prometheus-client, without our identity labels (`cluster`, `node_type`, `node_id`).
 
 No label is a client id, a client's address, a message key or a queue id: such values have no bound.
 The one exception names the five heaviest clients, and only while a broker is busy.
@@ -80,7 +81,7 @@ LIBRARY_FAMILIES: Final = table(
 
 DRILL_FAMILIES: Final = table(
     gauge("brokertrio_drill_active", "1 while a drill is running.", "drill phase"),
-    counter("brokertrio_checker_acknowledged_total", "Sends acknowledged."),
+    counter("brokertrio_checker_acknowledged_total", "Acknowledged sends of a drill."),
     counter("brokertrio_checker_unknown_total", "Sends of unknown outcome."),
     counter("brokertrio_checker_lost_total", "Acknowledged messages that could not be read back."),
     counter("brokertrio_checker_duplicates_total", "Messages that were read twice."),
@@ -89,7 +90,7 @@ DRILL_FAMILIES: Final = table(
         "Time from the fault to the first successful send.", "pair drill"),
     gauge("brokertrio_drill_rpo_messages", "Acknowledged messages that were lost.", "pair drill"),
     gauge("brokertrio_drill_last_success_timestamp_seconds",
-        "When the drill last passed; 0 if it never did.", "pair drill"),
+        "When the drill last passed; 0 if never.", "pair drill"),
     roles=DRILL, identity=(),
 )
 
@@ -97,35 +98,36 @@ HOST_FAMILIES: Final = table(
     gauge("brokertrio_firewall_seen_timestamp_seconds",
         "When the firewall's nftables table was last seen in the kernel."),
     gauge("brokertrio_backup_timestamp_seconds",
-        "When the newest scheduled backup on this host began; 0 if there is none.",
+        "When this host's newest scheduled backup began; 0 if none.",
         "broker_name replica"),
     gauge("brokertrio_backup_max_age_seconds",
-        "The age of a backup at which BackupTooOld fires.", "broker_name replica"),
+        "Backup age at which the alert BackupTooOld fires.", "broker_name replica"),
     gauge("brokertrio_backup_unreadable_manifests",
-        "Backups in the schedule's directory whose manifest is damaged.", "broker_name replica"),
+        "Scheduled backups whose manifest is damaged.", "broker_name replica"),
     gauge("brokertrio_backup_shipped_timestamp_seconds",
-        "The time of the newest backup that was seen in the bucket; 0 if there is none.",
+        "Time of the newest backup seen in the bucket; 0 if none.",
         "broker_name replica"),
     gauge("brokertrio_backup_behind_bytes",
-        "Bytes of the confirmed log that the bucket lacks.", "broker_name replica"),
+        "Confirmed commit log bytes not yet in the bucket.", "broker_name replica"),
     gauge("brokertrio_backup_round_seconds",
-        "How long the last round of uploads took.", "broker_name replica"),
+        "Duration of the last upload to the bucket.", "broker_name replica"),
     counter("brokertrio_backup_uploaded_bytes_total",
         "Bytes uploaded to the bucket.", "broker_name replica"),
     counter("brokertrio_backup_failures_total",
-        "Rounds of uploads that failed, and damage that they found.", "broker_name replica"),
+        "Uploads to the bucket that failed or found damage.", "broker_name replica"),
     gauge("brokertrio_backup_upkeep_failing",
-        "1 if the last hourly audit or expiry in the bucket has failed.", "broker_name replica"),
+        "1 if the bucket's last hourly audit or expiry of old backups failed.",
+        "broker_name replica"),
     gauge("brokertrio_restore_drill_success_timestamp_seconds",
-        "When the last passed restore drill on this host began; 0 if none did.", "broker_name"),
+        "When this host's last successful restore drill began; 0 if none.", "broker_name"),
     gauge("brokertrio_restore_drill_failure_timestamp_seconds",
-        "When the last failed restore drill on this host began; 0 if none did.", "broker_name"),
+        "When this host's last failed restore drill began; 0 if none.", "broker_name"),
     gauge("brokertrio_restore_drill_recovery_seconds",
-        "How long the last passed drill took to restore and to start a broker.", "broker_name"),
+        "Time to restore and start a broker in the last successful drill.", "broker_name"),
     gauge("brokertrio_restore_drill_data_age_seconds",
-        "The age of the backup that the last passed drill restored.", "broker_name"),
+        "Age of the backup that the last successful drill restored.", "broker_name"),
     gauge("brokertrio_restore_drill_max_age_seconds",
-        "The time without a pass at which RestoreProofOld fires; 0 is never.", "broker_name"),
+        "Time without a successful drill until RestoreProofOld fires; 0: never.", "broker_name"),
     roles=HOST, identity=(),
 )
 # fmt: on

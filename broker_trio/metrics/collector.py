@@ -10,8 +10,8 @@ the source yields it no longer; the collector keeps only the label sets of the l
   assertion: every metric must be documented.
 * There are at most `series_max` series, counted as lines of the page. Families get room in the
   order of `rank_of`, so what alerts need is left out last. Within a rank, label sets of the
-  previous scrape stay and new ones are left out. Each is counted once.
-* Label values that the catalogue knows are there with 0 from the first scrape.
+  previous scrape stay and new ones are left out. A dropped label set is counted as dropped once.
+* Series whose label values the catalogue lists (`Family.known`) are exposed as 0 from the start.
 
 A source that is a generator is suspended between samples while the server goes on. So it must walk
 copies (`list(table.items())`), never a live dict.
@@ -32,7 +32,7 @@ from broker_trio.metrics.process import ProcessMetrics
 from broker_trio.runtime.histogram import Histogram
 
 STEP_LINES: Final = 250
-"""Samples or lines of one task step, which blocks the event loop for a few milliseconds."""
+"""Samples or lines to handle before other tasks may run; they take a few milliseconds."""
 
 
 class Distribution(NamedTuple):

@@ -1,6 +1,7 @@
 """Describes one metric family: its name, type, labels and the servers that expose it.
 
-The tables of families are rows of `counter`, `gauge` and `histogram`, one or two lines each.
+A *family* is one metric name with all its series. The modules families_….py declare each with a
+call of `counter`, `gauge` or `histogram`, and group them with `table`.
 """
 
 from collections.abc import Iterable

@@ -7,13 +7,13 @@ from broker_trio.metrics.families import SERVERS, counter, gauge, table
 # fmt: off
 ACCESS_FAMILIES: Final = table(
     counter("brokertrio_auth_requests_total",
-        "Access checks by result: ok, anonymous, refused, or gap (a would-be denial in the mode "
-        "permissive).", "result"),
+        "Access checks: ok, anonymous, refused, or gap (allowed only because auth is permissive).",
+        "result"),
     counter("brokertrio_auth_failures_total",
-        "Denials and would-be denials by cause: account, signature, permission or plaintext.",
+        "Failed access checks, even if permissive: account, signature, permission or plaintext.",
         "cause"),
     counter("brokertrio_auth_old_secret_total",
-        "Requests that were signed with an account's old secret.", "user"),
+        "Requests signed with an account's previous secret.", "user"),
     gauge("brokertrio_accounts", "Accounts that this server knows."),
     gauge("brokertrio_accounts_fingerprint",
         "Hash of the accounts and their permissions; equal on servers that agree."),
@@ -27,8 +27,8 @@ TLS_FAMILIES: Final = table(
         "0 while the TLS files fail to load and the previous ones are in use."),
     counter("brokertrio_tls_handshakes_total",
         "Connections on any port that started TLS, or were refused for not using it.", "result"),
-    gauge("brokertrio_connections_tls", "Open connections of clients that use TLS."),
-    gauge("brokertrio_tls_plaintext_networks", "Entries of tls.plaintext_from."),
+    gauge("brokertrio_connections_tls", "Open client connections with TLS."),
+    gauge("brokertrio_tls_plaintext_networks", "Networks exempt from TLS (tls.plaintext_from)."),
     roles=SERVERS,
 )
 # fmt: on

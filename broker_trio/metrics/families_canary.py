@@ -1,4 +1,8 @@
-"""Lists the metric families of the canary, which probes each path that clients use."""
+"""Lists the metric families of the canary, a process that probes the cluster like a client.
+
+A *path* is one way by which clients reach the cluster: the nameservers, a broker directly, a pair's
+shared address, or a proxy.
+"""
 
 from typing import Final
 
@@ -13,14 +17,14 @@ CANARY_FAMILIES: Final = table(
         "Probes by `path` (`nameservers`, `direct`, `pair_address`, `proxy`) and `result`: `ok`, "
         "`failed`, or `unsupported` by an older server.", f"{PATH} result"),
     histogram("brokertrio_canary_latency_seconds",
-        "Duration of successful probes: a send, and the consumption of that message.",
+        "Time for a successful probe to send a message and consume it.",
         PATH, buckets=PROBE_SECONDS),
     gauge("brokertrio_canary_failing_seconds",
-        "For how long every probe of a path has failed; 0 after a success.", f"{PATH} target"),
+        "How long all probes of a path have failed; 0 after a success.", f"{PATH} target"),
     counter("brokertrio_canary_probed_seconds_total",
-        "Time from the start of each probe to that of the next, by its result.", f"{PATH} result"),
+        "Time from each probe to the next, by result; ok gives a path's uptime.", f"{PATH} result"),
     gauge("brokertrio_canary_paths",
-        "Paths to brokers that are `probed`, or `dropped` because of the limit.", "state"),
+        "Paths to brokers: `probed`, or `dropped` as too many.", "state"),
     roles=CANARY,
 )
 # fmt: on

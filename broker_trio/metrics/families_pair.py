@@ -1,8 +1,8 @@
 """Lists the metric families of a broker in a pair: its role, its slaves, refused peers.
 
-A broker without a pair shows only zeros here. The master exposes what is known of its slaves, each
-slave exposes its source; the label `replica` is the replica id of the inventory (1, 2, …), of which
-a pair has few.
+A broker without a pair shows only zeros here. The master exposes the state of its slaves, and each
+slave that of its connection to the master. The label `replica` is a replica id (1, 2, …), so it has
+few values.
 """
 
 from typing import Final
@@ -18,40 +18,40 @@ REFUSED_REASONS: Final = (
 
 # fmt: off
 PAIR_FAMILIES: Final = table(
-    gauge("brokertrio_epoch", "The highest epoch that this replica has accepted."),
+    gauge("brokertrio_epoch",
+        "This replica's epoch; rises with a new or restarted master, or a new in-sync set."),
     gauge("brokertrio_master", "1 while this replica is its pair's master, else 0."),
     gauge("brokertrio_may_write",
         "1 while this replica may write: it is the master and has a lease."),
-    gauge("brokertrio_copies_min", "Copies that SEND_OK requires in the current epoch."),
+    gauge("brokertrio_copies_min", "Copies that SEND_OK requires now."),
     gauge("brokertrio_copies_wanted",
         "Copies that SEND_OK requires by configuration: 2 in mode sync, 1 in mode async."),
-    counter("brokertrio_role_changes_total", "Changes of role, epoch or copies."),
+    counter("brokertrio_role_changes_total", "Changes of role, epoch or required copies."),
     counter("brokertrio_automatic_orders_total",
-        "Actions of automatic failover on this replica, by action (order) and cause.",
+        "Automatic failover actions of this replica; the label order is the action.",
         "order cause"),
     gauge("brokertrio_automatic_order_epoch",
-        "Epoch of this replica's last action of automatic failover; 0 without a recent one.",
+        "Epoch of this replica's last automatic failover action; 0 if none is recent.",
         "order cause"),
     gauge("brokertrio_takeover_armed",
         "1 while automatic failover is enabled on both replicas, not paused and not fenced."),
     gauge("brokertrio_floating_address_held",
-        "1 while this replica's host has the pair's floating IP address. Only in a pair with one."),
+        "1 while this host holds the pair's floating IP address; absent without one."),
     gauge("brokertrio_balancer_checking",
-        "1 while the pair's load balancer asks this replica for /master. Only in a pair with one."),
+        "1 while the pair's load balancer health-checks this replica; absent without one."),
     gauge("brokertrio_balancer_advertised",
-        "1 while routes show the pair's load balancer, or would with this replica as the master."),
+        "1 if routes name the pair's load balancer whenever this replica is the master."),
     gauge("brokertrio_sends_waiting_for_master",
-        "Sends that this replica holds or is forwarding to the master."),
+        "Sends waiting here for a master, or being forwarded to it."),
     counter("brokertrio_held_sends_total",
-        "Sends that this replica could not store on arrival: handled here later, forwarded to "
-        "the master, refused at a limit, forwarded without a response, or abandoned by the "
-        "client.",
+        "Sends that waited for a master: handled here later, passed_on to the master, refused "
+        "at a limit, unknown (forwarded, no response), or abandoned by the client.",
         "outcome", "handled passed_on refused unknown abandoned"),
     gauge("brokertrio_replication_replicas",
         "Slaves that are connected (attached), counted for SEND_OK, and in sync.", "state"),
     gauge("brokertrio_replication_lag_bytes",
-        "Bytes of the master's commit log that a connected slave has not written or flushed, "
-        "depending on the flush mode. A slave reports its own.",
+        "Commit log bytes that a connected slave has not written (with SYNC_FLUSH: flushed). "
+        "A slave reports its own lag.",
         "replica"),
     gauge("brokertrio_replication_lag_messages",
         "Estimated replication lag in messages.", "replica"),
@@ -60,7 +60,7 @@ PAIR_FAMILIES: Final = table(
     gauge("brokertrio_replication_last_ack_timestamp_seconds",
         "When a slave last acknowledged new data or was fully caught up.", "replica"),
     counter("brokertrio_replication_transferred_bytes_total",
-        "Bytes of the commit log that were replicated.", "direction", "sent received"),
+        "Commit log bytes replicated.", "direction", "sent received"),
     gauge("brokertrio_replication_source_connected",
         "1 while this slave is connected to its master."),
     counter("brokertrio_replication_attached_total", "Replication connections established."),
@@ -73,7 +73,7 @@ PAIR_FAMILIES: Final = table(
         "too many sends wait for the slave.",
         "reason", "no_slave role busy"),
     counter("brokertrio_replication_cut_bytes_total",
-        "Bytes of a diverged commit log that were saved to a file and truncated."),
+        "Commit log bytes that differed from the master's, and were moved to a file."),
     histogram("brokertrio_replication_wait_seconds",
         "How long sends waited for the slave's acknowledgement or for the timeout.",
         buckets=PUT_SECONDS),

@@ -13,9 +13,9 @@ WORKER_FAMILIES: Final = table(
         "Messages that a handler acknowledged.", "consumer_group topic"),
     counter("brokertrio_worker_failed_total",
         "Failed attempts: `retry` if the handler raised, timed out or asked for one, `rejected` "
-        "if it rejected the message or the payload did not fit.", "consumer_group topic outcome"),
+        "if it rejected the message or the payload was invalid.", "consumer_group topic outcome"),
     gauge("brokertrio_worker_in_flight_messages",
-        "Messages that handlers have now.", "consumer_group topic"),
+        "Messages being handled.", "consumer_group topic"),
     histogram("brokertrio_worker_handler_duration_seconds",
         "Time to decode and handle a message.", "consumer_group topic", buckets=HANDLER_SECONDS),
     roles=WORKER, identity=(),

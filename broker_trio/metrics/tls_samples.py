@@ -1,4 +1,4 @@
-"""Samples the metrics of TLS, for both servers."""
+"""Yields the TLS metrics of a broker, a nameserver or a proxy at each scrape."""
 
 from collections.abc import Iterator
 
@@ -8,7 +8,7 @@ from broker_trio.remoting.tls.network import TlsNetwork
 
 
 def tls_samples(network: TlsNetwork, server: RemotingServer | None) -> Iterator[Sample]:
-    """Yield the metrics of TLS. `server` is None while a broker recovers its store."""
+    """Yield the metrics of TLS. `server` is None in a proxy, and while a broker recovers."""
     if not network.settings.is_on:
         return
     for role, each in network.first_to_expire().items():
