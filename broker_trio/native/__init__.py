@@ -1,8 +1,9 @@
 """Replaces hot Python loops with their C versions, if the optional C module is built.
 
-A function marked `@compiled()` is the reference, and runs wherever the C module is missing. The C
-function of the same name gives the same result. It decides nothing: rights, limits and roles are
-checked by its callers. docs/internals/native.md says how it is built and tested.
+The decorator `@compiled()` swaps a Python function for the C function of the same name, which gives
+the same result. The Python function is the *reference*: it defines the behaviour, and runs wherever
+the C module is missing. The C code decides nothing: its callers check rights, limits and roles.
+docs/internals/native.md says how the module is built and tested.
 """
 
 import importlib
@@ -53,7 +54,8 @@ def compiled(*needed: object, falls_back: bool = False) -> Callable[[F], F]:
     """Replace the decorated function with its C version, if the native module is in use.
 
     The C function takes the classes and functions in `needed` as its first arguments. With
-    `falls_back` it takes the reference before those, and leaves unusual input to it.
+    `falls_back` it takes the reference before those (`plainly` in C), and calls that for unusual
+    input.
     """
 
     def replace(reference: F) -> F:

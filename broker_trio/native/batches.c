@@ -1,5 +1,10 @@
-/* Checks the items of a batch, and packs their records, units and index rows: store/batches.py and
-   wire/sends/plain.py. */
+/* Checks the body of a batch send, and turns its messages into what the store writes.
+
+   Each FUNCTION is the C version of the Python function of that name in store/batches.py or
+   wire/sends/plain.py. An *item* is one message in the body (wire/records/batch.py has the layout).
+   It becomes a *record* in the commit log, a 20-byte *unit* in its consume queue, and a *row* in
+   the key index for each key. `text` is a message's properties, and `added` the properties that
+   the broker appends to them. */
 
 #include "common.h"
 
@@ -23,6 +28,7 @@ static bool take_item(Span *rest, Item *item) {
     return true;
 }
 
+/* Whether the batch is valid and all its properties are plain: the broker need not act on them. */
 FUNCTION(is_plain_batch) {
     PyObject *beginnings;
     Size count_max, size_max;
@@ -42,12 +48,14 @@ FUNCTION(is_plain_batch) {
     Py_RETURN_TRUE;
 }
 
+/* The separator to write between a message's own properties and the added ones, if any. */
 static Span between(Span text, Span added) { return added.size ? closing(text) : TEXT(""); }
 
 typedef struct {
     Size count, total;
 } Sizes;
 
+/* Counts the items and the bytes of their records. A record without content has `empty_size`. */
 static bool measure(Span rest, Span added, Size empty_size, Sizes *sizes) {
     *sizes = (Sizes){0};
     Item item;
@@ -72,6 +80,7 @@ FUNCTION(batch_size) {
     return PyLong_FromSsize_t(sizes.total);
 }
 
+/* Returns the records, the units, the index rows and the stored properties of a valid batch. */
 FUNCTION(pack_batch) {
     PyObject *topic_field, *tags_code_of, *head;
     Span rest, added, last_tags = TEXT("");
@@ -122,6 +131,7 @@ FUNCTION(pack_batch) {
     return packed_rows ? PyTuple_Pack(4, records, units, packed_rows, texts) : NULL;
 }
 
+/* Returns the ids of the records that these units point to, joined by commas. */
 FUNCTION(message_ids) {
     Span prefix, units;
     if (!PyArg_ParseTuple(args, "y#y#", &prefix.at, &prefix.size, &units.at, &units.size))

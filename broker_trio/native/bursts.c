@@ -1,8 +1,12 @@
-/* Decodes sends field by field, in all three serialisations: wire/sends/burst.py.
+/* Decodes a *burst*: single sends that follow each other on one connection.
+
+   `read_burst` is the C version of that function in wire/sends/burst.py, and the broker's fast path
+   for sends. It reads all three header serialisations: JSON, ROCKETMQ (binary) and CBOR.
 
    A header is first split into its fields, whose values become text as in a JSON header. Then the
-   fields of a send are picked from those. Each `take_…` removes its value from `rest`, or returns
-   false; the frame is then left to the general decoder, which also words errors. */
+   fields of a send are picked from those. Each `take_…` consumes one value from the front of
+   `rest`, or returns false. False ends the burst: the frame is left to the general decoder in
+   Python, which accepts unusual spellings and reports errors. */
 
 #include "common.h"
 
@@ -19,8 +23,8 @@ typedef struct {
     Number code, opaque, flag;
     Size count;
     Field fields[FIELDS_MAX];
-    /* The room holds JSON's texts without their escapes, which never makes them longer, or the
-       digits of at most FIELDS_MAX numbers of CBOR. */
+    /* `room` is scratch space, unused from `free` on. It cannot overflow: it holds unescaped JSON
+       strings, which are no longer than the header, or the digits of FIELDS_MAX CBOR numbers. */
     uint8_t *free, room[HEADER_MAX];
 } Header;
 
@@ -67,7 +71,7 @@ static bool is_utf8(Span text) {
     return decoded;
 }
 
-/* Whether a name that begins with "_" is signed depends on the client's version. */
+/* Names that begin with "_" are left to Python: the client's version decides if they are signed. */
 static bool add_field(Header *header, Field field) {
     if (header->count == FIELDS_MAX || !field.name.size || *field.name.at == '_') return false;
     header->fields[header->count++] = field;
@@ -80,6 +84,7 @@ static void skip_spaces(Span *rest) {
     while (take_these(rest, TEXT(" ")) || take_these(rest, TEXT("\n"))) {}
 }
 
+/* Takes a punctuation mark and the spaces around it. */
 static bool take_mark(Span *rest, uint8_t mark) {
     skip_spaces(rest);
     if (!take_these(rest, (Span){&mark, 1})) return false;
@@ -245,7 +250,7 @@ static bool split_cbor(Span rest, Header *header) {
 
 /* -- the fields of a send -- */
 
-/* SEND_MESSAGE_V2 calls those up to F_BROKER by the letters a to n. */
+/* Indexes into `known`. SEND_MESSAGE_V2 names the fields up to F_BROKER by the letters a to n. */
 enum {
     F_GROUP, F_TOPIC, F_DEFAULT_TOPIC, F_DEFAULT_QUEUES, F_QUEUE_ID, F_SYS_FLAG, F_BORN_MS, F_FLAG,
     F_PROPERTIES, F_RECONSUMED, F_UNIT_MODE, F_RECONSUMED_MAX, F_BATCH, F_BROKER,
@@ -277,13 +282,13 @@ static const struct {
     {NAME("Signature"), IS_TEXT, false},
 };
 
-/* A missing field is empty, or 0. */
+/* The values of a send's fields, by their index in `known`. A missing field is empty, or 0. */
 typedef struct {
     Span texts[KNOWN_FIELDS];
     Number numbers[KNOWN_FIELDS];
 } Send;
 
-/* Returns KNOWN_FIELDS for a name that sends do not have. */
+/* Returns a field's index in `known`, or KNOWN_FIELDS for a name that sends do not have. */
 static int find_known(Span name, Number code) {
     bool has_letters = code == SEND_MESSAGE_V2;
     if (has_letters && name.size == 1 && (uint8_t)(*name.at - 'a') <= F_BROKER) return *name.at - 'a';
@@ -299,7 +304,10 @@ static bool has_type(const Field *field, int type, Number *number) {
     return take_decimal(&digits, number) && !digits.size && (type == IS_INT64 || is_int32(*number));
 }
 
-/* A Java client that signs writes every field twice. The last one counts. */
+/* Fills `send` from the header. False unless it is a single send that wants a response, is no
+   retry, names its queue and has properties.
+
+   A Java client that signs writes every field twice. The last one counts. */
 static bool pick_send(const Header *header, Send *send) {
     if (header->flag || (header->code != SEND_MESSAGE && header->code != SEND_MESSAGE_V2)) return false;
     const Field *found[KNOWN_FIELDS + 1] = {0};
@@ -322,7 +330,8 @@ static bool is_before(Span one, Span other) {
     return order ? order < 0 : one.size < other.size;
 }
 
-/* As `signed_fields` of wire/access/signing.py. It sorts the header's fields. */
+/* Returns the header values that the signature covers, joined in the order of their names, like
+   `signed_fields` of wire/access/signing.py. Sorts the header's fields in place. */
 static PyObject *join_signed(Header *header) {
     Field *fields = header->fields;
     for (Size n = 1; n < header->count; n++) {
@@ -372,6 +381,7 @@ static PyObject *text_of(Span text) {
     return PyUnicode_DecodeUTF8((const char *)text.at, text.size, NULL);
 }
 
+/* Builds a DecodedSend, the named tuple of wire/sends/burst.py. */
 static PyObject *decoded_send(PyObject *type, const Frame *frame, Header *header, const Send *send) {
     bool is_signed = send->texts[F_ACCOUNT].size;
     PyObject *fields[] = {
@@ -401,6 +411,7 @@ static PyObject *decoded_send(PyObject *type, const Frame *frame, Header *header
     return tuple;
 }
 
+/* Returns the leading sends that share a code and a serialisation, and the bytes they take. */
 FUNCTION(read_burst) {
     PyObject *type;
     Viewed data = {0};

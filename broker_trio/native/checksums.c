@@ -1,4 +1,9 @@
-/* Computes the CRC-32 of bodies, the log's sectors and replication frames, for which zlib is slow. */
+/* Computes the CRC-32 of message bodies, commit-log sectors and replication frames.
+
+   The result is zlib's, but comes faster. An x86 CPU with carry-less multiplication (PCLMUL)
+   *folds* 16 bytes at a time; other CPUs look up 8 bytes at a time in tables. `sum_frame` and
+   `sum_sectors` are the C versions of those functions in wire/replication.py and
+   store/checksums/pages.py. The other C files call `body_crc`. */
 
 #include "common.h"
 
@@ -10,12 +15,12 @@
 enum { SHORT_BYTES_MAX = 512, SECTOR_BYTES = 512, STEP_BYTES = 8, FOLD_BYTES = 16, LANES = 4 };
 static const uint32_t POLYNOMIAL = 0xEDB88320;
 
-/* Table n has what a byte adds to the checksum if n more bytes follow it in a step. */
+/* Slicing-by-8: table n has what a byte adds to the CRC if n more bytes follow it in a step. */
 static uint32_t tables[STEP_BYTES][256];
 static bool can_fold;
 static uint64_t fold_factors[2], lane_factors[2];
 
-/* Multiplies by a power of x, modulo the polynomial. The highest bit stands for 1. */
+/* Multiplies by x to the power `bits`, modulo the polynomial. The highest bit stands for 1. */
 static uint32_t shift(uint32_t crc, int bits) {
     while (bits--) crc = crc >> 1 ^ (crc & 1 ? POLYNOMIAL : 0);
     return crc;
@@ -24,7 +29,7 @@ static uint32_t shift(uint32_t crc, int bits) {
 void make_crc_tables(void) {
     for (uint32_t byte = 0; byte < 256; byte++)
         for (int n = 0; n < STEP_BYTES; n++) tables[n][byte] = shift(byte, 8 * (n + 1));
-    /* A product of two such numbers is itself shifted by 33 bits. */
+    /* 33 is subtracted because the carry-less multiplication itself shifts by that many bits. */
     fold_factors[0] = shift(1u << 31, 8 * FOLD_BYTES + 64 - 33);
     fold_factors[1] = shift(1u << 31, 8 * FOLD_BYTES - 33);
     lane_factors[0] = shift(1u << 31, 8 * FOLD_BYTES * LANES + 64 - 33);
@@ -55,11 +60,12 @@ __attribute__((target("pclmul"))) static __m128i fold(__m128i sum, const uint64_
     return _mm_clmulepi64_si128(sum, both, 0x00) ^ _mm_clmulepi64_si128(sum, both, 0x11);
 }
 
-/* Adds the remainder of each 16 bytes to later ones, which leaves the checksum as it is. */
+/* Folds each 16-byte block into a later one, which keeps the checksum, until one block is left.
+   The tables finish that block and the remaining bytes. */
 __attribute__((target("pclmul"))) static uint32_t add_by_folding(uint32_t crc, Span data) {
     __m128i sum = load(data.at) ^ _mm_cvtsi32_si128((int)crc);
     Size at = FOLD_BYTES;
-    if (data.size >= LANES * FOLD_BYTES) { /* The lanes do not wait for each other's products. */
+    if (data.size >= LANES * FOLD_BYTES) { /* independent sums, which the CPU overlaps */
         __m128i lanes[LANES] = {sum};
         for (int n = 1; n < LANES; n++, at += FOLD_BYTES) lanes[n] = load(data.at + at);
         while (data.size - at >= LANES * FOLD_BYTES)
@@ -82,6 +88,7 @@ static uint32_t crc_of(Span data) {
     return ~add_by_tables(UINT32_MAX, data);
 }
 
+/* Calls Python's zlib (`crc32`) for long data if the CPU cannot fold. */
 static uint32_t compute_crc(PyObject *crc32, Span data) {
     if (can_fold || data.size <= SHORT_BYTES_MAX) return crc_of(data);
     Owned view = PyMemoryView_FromMemory((char *)data.at, data.size, PyBUF_READ);
@@ -99,6 +106,7 @@ FUNCTION(sum_frame) {
     return PyErr_Occurred() ? NULL : PyLong_FromUnsignedLong(crc);
 }
 
+/* Returns a 4-byte checksum for each sector of the data. The last sector may be short. */
 FUNCTION(sum_sectors) {
     Viewed data = {0};
     if (!PyArg_ParseTuple(args, "y*", &data)) return NULL;

@@ -1,14 +1,16 @@
-/* Encodes a client's CBOR requests, decodes the responses of a read, and makes their receipts:
-   remoting/cbor_frames.py and client/produce/batch.py.
+/* Speeds up our Python client: encodes its CBOR requests, decodes the responses that one socket
+   read brought, and turns the response to a send into a Receipt, the result that the caller gets.
 
-   Whatever is unusual or wrong goes to the Python function `plainly`, which also words errors. */
+   Each FUNCTION is the C version of the Python function of that name in remoting/cbor_frames.py or
+   client/produce/batch.py. It gets that function as `plainly`, and calls it for unusual or invalid
+   input, so the errors about such input come from Python. */
 
 #include "common.h"
 
 enum { HEAD_BYTES = 8, HEADER_BYTES_MAX = 4096, FIELDS_MAX = 16 };
 enum { UNSIGNED = 0, NEGATIVE = 1, STRING = 3, MAP = 5, FALSE_BYTE = 0xF4, TRUE_BYTE = 0xF5 };
 enum { ITEM_BYTES_MAX = 9 }; /* without the bytes of a text */
-/* The keys of a header, and the fields of a Command. */
+/* The keys of a CBOR header, and the fields of a Command (wire/frames/command.py) in order. */
 enum { K_CODE, K_LANGUAGE, K_VERSION, K_OPAQUE, K_FLAG, K_REMARK, K_EXT };
 enum { CODE, OPAQUE, FLAG, EXT, BODY, REMARK, LANGUAGE, VERSION, SERIALIZE, COMMAND_FIELDS };
 
@@ -55,6 +57,7 @@ static uint8_t *put_header(uint8_t *to, const uint8_t *end, PyObject **fields) {
     return to;
 }
 
+/* Encodes a Command as a frame. */
 FUNCTION(request_frame) {
     PyObject *plainly, *astuple, *cbor, *command, *fields[COMMAND_FIELDS];
     Size size_max;
@@ -77,7 +80,8 @@ FUNCTION(request_frame) {
 
 /* -- responses: each reader takes its bytes from `rest`, and gives up with false or NULL -- */
 
-/* The responses of a read repeat their names and most values, so each place keeps its last text. */
+/* Responses repeat their field names and most values. So the string that was decoded last for the
+   nth field is cached, and reused if the next response has the same bytes there. */
 typedef struct {
     PyObject *text;
     Span raw;
@@ -126,7 +130,8 @@ static bool take_fields(Span *rest, Texts *texts, PyObject *ext) {
     return PyDict_Size(ext) == (Size)count;
 }
 
-/* Takes a header with its five numbers in order, and with fields or nothing behind them. */
+/* Decodes a header into a Command. Gives up unless it has code, language, version, opaque and flag
+   in this order, followed by nothing but the map of fields. */
 static PyObject *command_of(Span rest, Texts *texts, PyObject *type, PyObject *cbor) {
     uint64_t count, key, numbers[K_REMARK];
     if (!take_cbor_head(&rest, MAP, &count) || count < 5 || count > 6) return NULL;
@@ -144,6 +149,7 @@ static PyObject *command_of(Span rest, Texts *texts, PyObject *type, PyObject *c
                                  (int)numbers[K_VERSION], cbor);
 }
 
+/* Returns the Commands of the leading small CBOR frames without a body, and the bytes they take. */
 FUNCTION(cut_responses) {
     PyObject *plainly, *type, *cbor;
     Viewed data = {0};
@@ -172,11 +178,12 @@ FUNCTION(cut_responses) {
 
 /* -- receipts -- */
 
-/* The positions in batch.py's `_NAMES`: attributes of the arguments, then fields of the response. */
+/* Indexes into `_NAMES` of client/produce/batch.py: attributes of the arguments of `receipt_of`,
+   then header fields of the response. */
 enum { N_CODE, N_EXT, N_MESSAGE_ID, N_TOPIC, N_BROKER_NAME };
 enum { N_MSG_ID = 5, N_QUEUE_ID, N_QUEUE_OFFSET, N_DURABILITY, N_EPOCH, NAMES };
 
-/* Takes an integer, or a text of so few digits that it cannot overflow. */
+/* Returns an int for an int or a string of up to 18 digits, which cannot overflow; else NULL. */
 static PyObject *whole_of(PyObject *value) {
     if (value && PyLong_CheckExact(value)) return Py_NewRef(value);
     Size size = value && PyUnicode_CheckExact(value) ? PyUnicode_GetLength(value) : 0;

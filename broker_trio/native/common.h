@@ -1,6 +1,13 @@
-/* Helpers that all files of the module share.
+/* Types and helpers for all files of the optional C module, which speeds up hot Python loops.
 
-   Bytes of a peer or of a file are read only through a Span, after a comparison with its size.
+   A FUNCTION is the C version of a Python function of the same name. The decorator `@compiled`
+   (__init__.py) swaps it in, and passes it the Python classes and functions that it needs as its
+   first arguments.
+
+   A message's properties are stored as `name 0x01 value 0x02 …`, which explains the separators 1
+   and 2. A *pair* is one name with its value.
+
+   Untrusted bytes, of a peer or a file, are read only through a Span, after a check of its size.
    A helper that fails sets a Python exception and returns an empty value, so that its caller may
    ask PyErr_Occurred() once for several calls. */
 
@@ -25,20 +32,21 @@ static inline void release(PyObject **object) { Py_XDECREF(*object); }
 
 typedef Py_ssize_t Size;
 typedef long long Number;
+/* A view of bytes that belong to something else. */
 typedef struct {
     const uint8_t *at;
     Size size;
 } Span;
 #define TEXT(literal) ((Span){(const uint8_t *)literal, sizeof literal - 1})
 
-/* The fields of store/entry.py's Entry. */
+/* The fields of store/entry.py's Entry, a tuple that describes one record of the commit log. */
 enum { TOPIC, QUEUE_ID, QUEUE_OFFSET, POSITION, SIZE, TAGS_CODE, STORED_MS, SYS_FLAG, PROPERTIES };
-enum { UNIT_BYTES = 20 };
-enum { JSON, ROCKETMQ, CBOR }; /* as in wire/frames/command.py */
+enum { UNIT_BYTES = 20 }; /* a *unit* of a consume queue: i64 log offset, i32 size, i64 tags code */
+enum { JSON, ROCKETMQ, CBOR }; /* the header serialisations of wire/frames/command.py */
 #define MAGIC_V1 0xDAA320A7
 #define MAGIC_V2 0xDAA320AB
 
-/* For arguments that only a bug of the caller can bring. */
+/* Raises ValueError for arguments that only a bug in the caller can cause. Returns NULL. */
 static inline PyObject *misuse(const char *what) {
     if (!PyErr_Occurred()) PyErr_SetString(PyExc_ValueError, what);
     return NULL;
@@ -70,13 +78,13 @@ static inline Span split(Span *rest, uint8_t separator) {
     return first;
 }
 
-/* Of several properties with one name, the last that has a value counts. */
+/* Sets `value` if the pair has this name and a value. In a loop, the last such pair wins. */
 static inline void note_value(Span pair, Span name, Span *value) {
     if (pair.size > name.size + 1 && pair.at[name.size] == 1 && begins(pair, name))
         *value = part(pair, name.size + 1, pair.size - name.size - 1);
 }
 
-/* Numbers are big-endian. The two writers return the position behind what they wrote. */
+/* Numbers are big-endian. `put` and `copy` return the position after what they wrote. */
 static inline uint64_t get(const uint8_t *at, Size width) {
     uint64_t value = 0;
     while (width--) value = value << 8 | *at++;
@@ -109,7 +117,7 @@ static inline Span decimal(uint8_t room[DECIMAL_MAX], uint64_t number) {
     return (Span){room + at, DECIMAL_MAX - at};
 }
 
-/* The head of a CBOR item: its major type, and its value or length. */
+/* Takes the head of a CBOR item and sets its value or length. False for another major type. */
 static inline bool take_cbor_head(Span *rest, int major, uint64_t *value) {
     if (!rest->size || rest->at[0] >> 5 != major) return false;
     int small = rest->at[0] & 31;
@@ -134,7 +142,7 @@ static inline Span span_of(PyObject *bytes) {
     return is_bytes ? span : TEXT("");
 }
 
-/* For numbers above 30 bits, Python 3.11 takes a slow way to a long long, but not to a long. */
+/* Prefers PyLong_AsLong, because in Python 3.11 PyLong_AsLongLong is slow above 30 bits. */
 static inline Number number_of(PyObject *object) {
     if (!object) return 0;
     return sizeof(long) == sizeof(Number) ? PyLong_AsLong(object) : PyLong_AsLongLong(object);
@@ -164,7 +172,7 @@ static inline uint8_t *extend(PyObject *array, Size more) {
     return (uint8_t *)PyByteArray_AsString(array) + size;
 }
 
-/* These two take over the reference to their last argument, which may be NULL after a failure. */
+/* `append` and `named_tuple` steal the reference to their last argument, which may be NULL. */
 static inline bool append(PyObject *list, PyObject *new_item) {
     Owned item = new_item;
     return list && item && !PyList_Append(list, item);
@@ -189,7 +197,8 @@ static inline PyObject *blank_tuple(PyObject *type, Size count) {
 void make_crc_tables(void);
 Number body_crc(PyObject *crc32, Span body);
 
-/* sends.c: recognises plain properties. */
+/* sends.c: recognises *plain* properties, which the broker can store without acting on them.
+   Noticed has the prefixes of the pairs that it must act on. */
 enum { NOTICED_MAX = 16 };
 typedef struct {
     Size count;
@@ -198,7 +207,7 @@ typedef struct {
 bool read_noticed(PyObject *beginnings, Noticed *noticed);
 bool is_plain(Span text, const Noticed *noticed, Span *key, Span *tags);
 
-/* templates.c: writes the id of the record at `position`. */
+/* templates.c: writes a message id: `prefix`, then the commit-log offset `position` in hex. */
 enum { HEX_DIGITS = 16 };
 uint8_t *put_message_id(uint8_t *to, Span prefix, uint64_t position);
 
@@ -211,7 +220,7 @@ typedef struct {
 Size size_when_empty(const Record *record); /* also checks its hosts against sysFlag */
 uint8_t *put_record(uint8_t *to, const Record *record);
 
-/* index.c: adds the rows of one record of `topic` to memory that grows, and returns its TAGS. */
+/* index.c: appends a key-index row for each key of a record of `topic`, and returns its TAGS. */
 typedef struct {
     PyObject *topic_key_hash, *topic;
     uint8_t *at;
@@ -220,6 +229,6 @@ typedef struct {
 static inline void free_rows(Rows *rows) { PyMem_Free(rows->at); }
 Span add_rows(Rows *rows, Span text, Number position, Number stored_ms);
 
-/* The names of the attributes that the module uses. */
+/* module.c: the interned names of the Python attributes that the module reads or sets. */
 enum { A_BUFFER, A_MAX_OFFSET, A_PHYSICAL_END, A_VALUES, A_CHANGED, ATTRIBUTES };
 extern PyObject *attributes[ATTRIBUTES];

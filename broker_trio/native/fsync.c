@@ -1,10 +1,14 @@
-/* Runs the loop of the commit log's fsync thread, which never takes the interpreter's lock. */
+/* Runs the loop of the commit log's fsync thread without Python's global interpreter lock.
+
+   `serve_fsyncs` is the C version of that function in runtime/fsync_thread.py. It reads a file
+   descriptor from the pipe `requests`, syncs that file, and writes the errno or 0 to the pipe
+   `results`, until either pipe is closed. */
 
 #include "common.h"
 #include <errno.h>
 #include <unistd.h>
 
-/* Both pipes block, and a write of so few bytes is never split. */
+/* One read gets one request: the pipe blocks, and never splits a write of four bytes. */
 static bool take_request(int requests, int *descriptor) {
     ssize_t size;
     do size = read(requests, descriptor, sizeof *descriptor);

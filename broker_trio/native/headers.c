@@ -1,14 +1,17 @@
-/* Decodes and encodes a ROCKETMQ header, and encodes a JSON header: wire/frames/.
+/* Decodes and encodes the binary (ROCKETMQ) header of a frame, and encodes the JSON header.
 
-   Whatever is unusual or wrong goes to the Python function `plainly`, which also words errors. */
+   Each FUNCTION is the C version of the Python function of that name in
+   wire/frames/binary_header.py, which has the layout, or wire/frames/serialize.py. For unusual or
+   invalid input it calls the Python function `plainly`, so the errors about such input come from
+   Python. *Entries* are the encoded fields of a binary header, and `ext` is a dict of them. */
 
 #include "common.h"
 
 enum { PYTHON = 3, FIXED_BYTES = 21, JSON_FIXED_BYTES = 256, ENTRIES_BYTES_MAX = 2048 };
 enum { FIELDS_KEPT = 256, KEPT_BYTES_MAX = 64 };
 
-/* Clients repeat their names and most values. So the last short texts are kept, by a hash of the
-   field's name: that saves decoding them, and hashing them for each dictionary. */
+/* Clients repeat their field names and most values. So the last short strings are cached, by a hash
+   of the field's name: that saves decoding them, and hashing them for each dictionary. */
 typedef struct {
     PyObject *text;
     Span raw; /* belongs to the text */
@@ -17,7 +20,7 @@ static struct {
     Kept name, value;
 } fields[FIELDS_KEPT];
 
-/* False for anything but a text that UTF-8 can hold. */
+/* Points `raw` at the UTF-8 of a str. False for another type, or a str that has no UTF-8. */
 static bool utf8(PyObject *text, Span *raw) {
     if (!PyUnicode_CheckExact(text)) return false;
     raw->at = (const uint8_t *)PyUnicode_AsUTF8AndSize(text, &raw->size);
@@ -36,7 +39,7 @@ static PyObject *text_of(Span raw, Kept *kept) {
     return text;
 }
 
-/* NULL without an exception if the entries are damaged. */
+/* Decodes entries into a dict. Returns NULL without an exception if they are malformed. */
 static PyObject *ext_of(Span entries) {
     Owned ext = PyDict_New();
     Size at = 0, end = entries.size;
@@ -69,7 +72,8 @@ FUNCTION(decode_entries) {
     return PyObject_CallFunction(plainly, "Onn", data.obj, begin, end);
 }
 
-/* Takes headers without a remark, whose code is none of those that were cut to 16 bits. */
+/* Decodes a binary header into a Command. Python gets the headers with a remark, and those with one
+   of `cut_codes`: pop's request codes, which arrive truncated to 16 bits. */
 FUNCTION(decode) {
     PyObject *plainly, *type, *serialize, *cut_codes, *body;
     Viewed data = {0};
@@ -94,7 +98,7 @@ FUNCTION(decode) {
     return PyObject_CallFunction(plainly, "OnnO", data.obj, begin, end, body);
 }
 
-/* Writes up to ENTRIES_BYTES_MAX and returns their number; -1 for unusual fields. */
+/* Encodes `ext` as entries and returns their size; -1 for unusual fields or too many bytes. */
 static Size put_entries(uint8_t *entries, PyObject *ext) {
     PyObject *key, *item;
     uint8_t *to = entries;
@@ -118,7 +122,8 @@ FUNCTION(encode_entries) {
     return bytes_of((Span){entries, size});
 }
 
-/* Returns NULL for a text that needs an escape or would pass `end`, and if `to` is NULL. */
+/* Writes `before`, then `text` in quotes. Returns NULL if the text needs an escape or would pass
+   `end`, and if `to` is NULL. */
 static uint8_t *put_json_text(uint8_t *to, const uint8_t *end, Span before, PyObject *text) {
     Span raw;
     if (!to || !utf8(text, &raw) || before.size + raw.size + 2 > end - to || !is_printable(raw))
@@ -131,9 +136,10 @@ static uint8_t *put_json_number(uint8_t *to, Span before, int number) {
     return copy(copy(to, before), decimal(digits, number));
 }
 
-/* As `encode_header` of json_header.py, in our own language. Returns NULL for unusual values.
+/* Writes a JSON header with the language PYTHON, like `encode_header` of
+   wire/frames/json_header.py. Returns NULL for unusual values.
 
-   Texts end before ENTRIES_BYTES_MAX, and all else takes less than JSON_FIXED_BYTES. */
+   The buffer suffices: strings end within ENTRIES_BYTES_MAX, and the rest fits JSON_FIXED_BYTES. */
 static uint8_t *put_json(uint8_t *to, int code, PyObject *ext, int flag, int opaque, PyObject *remark,
                          int version) {
     if ((code | flag | opaque | version) < 0) return NULL;
@@ -151,8 +157,8 @@ static uint8_t *put_json(uint8_t *to, int code, PyObject *ext, int flag, int opa
     return put(to, 1, '}');
 }
 
-/* Takes JSON headers, and ROCKETMQ headers without a remark.
-   The parser checks that each number fits its field. */
+/* Encodes a frame up to its body, for a JSON header or a binary one without a remark.
+   PyArg_ParseTuple checks that each number fits its field. */
 FUNCTION(encode_head) {
     PyObject *plainly, *astuple, *command, *ext, *body, *remark;
     Size size_max, body_size, size = -1;

@@ -1,11 +1,20 @@
-/* Builds the rows of the key index and links them into its slots: store/index/. */
+/* Builds and verifies the key index, a hash table on disk that finds messages by key.
+
+   Each FUNCTION is the C version of the Python function of that name in store/index/.
+
+   row     one key of a record, on its way into the index: i32 hash, i64 log offset, i64 store time
+   item    a row as the index file holds it: i32 hash, i64 log offset, i32 seconds since the file's
+           begin time, i32 number of the previous item of the same slot
+   slot    a hash bucket, which holds the number of its newest item
+   chunk   CHUNK slots in memory (`values`), with a list of their changes (`changed`) */
 
 #include "common.h"
 
 enum { ROLLBACK = 0xC, CHUNK = 1 << 14, SLOT_BYTES = 4, CHANGE_BYTES = 8, ITEM_BYTES = 20 };
 enum { ROW_BYTES = 20, ROWS_AT_ONCE = 256 };
 
-/* The hash of `topic#`, a prefix and a key. Texts beyond ASCII go to the Python function. */
+/* Java's string hash of `topic#`, a prefix and a key, made non-negative. For text beyond ASCII it
+   calls the Python function `topic_key_hash`. */
 static Number hash_of(PyObject *topic_key_hash, PyObject *topic, Span prefix, Span key) {
     Span texts[] = {{0}, TEXT("#"), prefix, key};
     if (!(texts->at = (const uint8_t *)PyUnicode_AsUTF8AndSize(topic, &texts->size))) return 0;
@@ -15,7 +24,7 @@ static Number hash_of(PyObject *topic_key_hash, PyObject *topic, Span prefix, Sp
             if (end - at < 4) {
                 bits |= *at;
                 hash = hash * 31 + *at++;
-            } else { /* four steps at once, which do not wait for each other */
+            } else { /* four bytes at once, with powers of 31, so the multiplications overlap */
                 bits |= at[0] | at[1] | at[2] | at[3];
                 hash = hash * 923521 + at[0] * 29791 + at[1] * 961 + at[2] * 31 + at[3];
                 at += 4;
@@ -57,6 +66,7 @@ Span add_rows(Rows *rows, Span rest, Number position, Number stored_ms) {
     return tags;
 }
 
+/* Returns the packed rows of these records, except those of rolled-back transactions. */
 FUNCTION(rows_of) {
     PyObject *sequence;
     __attribute__((cleanup(free_rows))) Rows rows = {0};
@@ -80,7 +90,7 @@ static Number seconds_between(Number begin_ms, Number stored_ms) {
     return seconds < INT32_MAX ? seconds : INT32_MAX;
 }
 
-/* The chunks of slots. A call opens each at its first row. */
+/* A chunk's Python objects, which `link_rows` looks up when a row first needs the chunk. */
 typedef struct {
     PyObject *changed;
     Py_buffer values;
@@ -111,6 +121,8 @@ static bool open_chunk(PyObject *type, PyObject *chunks, Number number, Chunk *o
     return opened->values.len == CHUNK * SLOT_BYTES || misuse("no chunk of slots");
 }
 
+/* Turns rows into items numbered from `number`, and makes each the newest of its slot. Returns the
+   packed items, and how many slots were empty before. */
 FUNCTION(link_rows) {
     PyObject *type, *chunks;
     Span rows;
@@ -125,7 +137,7 @@ FUNCTION(link_rows) {
     __attribute__((cleanup(close_chunks))) Chunks opened = {.count = PyList_Size(chunks)};
     if (!(opened.all = PyMem_Calloc(opened.count, sizeof(Chunk)))) return PyErr_NoMemory();
     if (slots <= 0 || slots > opened.count * CHUNK || slots > UINT32_MAX) return misuse("no slots");
-    /* The slots lie all over 20 MB, so the CPU is asked for all of them before one is read. */
+    /* The slots are scattered over 20 MB, so all that are needed are prefetched first. */
     for (Size n = 0; items && n < count; n++) {
         uint32_t hash = get(rows.at + n * ROW_BYTES, 4), slot = hash % (uint32_t)slots;
         if (hash > INT32_MAX) return misuse("no slot for a hash");
@@ -149,6 +161,7 @@ FUNCTION(link_rows) {
     return PyErr_Occurred() ? NULL : Py_BuildValue("On", items, begun);
 }
 
+/* Returns the bytes `old` of a chunk, padded with zeros, with its changes applied. */
 FUNCTION(patched) {
     Span old;
     Viewed changed = {0};
@@ -163,6 +176,7 @@ FUNCTION(patched) {
     return chunk;
 }
 
+/* Whether these are the items of exactly these rows. */
 FUNCTION(are_items_of) {
     Span rows, items;
     Number begin_ms;
@@ -177,6 +191,8 @@ FUNCTION(are_items_of) {
     return PyBool_FromLong(is_same);
 }
 
+/* `sum_links` over a file's items equals `sum_slots` over its slots if the chains of items are
+   intact; store/index/file_check.py derives that. -1 means a negative hash or a falling offset. */
 FUNCTION(sum_links) {
     Span items;
     Number number, position;

@@ -1,4 +1,7 @@
-/* Joins the functions of the other files into one Python module. The build defines SOURCES. */
+/* Defines the Python module `_broker_trio_native`, which exports the functions of the other files.
+
+   The build defines SOURCES as a checksum of the C files, so that __init__.py can ignore a module
+   that was built from other sources. */
 
 #include "common.h"
 

@@ -1,11 +1,21 @@
-/* Cuts records out of a read of the commit log, checks them, and applies filters to them:
-   store/log/, wire/records/ and model/sql/matching.py. */
+/* Reads commit-log records for pulls and log scans: finds, verifies, filters and decodes them.
+
+   Each FUNCTION is the C version of the Python function of that name in store/log/, wire/records/
+   or model/sql/matching.py. Where it gets that function as `plainly`, it calls it for unusual or
+   damaged records. wire/records/record.py has the layout, and so the offsets used here.
+
+   unit      20 bytes of a consume queue: a record's offset in the log, its size and its tags code
+   window    the bytes of one read of the log, from the offset `base` on
+   pair      one property of a message: its name, 0x01 and its value
+   label     the name of a property that an SQL filter uses, followed by 0x01
+   verdict   whether a message passes an SQL filter */
 
 #include "common.h"
 
 enum { HEAD_BYTES = 88, HEAD_BYTES_MAX = 112, V6_BYTES = 12, FLAG_AT = 39, RECORD_WORK = 100 };
-enum { LABELS_MAX = 300 }; /* no more fit SOUGHT_BYTES_MAX */
+enum { LABELS_MAX = 300 }; /* more would exceed SOUGHT_BYTES_MAX of model/sql/matching.py */
 
+/* The bytes before a record's body. Two bits of sysFlag say which of its hosts are IPv6. */
 static Size head_size(Span record) {
     return HEAD_BYTES + V6_BYTES * __builtin_popcount(record.at[FLAG_AT] & 0x30);
 }
@@ -15,7 +25,7 @@ static PyObject *call_with(PyObject *function, Span span) {
     return bytes ? PyObject_CallFunctionObjArgs(function, bytes, NULL) : NULL;
 }
 
-/* The record that a unit names; empty unless the window, which begins at `base`, has all of it. */
+/* The record that a unit points to; empty unless the window has all of it. */
 static Span record_of(const uint8_t *unit, Span window, Number base) {
     Number position = (int64_t)get(unit, 8), size = (int32_t)get(unit + 8, 4);
     bool is_inside = 0 <= base && base <= position && 0 < size
@@ -23,6 +33,8 @@ static Span record_of(const uint8_t *unit, Span window, Number base) {
     return is_inside ? part(window, position - base, size) : TEXT("");
 }
 
+/* Returns the log offsets of the first and the last unit's record, and the size of a window that
+   covers all. The size is 0 if that would be more than `gap_max` bytes a record. */
 FUNCTION(close_span) {
     Span units;
     Number gap_max, span;
@@ -36,6 +48,7 @@ FUNCTION(close_span) {
     return Py_BuildValue("LLL", first, last, is_close ? span : 0);
 }
 
+/* Returns each unit's record; None if one is not in the window, or states another size. */
 FUNCTION(cut_records) {
     Viewed read = {0};
     Span units;
@@ -51,6 +64,7 @@ FUNCTION(cut_records) {
     return Py_XNewRef(records);
 }
 
+/* Like `cut_records`, but as one bytes object; None also if records overlap or are out of order. */
 FUNCTION(join_records) {
     Viewed read = {0};
     Span units;
@@ -72,7 +86,8 @@ FUNCTION(join_records) {
     return joined;
 }
 
-/* The arguments of verdict_of that belong to one filter. */
+/* An SQL filter. `verdicts` is a dict from the pairs that the filter uses to the verdict. For a
+   missing key, that dict evaluates the filter in Python. */
 typedef struct {
     Span labels[LABELS_MAX];
     Size count;
@@ -87,7 +102,7 @@ static bool read_filter(PyObject *arguments, Filter *filter) {
     return !PyErr_Occurred();
 }
 
-/* Without labels, every pair that has a name and a value is sought. */
+/* Whether the filter uses this pair. Without labels it uses all that have a name and a value. */
 static bool is_sought(const Filter *filter, Span pair) {
     if (!filter->count) return split(&pair, 1).size && pair.size;
     for (const Span *label = filter->labels; label < filter->labels + filter->count; label++)
@@ -95,6 +110,7 @@ static bool is_sought(const Filter *filter, Span pair) {
     return false;
 }
 
+/* Joins the pairs that the filter uses, and looks up their verdict. */
 static PyObject *judge(const Filter *filter, Span properties) {
     uint8_t usual[1024], *begin = usual;
     Owned large = properties.size < (Size)sizeof usual ? NULL : blank(properties.size + 1, &begin);
@@ -116,6 +132,7 @@ FUNCTION(verdict_of) {
     return read_filter(args, &filter) ? judge(&filter, properties) : NULL;
 }
 
+/* Returns the bytes to read for the first unit's record and those that follow it closely. */
 FUNCTION(window_size) {
     Viewed units = {0};
     Number size_max, gap_max;
@@ -134,6 +151,8 @@ FUNCTION(window_size) {
     return PyLong_FromLongLong(span);
 }
 
+/* Returns the records that pass a filter, how many were tested, and the work that this took: the
+   bytes of their properties, plus RECORD_WORK for each. */
 FUNCTION(select_records) {
     Span window;
     Viewed units = {0};
@@ -171,7 +190,8 @@ typedef struct {
     Span body, topic, properties;
 } Parts;
 
-/* Whether `rest` begins with a record of version 1 whose lengths add up. */
+/* Finds the parts of the record at the start of `rest`. False unless it has version 1 and its
+   lengths add up. */
 static bool locate(Span rest, Parts *parts) {
     if (rest.size <= HEAD_BYTES_MAX || get(rest.at + 4, 4) != MAGIC_V1) return false;
     Number size = (int32_t)get(rest.at, 4), body_at = head_size(rest);
@@ -185,7 +205,8 @@ static bool locate(Span rest, Parts *parts) {
     return (int16_t)get(rest.at + properties_at - 2, 2) == parts->properties.size;
 }
 
-/* False also for a record with a checksum in its properties, which only Python verifies. */
+/* Whether the body's checksum is right. False also for a record with a checksum in its properties,
+   which only Python verifies. */
 static bool is_intact(PyObject *crc32, const uint8_t *head, Parts parts) {
     Size sealed_at = parts.properties.size - 20;
     if (sealed_at >= 0 && begins(part(parts.properties, sealed_at, 20), TEXT("__CRC32#")))
@@ -193,6 +214,7 @@ static bool is_intact(PyObject *crc32, const uint8_t *head, Parts parts) {
     return body_crc(crc32, parts.body) == (Number)get(head + 8, 4) && !PyErr_Occurred();
 }
 
+/* Verifies one record of our own log, and returns its RecordInfo: its fields without the body. */
 FUNCTION(read_record) {
     PyObject *plainly, *type, *crc32, *topic_of, *tags_code_of, *position, *verify;
     Viewed data = {0};
@@ -239,7 +261,8 @@ static void release_texts(LastTexts *last) {
     for (Size n = 0; n < TEXTS_KEPT; n++) Py_XDECREF(last->of[n].text);
 }
 
-/* A new reference to the text that `decode` makes of the bytes; without it they are UTF-8. */
+/* Returns a new reference to the decoded bytes, reusing the last result if they are the same.
+   `decode` is a Python function, or NULL for UTF-8. */
 static PyObject *shared_text(LastText *last, Span bytes, PyObject *decode) {
     if (!last->text || !is_same(last->bytes, bytes)) {
         Py_XDECREF(last->text);
@@ -276,7 +299,7 @@ static bool set_next(Keywords *fields, PyObject *new_value) {
 static PyObject *i32_at(const uint8_t *at) { return PyLong_FromLong((int32_t)get(at, 4)); }
 static PyObject *i64_at(const uint8_t *at) { return PyLong_FromLongLong((Number)get(at, 8)); }
 
-/* For a record that `locate` has accepted. */
+/* Sets all keyword arguments from a record that `locate` has accepted. */
 static bool set_fields(Keywords *fields, Span record, Parts parts, LastTexts *last, PyObject *host_of) {
     const uint8_t *head = record.at;
     Span born = part(record, 48, 8 + (head[FLAG_AT] & 0x10 ? V6_BYTES : 0));
@@ -299,6 +322,7 @@ static bool set_fields(Keywords *fields, Span record, Parts parts, LastTexts *la
         && set_next(fields, i32_at(head + 8)); /* body_crc */
 }
 
+/* Decodes the body of a pull's or a query's response into a list of MessageExt. */
 FUNCTION(decode_records) {
     PyObject *plainly, *type, *names, *host_of;
     Viewed data = {0};
@@ -331,7 +355,7 @@ static void release_topics(Topics *kept) {
     for (Size n = 0; n < TOPICS_KEPT; n++) Py_XDECREF(kept->topics[n]);
 }
 
-/* Computes Java's hash of a text, which is right if the result is true: for ASCII. */
+/* Computes Java's string hash. Returns whether the text is ASCII: only then is the hash right. */
 static bool hash_ascii(Span text, uint32_t *hash) {
     uint32_t sum = 0, bits = 0;
     for (Size n = 0; n < text.size; n++) {
@@ -380,6 +404,7 @@ static PyObject *make_entry(PyObject *type, PyObject *tags_code_of, PyObject *to
     return PyErr_Occurred() ? NULL : Py_NewRef(entry);
 }
 
+/* Returns an Entry (store/entry.py) for each valid record at the start of a part of the log. */
 FUNCTION(read_entries) {
     PyObject *type, *crc32, *topic_of, *tags_code_of, *read_entry, *data;
     Number position;
@@ -407,6 +432,7 @@ FUNCTION(read_entries) {
     return Py_XNewRef(entries);
 }
 
+/* Whether the bytes are the valid records of these units, one after the other. */
 FUNCTION(all_good) {
     PyObject *plainly, *crc32;
     Span rest, units, topic;

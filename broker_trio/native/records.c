@@ -1,5 +1,15 @@
-/* Builds records, the entries of a burst, and units in the consume queues:
-   wire/records/record.py and burst_records.py, store/entry.py and store/queues/adding.py. */
+/* Encodes messages for the commit log, and adds them to their consume queues.
+
+   Each FUNCTION is the C version of the Python function of that name in wire/records/record.py,
+   wire/records/burst_records.py, store/entry.py or store/queues/adding.py.
+
+   record   a message as the commit log holds it; `text` is its properties
+   burst    messages that are appended together, given as one sequence (*column*) for each field
+   entry    a tuple that describes a stored record, without its body
+   unit     20 bytes of a consume queue: a record's offset in the log, its size and its tags code
+
+   A record with the sysFlag bit HIDDEN (PREPARED or ROLLBACK) gets no ordinary unit. With
+   a negative queue id it is a *placeholder*, which may use up an offset of the queue -1 - id. */
 
 #include "common.h"
 
@@ -129,6 +139,8 @@ FUNCTION(burst_size) {
     return total < 0 ? NULL : PyLong_FromSsize_t(total);
 }
 
+/* Returns a burst's records in one piece, and their *bounds*: the log offset of each record,
+   followed by the end of the last. */
 FUNCTION(burst_records) {
     PyObject *astuple, *given, *given_offsets;
     Record record = {0};
@@ -160,6 +172,7 @@ FUNCTION(burst_records) {
     return PyErr_Occurred() ? NULL : PyTuple_Pack(2, records, bounds);
 }
 
+/* Returns the entries of a burst whose record n lies from bounds[n] to bounds[n + 1]. */
 FUNCTION(burst_entries) {
     PyObject *astuple, *type, *given, *given_offsets, *given_bounds, *stored_ms;
     if (!PyArg_ParseTuple(args, "OOOOOO", &astuple, &type, &given, &given_offsets, &given_bounds,
@@ -218,7 +231,8 @@ static PyObject *queue_of(PyObject *topics, PyObject *entry) {
     return queues ? PyDict_GetItemWithError(queues, queue_id) : NULL;
 }
 
-/* The queues that one call has met. Their ends are read and written once, not for each unit. */
+/* The consume queues that one call of `add_next_units` has used. Their Python attributes are read
+   once and written back once, not for each unit. */
 enum { QUEUES_MAX = 255, PLACES = 509 };
 typedef struct {
     PyObject *object, *buffer;
@@ -265,7 +279,7 @@ static Queue *open_queue(Queues *queues, PyObject *object) {
     return queue;
 }
 
-/* Whether an entry has the very objects of another as its topic and queue id. */
+/* Whether two entries are of the same queue, judged by the identity of topic and queue id. */
 static bool is_beside(PyObject *entry, PyObject *other) {
     return PyTuple_GetItem(entry, TOPIC) == PyTuple_GetItem(other, TOPIC)
         && PyTuple_GetItem(entry, QUEUE_ID) == PyTuple_GetItem(other, QUEUE_ID);
@@ -289,6 +303,8 @@ static Size add_to(Queue *queue, PyObject *entries, Size at) {
     return at;
 }
 
+/* Adds the units of the entries from `at` on. Returns the index of the first that is left to
+   Python: a placeholder, or an entry whose queue is missing or expects another offset. */
 FUNCTION(add_next_units) {
     PyObject *entries, *topics, *dirty;
     Size at;
@@ -328,6 +344,7 @@ static bool set_next_offset(PyObject *topics, PyObject *topic, Number queue_id, 
     return key && next && !PyDict_SetItem(queues, key, next);
 }
 
+/* Sets topics[topic][queue id] to the offset that follows each queue's last entry. */
 FUNCTION(note_next_offsets) {
     PyObject *entries, *topics;
     if (!PyArg_ParseTuple(args, "O!O!", &PyList_Type, &entries, &PyDict_Type, &topics)) return NULL;

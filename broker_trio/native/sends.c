@@ -1,4 +1,8 @@
-/* Recognises plain properties: wire/sends/plain.py. */
+/* Recognises sends with *plain* properties, which the broker stores without parsing them.
+
+   Plain properties are well-formed, have an alphanumeric UNIQ_KEY, no WAIT but "true", and no pair
+   that the broker must act on, such as a delay. `noticed` has the prefixes of those pairs.
+   `plain_properties` is the C version of that function in wire/sends/plain.py. */
 
 #include "common.h"
 
@@ -16,6 +20,7 @@ bool read_noticed(PyObject *beginnings, Noticed *noticed) {
     return !PyErr_Occurred();
 }
 
+/* Whether the properties are plain. Also finds their UNIQ_KEY and TAGS. */
 bool is_plain(Span rest, const Noticed *noticed, Span *key, Span *tags) {
     *key = *tags = TEXT("");
     while (rest.size) {
@@ -30,6 +35,8 @@ bool is_plain(Span rest, const Noticed *noticed, Span *key, Span *tags) {
     return is_alphanumeric(*key);
 }
 
+/* Returns each message's properties with the broker's own (`added`) appended, its tags code and its
+   UNIQ_KEY. Returns None unless all are plain and fit a record. */
 FUNCTION(plain_properties) {
     PyObject *type, *tags_code_of, *sequence, *beginnings;
     Size size_max;

@@ -1,4 +1,12 @@
-/* Writes responses by their patterns: wire/response_templates.py and wire/sends/. */
+/* Encodes successful responses by filling their values into a pre-encoded header.
+
+   Each FUNCTION is the C version of the Python function of that name in wire/response_templates.py
+   or wire/sends/reply.py. It gets that function as `plainly`, and calls it for unusual values.
+
+   A *pattern* is constant bytes with placeholders between them. A placeholder's *column* says which
+   value it gets: 0 is the opaque (the request's id), 1 and up are the header fields that vary, and
+   FIELDS_SIZE is the size of a binary header's fields. A *template* is a tuple that begins with a
+   pattern. */
 
 #include "common.h"
 
@@ -11,7 +19,7 @@ typedef struct {
     Span constants[PLACEHOLDERS_MAX + 1];
 } Pattern;
 
-/* False also for a pattern with too many placeholders, which is no error. */
+/* Reads a pattern from its Python tuple. False after an error, or for too many placeholders. */
 static bool read_pattern(PyObject *tuple, Size column_count, Pattern *pattern) {
     pattern->count = PyTuple_Size(tuple) / 2 - 1;
     if (PyErr_Occurred() || pattern->count > PLACEHOLDERS_MAX) return false;
@@ -26,6 +34,8 @@ static bool read_pattern(PyObject *tuple, Size column_count, Pattern *pattern) {
     return !PyErr_Occurred();
 }
 
+/* The columns of a send's response: opaque, log offset, queue id, queue offset, UNIQ_KEY, and a
+   timer's recall handle. Those from KEYS on are text. */
 enum { POSITIONS = 1, KEYS = 4, RESPONSE_COLUMNS = 6 };
 enum { PREFIX_MAX = 40, VALUE_HEAD_MAX = 5, RESPONSE_BYTES_MAX = 16384 };
 
@@ -35,7 +45,7 @@ uint8_t *put_message_id(uint8_t *to, Span prefix, uint64_t position) {
     return digits + HEX_DIGITS;
 }
 
-/* The two writers return NULL for a value that they leave to Python. */
+/* `put_text` and `put_opaque` return NULL for a value that they leave to Python. */
 static uint8_t *put_text(uint8_t *to, Size serialize, Span text) {
     if (!is_printable(text)) return NULL;
     if (serialize == JSON) return put(copy(put(to, 1, '"'), text), 1, '"');
@@ -75,6 +85,7 @@ static bool read_template(PyObject *template, Size width, Pattern *pattern) {
     return is_template || misuse("no template of answers");
 }
 
+/* Encodes one response up to its body. */
 FUNCTION(fill_head) {
     PyObject *plainly, *template, *given;
     int opaque, body_size;
@@ -97,6 +108,7 @@ FUNCTION(fill_head) {
     return PyObject_CallFunction(plainly, "OiOi", template, opaque, given, body_size);
 }
 
+/* Encodes the responses to many sends. `given` has a sequence of values for each column. */
 FUNCTION(encode_replies) {
     PyObject *plainly, *template, *given, *columns[RESPONSE_COLUMNS];
     Span prefix, values[RESPONSE_COLUMNS];
