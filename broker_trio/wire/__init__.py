@@ -4,8 +4,10 @@
     headers/    typed headers of requests and responses
     bodies/     typed bodies of requests and responses
     records/    messages as the commit log stores them
-    sends/      bursts of sends and their responses, the fast path of producers
+    sends/      the fast path for sends and their responses
 
 `replication.py` is the protocol between the replicas of a pair, `classic_ha.py` Apache's own.
 `proxy_protocol.py` is the header with which a load balancer names a client.
+
+In this package, "ours" marks a request or a field that Apache RocketMQ does not have.
 """

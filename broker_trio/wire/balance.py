@@ -28,7 +28,7 @@ STATES: Final[tuple[MessageState, ...]] = get_args(MessageState)
 
 
 class CountBounds(NamedTuple):
-    """The true count of a state is within these, both included."""
+    """The lowest and the highest value that the true count of a state may have."""
 
     least: int
     most: int
@@ -111,7 +111,7 @@ class Balance(msgspec.Struct, kw_only=True, rename="camel"):
         counts = self._collect_recorded_counts()
         counts["done"] = max(counts["done"], 0)
         # A message counts twice if its copy exists while its original is not committed, or is
-        # read again after a reset. The states give up that surplus in turn, each down to a floor.
+        # read again after a reset. The surplus is taken from these states in order, down to floors.
         # Leases come last, because they prove that their messages will be delivered again.
         floors: tuple[tuple[MessageState, int], ...] = (
             ("done", 0),

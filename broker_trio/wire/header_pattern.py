@@ -1,4 +1,4 @@
-"""Describes the headers of responses that differ only in some values.
+"""Splits a response header into constant bytes and placeholders, for response_templates.py.
 
     bytes │ opaque │ bytes │ message id │ bytes │ queue offset │ bytes
 

@@ -26,7 +26,7 @@ T = TypeVar("T", bound=msgspec.Struct)
 
 
 class LostRun(msgspec.Struct, frozen=True):
-    """Consecutive messages of a queue."""
+    """Consecutive messages of a queue that damage has destroyed."""
 
     topic: str
     queue_id: I64

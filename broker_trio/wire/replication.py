@@ -14,6 +14,10 @@
       │ ◀── CHUNK … METADATA … MARKER … ────── │
       │ ── ACK … METADATA … MARKER … ────────▶ │
 
+An *epoch* is one term of a master: a counter and that master's store id. A log's *epoch list* says
+at which offset each epoch began, so two lists show where two logs diverge. CHUNK carries the commit
+log, and METADATA the tables, such as topics and consumer offsets.
+
 For a repair either replica connects, and sends one FETCH_LOG or FETCH_FILE instead of ATTACH. The
 response is a LOG_PART, or FILE_PARTs.
 
@@ -21,6 +25,8 @@ CHUNK and ACK are frequent, so they have fixed layouts; the other payloads are C
 epoch. A store id has 32 hex digits and is sent as 16 bytes, which are zero for no store id.
 
 The first error is final: after broken framing nothing says where the next frame begins.
+
+`@compiled` replaces a function with its C version, if the optional C module is built.
 """
 
 import hashlib
@@ -121,7 +127,11 @@ class Welcome(_Body, frozen=True):
 
 
 class Attach(_Body, frozen=True):
-    """The state of a slave's log. `crc` covers its bytes [crc_from, written_end)."""
+    """A slave's request to follow, with the state of its log.
+
+    `promised` is the highest epoch that it has accepted, and `settled` the last that took effect on
+    it. `crc` covers its bytes [crc_from, written_end).
+    """
 
     settled: Epoch
     promised: Epoch
@@ -140,8 +150,9 @@ class Attach(_Body, frozen=True):
 class Attached(_Body, frozen=True):
     """The offset to go on from: the slave cuts its log at `common` and follows in `epoch`.
 
-    `begin` is the first offset that the master still has; `crc` covers [crc_from, common) of its
-    log.
+    `record` is the encoded epoch record, which names the master and the in-sync replicas. `begin`
+    is the first offset that the master still has, and consumers may read up to `confirm`. `crc`
+    covers [crc_from, common) of the master's log.
     """
 
     epoch: Epoch
@@ -235,8 +246,8 @@ class Chunk(NamedTuple):
 class Ack(NamedTuple):
     """The offsets up to which a slave's log is written and fsynced.
 
-    `settled`: the slave has settled this epoch, so counts as in sync for acknowledgements.
-    Otherwise the offsets are only reported.
+    `settled`: the slave is an in-sync replica of this epoch, and has all that was acknowledged
+    before it. Only then does the ack count towards SEND_OK.
     """
 
     store_id: str

@@ -1,6 +1,10 @@
-"""Writes the head of a successful response by filling its values into the pattern of a sample.
+"""Encodes the header of a successful response quickly, by filling its values into a template.
 
-The general encoder writes the sample once. Filling it in is faster than encoding each header.
+The general encoder writes a sample response once. Its *pattern* is that header with a placeholder
+for the opaque (the request's id) and for each field that varies. Filling in the placeholders is
+faster than encoding each header.
+
+`@compiled` replaces a function with its C version, if the optional C module is built.
 """
 
 from collections.abc import Callable, Sequence
@@ -21,7 +25,7 @@ class ResponseTemplate(NamedTuple):
     pattern: Pattern
     serialize: Serialize
     format_string: bytes  # the pattern, for the operator %
-    in_order: Callable[[list[bytes]], tuple[bytes, ...]]  # sorts columns as the placeholders come
+    in_order: Callable[[list[bytes]], tuple[bytes, ...]]  # sorts values into placeholder order
 
 
 def response_template(serialize: Serialize, sample: Ext, names: Sequence[str]) -> ResponseTemplate:

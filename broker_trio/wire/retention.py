@@ -1,4 +1,9 @@
-"""Defines the bodies of our requests that change settings at run time and free disk space."""
+"""Defines the bodies of our requests that change settings at run time and free disk space.
+
+Both can delete the oldest segments of the commit log, so a broker first says what would be lost
+(`DeletionLoss`) and what still needs those segments (`RetentionHold`). A *dismissed* dead letter is
+one that an operator has chosen not to send back.
+"""
 
 from collections.abc import Collection
 from typing import Final
@@ -30,7 +35,7 @@ IGNORABLE: Final = (
     HoldCause.SLAVE,
     HoldCause.TOPIC_RETENTION,
 )
-"""An operator may pass over these causes."""
+"""An operator may free space despite holds with these causes."""
 
 
 class UnreadCount(msgspec.Struct, frozen=True):
@@ -42,7 +47,7 @@ class UnreadCount(msgspec.Struct, frozen=True):
 
 
 class DeletionLoss(msgspec.Struct, frozen=True, kw_only=True):
-    """What the oldest segments hold.
+    """What deleting the oldest segments would lose.
 
     0.11.0 neither sends nor reads `deletion`, so the three fields before it repeat a part of it.
     """
@@ -56,7 +61,7 @@ class DeletionLoss(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def needs_consent(self) -> bool:
-        """Whether a group waits for any of the messages, or a dead letter for an operator."""
+        """Whether the deletion would lose unread messages or unhandled dead letters."""
         return bool(self.unread or self.dead_letters)
 
 
@@ -97,7 +102,7 @@ class RetentionHold(msgspec.Struct, frozen=True):
 
 
 class FreeingPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """The response to PLAN_FREEING and FREE_SPACE. There are no `keeps` while `is_freeing`.
+    """The response to PLAN_FREEING and FREE_SPACE. `keeps` has the holds; none while `is_freeing`.
 
     `deletion` answers a PLAN_FREEING that has a `FreeingRequest`, from 0.12.0 on.
     """

@@ -87,7 +87,11 @@ def consumer_offsets_text(
     pair_resets: Entries,
     tallies: Entries,
 ) -> list[bytes]:
-    """consumerOffset.json from the texts of its entries, without our tables if empty."""
+    """consumerOffset.json from the texts of its entries.
+
+    The last three arguments are our additions, and are left out if empty: the epoch in which the
+    offsets were committed, how often each group was reset, and what each has skipped or filtered.
+    """
     head = ConsumerOffsetsFile(
         version, {}, pair_epoch, {} if any(pair_resets) else None, {} if any(tallies) else None
     )

@@ -1,4 +1,7 @@
-"""Bodies of our own queries about access; `wire/bodies/coding/codec.py` encodes them.
+"""Bodies of our own queries about accounts and their rights.
+
+A server in the mode `enforcing` refuses a request that lacks a right. In the mode `permissive` it
+serves the request, and notes a *would-be denial*. `wire/bodies/coding/codec.py` encodes the bodies.
 
 26202 ACCESS          AccessQuery ─▶ AccessAnswer   who the sender is; whether a right is given
 26203 ACCESS_REPORT   no body        ─▶ AccessReport   whom `enforcing` refuses, or would refuse
@@ -62,7 +65,8 @@ class AccessConnection(msgspec.Struct, frozen=True, kw_only=True):
 class AccessReport(msgspec.Struct, frozen=True, kw_only=True):
     """One server's modes, would-be denials, connections and keys.
 
-    `known` has eight hex digits for each key in use: under inner, pair, ca and certificate.
+    `gaps` are the would-be denials. `known` has eight hex digits for each key in use: under inner
+    (the cluster secret), pair, ca and certificate.
     """
 
     mode: str = "disabled"  # of [auth]

@@ -1,9 +1,11 @@
 """Defines the rights that requests need, and the rules by which a `Route` finds them in a frame.
 
-A `Need` is a right, such as `Pub` on `Topic:orders`. A `Rule` finds a request's needs. Rights that
-depend on stored data are asked for by the handler, through `Request.require`: an id or an offset
-may belong to a message of any topic, and Java's clients strip their namespace from the topic of a
-decision and of a retry.
+A `Route` is a server's entry for one request code. A `Need` is a right, such as `Pub` on
+`Topic:orders`. A `Rule` finds a request's needs.
+
+Rights that depend on stored data are asked for by the handler, through `Request.require`. An id or
+an offset may belong to a message of any topic, and Java's clients strip their namespace from the
+topic in a transaction's commit or rollback, and in a retry.
 """
 
 from collections.abc import Callable

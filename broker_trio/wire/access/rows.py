@@ -1,5 +1,8 @@
 """Encodes the rows of the table of accounts, and ACCOUNTS (26201), by which tables are merged.
 
+Every server has the table. A *row* is one account or one entry of its policy. Rows are hashed into
+*buckets* with a digest each, so that two servers send each other only the buckets that differ.
+
     row      [name, policy type, resource, born_ms, stamp_ms, value]
     value    an account's {secret, old_secret, type, status, sees_secrets} if the resource is empty,
              else an entry's {actions, source_ips, decision}; null once it is deleted
@@ -37,7 +40,8 @@ _Layout = tuple[str, str, str, _Stamp, _Stamp, dict[str, Any] | None]
 class AccountRow(NamedTuple):
     """An account without its entries, or one entry. Of two with one key the greater row wins.
 
-    A change of an account keeps `born_ms`, so a concurrent deletion wins over it.
+    Rows compare by `born_ms`, then by `stamp_ms`. A change of an account keeps `born_ms`, so a
+    concurrent deletion wins over it.
     """
 
     born_ms: int

@@ -13,7 +13,10 @@ from broker_trio.wire.bodies.coding.codec import decode_body, decode_request, en
 from broker_trio.wire.frames.command import Serialize
 
 HANDOVER_SUFFIX: Final = "#broker-trio-handover"
-"""Ours: ends the `clientId` of a member that locks only to hand queues over, and is not orderly."""
+"""Our client appends this to its `clientId` if it is no orderly consumer.
+
+It then locks queues only to hand them over to another member at a rebalance.
+"""
 
 
 class LockRequest(msgspec.Struct, frozen=True, rename="camel"):

@@ -28,13 +28,14 @@ class OffsetWrapper(msgspec.Struct, frozen=True, rename="camel"):
     skipped_at_ms: int | None = None  # ours: when the group last skipped deleted messages
     in_flight: int | None = None  # ours, as the next: popped messages without an ack; else None
     waiting: int | None = None  # popped messages that wait for a retry
-    lag: int | None = None  # ours, since 0.9.0: that of the queue's balance
+    lag: int | None = None  # ours, since 0.9.0: the messages that the group has still to consume
 
     @property
     def is_popped(self) -> bool:
         """Whether the group pops this queue.
 
-        Then `consumer_offset` only serves to compute the lag, and `pull_offset` is the pop cursor.
+        Then `consumer_offset` only serves to compute the lag, and `pull_offset` is the first offset
+        that was never delivered.
         """
         return self.in_flight is not None
 
@@ -46,7 +47,8 @@ OffsetRun = tuple[int, int]
 class ReturnedRuns(msgspec.Struct, frozen=True):
     """Response to LIST_RETURNED (ours), in ascending order: each run's first offset and end.
 
-    A dismissed run may include letters that were sent back, before or since.
+    The runs are dead letters that were sent back, or that an operator has *dismissed* as needing no
+    action. A dismissed run may include letters that were sent back, before or since.
     """
 
     begins: list[int] = []

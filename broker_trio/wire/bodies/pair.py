@@ -6,6 +6,10 @@
     26004 PAIR_ORDER    commands ─▶ replica             Action         ─▶ MemberStatus, or an error
     26005 PAIR_ADOPT    commands ─▶ nameserver          Adoption       ─▶ MemberStatus
 
+A *pair* is a master and its slave. An *epoch record* names its master and its in-sync replicas (the
+*members*) for one *epoch*, a number that grows with each such change. PAIR_CONFIRM renews the
+master's lease, PAIR_RECORD announces a new record, and PAIR_ORDER is a failover command.
+
 Bodies are CBOR maps, whatever the encoding of the frame's header, since only our own servers send
 them. A `malformed` epoch record raises `RemoteProtocolError`.
 """
@@ -47,7 +51,7 @@ ProbedAddress = Annotated[str, msgspec.Meta(max_length=TEXT_CHARS_MAX + len("[]:
 
 
 class ProbeRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Names the client ports of a master and its peer, for a nameserver's probes (T13)."""
+    """Asks a nameserver to test whether it can connect to the client ports of both replicas."""
 
     address: ProbedAddress
     peer: ProbedAddress
@@ -56,7 +60,7 @@ class ProbeRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ConfirmRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks whether the receiver holds exactly this epoch."""
+    """Asks for a lease, which the receiver grants if it holds exactly this epoch."""
 
     broker_name: str
     epoch: Epoch
@@ -94,12 +98,15 @@ class Naming(msgspec.Struct, frozen=True, kw_only=True):
 class Table(msgspec.Struct, frozen=True, kw_only=True):
     """Holds all epoch records of a nameserver."""
 
-    forgot: bool
+    forgot: bool  # the nameserver has lost its records
     records: dict[str, EpochRecord] = {}
 
 
 class PairAction(msgspec.Struct, frozen=True, kw_only=True):
-    """Tells a replica to do one step. `above` is the highest counter that the command has seen.
+    """Tells a replica to do one step of a failover command, which `verb` names.
+
+    `restore` counts a slave as in sync again, `handover` is a switchover, and `suspend` pauses
+    automatic failover. `above` is the highest epoch counter that the command has seen.
 
     For a switchover, `end` is where the paused master's log ends. For a forced epoch record,
     `unleased` means that the operator declared the other host off, so no lease is needed.

@@ -15,6 +15,8 @@ the layout of the entries (names and lengths, everything but the values) is reme
 Where the next header has the same layout, one `unpack_from` cuts it up: 3 µs for a typical send.
 Otherwise a loop takes 5 µs (2-core x86, CPython 3.11). It unpacks "short, letter, int" at once,
 because the names of SEND_MESSAGE_V2 are single letters.
+
+`@compiled` replaces a function with its C version, if the optional C module is built.
 """
 
 from collections.abc import Iterator

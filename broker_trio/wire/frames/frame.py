@@ -3,6 +3,8 @@
      0        4        8                      8+H            4+total
     | total  | S | H  |  header data (H)     |  body        |  next frame …
 
+S is one byte that names the header's serialisation, and H the header's size in three bytes.
+
 A socket read usually brings tens of whole frames and perhaps the beginning of one more. So the
 bytes of a read are kept as they are, with a position in them, and sliced: header fields and body
 are each copied once. Only the rest of an unfinished frame moves into a bytearray, to which later
@@ -36,7 +38,7 @@ _REQUESTS: Final = frozenset({b"GET ", b"HEAD", b"POST", b"PUT ", b"OPTI"})
 
 
 def of_http(length: int) -> str:
-    """A hint for the end of an error text where a refused length is the beginning of HTTP.
+    """Return a hint to append to an error if a frame's bad length is really HTTP text, else "".
 
     A client that mixes up two ports sends four letters instead of a length: 1213486160 is `HTTP`.
     """

@@ -3,8 +3,11 @@
      0        4        8                      8+H
     | total  | S | H  |  header data (H)     |  body        |        total = 4 + H + len(body)
 
+S is one byte that names the serialisation, and H the header's size in three bytes.
 A response has its request's serialisation (`Command.serialize`). Peers close the connection at a
 frame larger than 16 MiB, so encoding one is refused here; the makers of bodies bound their size.
+
+`@compiled` replaces a function with its C version, if the optional C module is built.
 """
 
 from collections.abc import Callable, Sequence

@@ -157,7 +157,10 @@ class UpdateGroupForbiddenRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class CountPendingRequestHeader(Header, frozen=True, kw_only=True):
-    """COUNT_PENDING (ours): of the broker, of a topic, or of its queues before `queue_end`."""
+    """COUNT_PENDING (ours): count messages that are delivered later, such as timers and retries.
+
+    It counts those of the broker, of a topic, or of the topic's queues before `queue_end`.
+    """
 
     topic: str | None = None
     queue_begin: I32 = 0

@@ -190,7 +190,7 @@ class QueryCorrectionOffsetRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class QueryConsumeQueueRequestHeader(Header, frozen=True, kw_only=True):
-    """QUERY_CONSUME_QUEUE: units from `index` on."""
+    """QUERY_CONSUME_QUEUE: the entries of a consume queue from `index` on."""
 
     topic: str | None = None
     queue_id: I32 = 0

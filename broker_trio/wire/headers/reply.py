@@ -1,4 +1,4 @@
-"""The typed header with which a broker brings a reply to its requester."""
+"""The typed header of request-reply messaging, with which a broker pushes a reply to its client."""
 
 from typing import Final
 

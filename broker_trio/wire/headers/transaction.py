@@ -1,4 +1,8 @@
-"""Headers of the requests that decide, check, resume and list transactions, and the list's body."""
+"""Headers of the requests that decide, check, resume and list transactions, and the list's body.
+
+A *half message* is the stored but invisible message of an undecided transaction. The broker
+*checks* it by asking a producer for the decision, and *gives it up* after too many checks.
+"""
 
 import msgspec
 
@@ -45,7 +49,7 @@ class ResumeCheckHalfMessageRequestHeader(Header, frozen=True, kw_only=True):
 class DecideGivenUpRequestHeader(Header, frozen=True, kw_only=True):
     """COMMIT_GIVEN_UP and ROLL_BACK_GIVEN_UP (ours): the half message with this offset id.
 
-    `key` is its UNIQ_KEY, because offsets are given out again after a lost tail of the log.
+    `key` is its UNIQ_KEY. The offset alone is not enough: a log that loses its end reuses offsets.
     """
 
     topic: str

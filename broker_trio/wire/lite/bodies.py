@@ -1,4 +1,8 @@
-"""Bodies of lite subscriptions (200071), and of the responses that describe lite topics."""
+"""Bodies of lite subscriptions (200071), and of the responses that describe lite topics.
+
+A *lite topic* is a small ordered queue inside a *parent* topic; Apache's field names call it an
+LMQ. A group is *bound* to the one parent whose lite topics its clients subscribe to.
+"""
 
 from typing import Final
 
@@ -121,7 +125,7 @@ class LiteLagInfo(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class LiteGroupInfo(msgspec.Struct, frozen=True, rename="camel"):
-    """Response to GET_LITE_GROUP_INFO: one lite topic's offsets, or the two lists of the worst."""
+    """Response to GET_LITE_GROUP_INFO: one lite topic's offsets, or those that lag the most."""
 
     group: str
     parent_topic: str

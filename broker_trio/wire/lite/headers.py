@@ -1,5 +1,6 @@
 """Typed headers of the requests that pop and describe lite topics.
 
+A *lite topic* is a small ordered queue inside a *parent* topic, with offsets of its own.
 Fields that are marked as ours are optional, and Apache's broker ignores them.
 """
 

@@ -1,4 +1,8 @@
-"""Header and response of LIST_LITE_TOPICS (ours): one page of a parent's lite topics."""
+"""Header and response of LIST_LITE_TOPICS (ours): one page of a parent's lite topics.
+
+A *lite topic* is a small ordered queue inside a *parent* topic. A *lease* is a message of it that a
+group has popped and not yet acknowledged.
+"""
 
 from typing import Final, Literal
 
@@ -67,8 +71,9 @@ class LiteTopicRow(msgspec.Struct, frozen=True, rename="camel"):
 class LiteTopicList(msgspec.Struct, frozen=True, rename="camel"):
     """The rows, with the count of all of the parent's lite topics at this broker.
 
-    `groups` are the bound ones that the caller may inspect. `subscriptions` counts those of the
-    named group's clients. `unclaimed` counts the messages in lite topics that no group consumes.
+    `groups` are those that consume the parent and that the caller may inspect. `subscriptions`
+    counts those of the named group's clients. `unclaimed` counts the messages in lite topics that
+    no group consumes.
     """
 
     count: int = 0

@@ -1,6 +1,8 @@
 """Decodes the response to a lite pop: each message with its lite topic and its handle.
 
-The records are those of the parent's queues. A handle names queue 0 and the lite offset instead.
+A *lite topic* is a small ordered queue inside a parent topic, and the records are those of the
+parent's queues. A *handle*, which the consumer sends back with its ack, names queue 0 and the
+offset within the lite topic instead.
 """
 
 import msgspec

@@ -15,7 +15,7 @@ from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.pop.handles import stored_topic
 
 ACKS_MAX: Final = 4_096  # messages of one batch ack
-PROXY_CLIENTS_MAX: Final = 500  # of one part
+PROXY_CLIENTS_MAX: Final = 500  # of one request; a proxy sends a longer list in numbered parts
 NO_PART: Final = -1  # of a request that only names restarted clients
 PULL: Final = "PULL"
 POP: Final = "POP"
@@ -118,7 +118,7 @@ class ListedLease(msgspec.Struct, frozen=True, rename="camel"):
     attempt: int
     is_waiting: bool = False
     due_in_ms: int = 0  # until a pop may take it again
-    holder: str = ""
+    holder: str = ""  # the id of the proxy's client that works on it, if any
 
 
 class LeaseList(msgspec.Struct, frozen=True, rename="camel"):
@@ -185,8 +185,9 @@ class ProxyClient(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class ProxyClients(msgspec.Struct, frozen=True, rename="camel"):
-    """Request of PROXY_CLIENTS (ours). It replaces the same `part` from the same connection.
+    """Request of PROXY_CLIENTS (ours), by which a gRPC proxy tells a master its live clients.
 
+    It replaces the same `part` of the list from the same connection.
     Each client in `restarted` is a new process, which has none of the messages leased to its id.
     """
 

@@ -1,5 +1,8 @@
 """Reads and writes the handles of popped messages, and the lists in the response to a pop.
 
+A *handle* (receipt handle) identifies one delivery. The consumer sends it back to acknowledge the
+message or to change its invisible time.
+
     handle            start popTime invisibleTime reviveQid t brokerName queueId offset
     startOffsetInfo   t queueId start;…
     msgOffsetInfo     t queueId offset,offset,…;…
@@ -38,7 +41,7 @@ def popped_topic(group: str, stored: str) -> str:
 
 
 class PopHandle(msgspec.Struct, frozen=True, gc=False):
-    """Names one delivery. Our broker finds its lease by queue and offset."""
+    """Names one delivery. Our broker finds the unacknowledged message by queue and offset."""
 
     start: int
     pop_time: int

@@ -1,7 +1,11 @@
 """Typed headers of the requests that pop, acknowledge and wait for messages.
 
+A pop *leases* a message: hides it from the group's other members until it is acknowledged or its
+invisible time ends. A lease has *lapsed* if it ran out without an ack or a reported failure.
+
 Fields that are marked as ours are optional, and Apache's broker ignores them. A request with
-`lite_topic` names the parent as its topic, queue 0, and the lite offset.
+`lite_topic`, a small queue inside a parent topic, names the parent as its topic, queue 0, and the
+offset within the lite topic.
 """
 
 from typing import Final
@@ -43,7 +47,7 @@ class PopMessageRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class PopMessageResponseHeader(Header, frozen=True, kw_only=True):
-    """Response to a pop or a peek; `handles.py` reads and writes the lists.
+    """Response to a pop or a peek; `handles.py` has the format of the three `…_info` lists.
 
     `rest_num`: messages that another pop could get now. `attempts` is ours: the attempt of each
     message, in the order of the body. So is `lapsed`, for `finds_crashes`: the indexes of the

@@ -1,4 +1,7 @@
-"""Encodes the commit-log records of many sends that arrived together (a *burst*) in one pass."""
+"""Encodes the commit-log records of many sends that arrived together (a *burst*) in one pass.
+
+`@compiled` replaces a function with its C version, if the optional C module is built.
+"""
 
 from collections.abc import Sequence
 from itertools import accumulate
@@ -46,7 +49,7 @@ def burst_records(
     store_timestamp_ms: int,
     store_host: bytes,
 ) -> tuple[bytes, list[int]]:
-    """The adjacent records, and the offset of each one followed by the end of the last."""
+    """Return the joined records, and their bounds: each one's log offset, then the last's end."""
     records: list[bytes] = []
     position = physical_offset
     for n, body in enumerate(burst.bodies):

@@ -7,6 +7,8 @@ same name the later wins; a second 0x01 in a pair belongs to the value. The writ
 final 0x02 and leaves out pairs with an empty value, since readers skip them.
 
 A stored string has at most 32767 bytes (`PROPERTIES_SIZE_MAX`); the send path checks that.
+
+`@compiled` replaces a function with its C version, if the optional C module is built.
 """
 
 from collections.abc import Mapping
@@ -70,7 +72,7 @@ def find_property(raw: bytes, name: bytes) -> bytes | None:
 
 
 def tags_code_of(tags: bytes) -> int:
-    """Return the tags code of stored TAGS. Invalid UTF-8 is replaced, as Java replaces it."""
+    """Return Java's hash of TAGS, by which pulls filter. Invalid UTF-8 is replaced, as in Java."""
     return _kept_tags(tags) if len(tags) <= TAGS_KEPT_MAX else _hash_of(tags)
 
 

@@ -22,6 +22,8 @@ the *lowest first*, 0x02. It is checked where it is present and never required.
 
 `check_record` verifies our own log: it distinguishes record, filler and damage, and never raises.
 `decode_record` reads the bytes of peers and may raise `RemoteProtocolError`.
+
+`@compiled` replaces a function with its C version, if the optional C module is built.
 """
 
 from enum import Enum
@@ -231,7 +233,7 @@ def seal(parts: tuple[bytes, bytes, bytes]) -> tuple[bytes, bytes, bytes]:
 
 
 def dispatch_tags_code(topic: str, properties: bytes, store_timestamp_ms: int) -> int:
-    """The tags code for a record's unit in the consume queue.
+    """The tags code for a record's entry in the consume queue.
 
     It is the hash of TAGS or, in SCHEDULE_TOPIC_XXXX, the due time in ms since 1970.
     """

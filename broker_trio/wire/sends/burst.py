@@ -1,8 +1,9 @@
 """Decodes a burst: single sends that follow each other on one connection.
 
-The C function reads the fields that a broker needs straight from the frame, in any serialisation
-and in any order, without a `Command` or a header struct. It leaves unusual spellings, such as
-numbers with leading zeros, to the general decoder.
+This is the start of the broker's fast path for sends. `@compiled` replaces `read_burst` with its C
+version, if the optional C module is built. That version reads the fields that a broker needs
+straight from the frame, in any serialisation and in any order, without a `Command` or a header
+struct. It leaves unusual spellings, such as numbers with leading zeros, to the general decoder.
 """
 
 from struct import Struct
@@ -43,7 +44,7 @@ class DecodedSend(NamedTuple):
     body: bytes
     header: bytes
     account: str  # The request claims this account. Without one, the next three are empty too.
-    by: str
+    by: str  # whom the cluster's own identity acts for, if it sends on a client's behalf
     signature: bytes
     signed_fields: bytes
 

@@ -5,6 +5,7 @@
     NO_PERMISSION              ext: the challenge of this connection, which the proof did not fit
     SERVICE_NOT_AVAILABLE      this broker stores nothing now
 
+The proof is an HMAC, with the pair's key, of a challenge that the master gives each connection.
 After the two refusals nothing was stored. An empty round asks whether sends would be accepted.
 The response to a one-way request is SUCCESS, whatever becomes of it.
 

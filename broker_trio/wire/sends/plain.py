@@ -7,7 +7,7 @@ that the broker must act on (`noticed`). Such sends take the fast path, on which
 parsed into a dict. The rule is the same for a single send, a batch (one request with many messages)
 and a burst (single sends that follow each other on a connection).
 
-`@compiled` replaces a function with its C version, if that is built.
+`@compiled` replaces a function with its C version, if the optional C module is built.
 """
 
 import re

@@ -1,9 +1,11 @@
-"""Encodes the replies to sends, whose durability may be known only later.
+"""Encodes a broker's responses to sends, which state the durability that each send has reached.
 
     msgId  queueId  queueOffset | MSG_REGION  TRACE_ON  durability  epoch | transactionId …
 
 Replies of one serialisation and durability differ only in a few values, which are filled into a
-template (`wire/response_templates.py`).
+pre-encoded header, the *template* (`wire/response_templates.py`).
+
+`@compiled` replaces a function with its C version, if the optional C module is built.
 """
 
 from collections.abc import Sequence
@@ -21,7 +23,11 @@ _TEMPLATES_MAX: Final = 64  # Each epoch has a few of its own, and only the late
 _NAMES: Final = ("msgId", "queueId", "queueOffset", "transactionId", "recallHandle")
 
 Columns = tuple[Sequence[Any], ...]
-"""Of a burst: opaques, physical offsets, queue ids, queue offsets, UNIQ_KEYs; maybe handles."""
+"""The values of many replies, as one sequence for each field.
+
+The fields are opaque, physical offset, queue id, queue offset, UNIQ_KEY and, for timers, the recall
+handle.
+"""
 
 
 @final
@@ -75,7 +81,10 @@ def encode_replies(template: ResponseTemplate, prefix: bytes, columns: Columns) 
 def encode_doubts(
     sample: Command, suffix: SendSuffix, prefix: bytes, columns: Columns
 ) -> list[bytes]:
-    """As `encode_replies`, with the code, the remark and the serialisation of `sample`."""
+    """Encode the replies to sends that are stored but not confirmed, such as FLUSH_DISK_TIMEOUT.
+
+    They get the code, the remark and the serialisation of `sample`.
+    """
     replace = msgspec.structs.replace
     return [
         encode(replace(sample, opaque=opaque, flag=RESPONSE, ext=SendReply(suffix, values).ext()))
