@@ -7,8 +7,11 @@
 
 With `min_copies` 2 a message is confirmed when both replicas hold it. With 1 it is confirmed when
 this replica holds it and still has its lease. The flush mode says whether a copy must be on disk.
-Waiters are in log order and have equal timeouts, so only the first one needs to be checked. A burst
-has one waiter, which is resolved in as many parts as the acks cut it into.
+A *lease* is the master's time-limited right to write. Consumers read up to the *confirm offset*.
+
+Waiters are in log order and have equal timeouts, so only the first one needs to be checked. A
+*burst*, the sends that were appended together, has one waiter. If an ack covers only a part of the
+burst, that part is resolved at once.
 
 A late send is stored but not known to be safe. It gets FLUSH_DISK_TIMEOUT (10) if this disk was
 slow, SLAVE_NOT_AVAILABLE (11) if no slave is in sync, and FLUSH_SLAVE_TIMEOUT (12) if the slave's
@@ -138,7 +141,7 @@ class Acks:
         flush_timeout_s: float,
         forwards_sends: bool = False,
     ) -> None:
-        """With `forwards_sends`, a send that rule 5 forbids raises `MustForward`."""
+        """With `forwards_sends`, a send that this replica may not write raises `MustForward`."""
         self._store = store
         self._role = role
         self._followers = followers
@@ -168,9 +171,10 @@ class Acks:
     # -- before an append -------------------------------------------------------------------------
 
     def check(self, count: int, refusals: int) -> None:
-        """Refuse sends by rule 5, or if no slave would copy them. See `BrokerRole.check_write`.
+        """Refuse sends if this replica may not write (rule 5), or if no slave would copy them.
 
-        Raises `Refused` unless all `count` messages may wait, and counts `refusals` refusals.
+        `BrokerRole.check_write` calls this before each append. Raises `Refused` unless all `count`
+        messages may wait, and counts `refusals` refusals.
         """
         now = self._clock.monotonic()
         refusal = self._role.may_write(now)
@@ -221,8 +225,9 @@ class Acks:
 
     @property
     def send_waits(self) -> bool:
-        """Return whether a send or a transaction commit is not confirmed yet (T5).
+        """Return whether a send or a transaction commit is not confirmed yet.
 
+        Automatic failover lets a master run degraded only while something waits (rule T5).
         The previous master's last messages count too. It may have acknowledged them just before it
         died, and no consumer sees them until they are confirmed again.
         """

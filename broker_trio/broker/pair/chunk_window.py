@@ -7,8 +7,8 @@ of the acks tell the two cases apart:
 
     chunk ├─ round trip: the fastest ack so far ─┼─ queueing for CPU or disk ─┤ the recent median
 
-One further chunk may be in flight for each time that the queueing fits into the round trip. A near
-or a busy pair therefore has one chunk in flight, and a distant one with time to spare has several.
+The window is 1 + round trip / queueing time, rounded down. A pair on a fast network or with a busy
+slave therefore has one chunk in flight, and a distant slave with time to spare gets several.
 """
 
 from collections import deque

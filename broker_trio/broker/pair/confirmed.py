@@ -1,6 +1,7 @@
 """Saves the confirm offset, up to which consumers may read, in `broker_trio/confirmed.cbor`.
 
-Recovery dispatches the whole commit log. The messages after the saved offset are then hidden again.
+In a pair, a message is visible only once it has the required copies. But recovery puts the whole
+commit log into the consume queues, so a start hides the messages after the saved offset again.
 
 The saved offset is a moment old, and a record boundary of the log as it was then. It must be
 lowered before the log is cut below it and grows again. Otherwise a start after a power loss would

@@ -1,7 +1,13 @@
 """Renews a master's lease, and announces its epoch record to nameservers and other replicas.
 
+A *lease* is the right to write for a few seconds. A master has it while its slave or a majority of
+the nameservers confirms its epoch. An *epoch record* names the master and the in-sync replicas of
+one epoch; it is a *proposal* until it gets a lease. A record's *floor* is the oldest epoch whose
+members are sure to hold every acknowledged message. To *restore* a slave is to count it as in sync
+again. Rule numbers are those of docs/internals/failover-rules.md.
+
     start      PAIR_STATUS of all ─▶ accept a higher record ─▶ or else begin a new epoch (rule 8)
-    each beat  PAIR_CONFIRM ─┬─ yes ────────────▶ the lease counts from when the request was sent
+    heartbeat  PAIR_CONFIRM ─┬─ yes ────────────▶ the lease counts from when the request was sent
        to each               ├─ no, it has a lower record ─▶ PAIR_RECORD
                              │      ├─ accepted ──────────▶ PAIR_CONFIRM again, at once
                              │      └─ below its floor ───▶ make a new record above that

@@ -5,6 +5,10 @@
           ▲                          │                                      │
           └────── take (rule 1) ─────┴──────────── take (rule 1) ───────────┘
 
+An *epoch record* names a pair's master, its in-sync replicas (*members*), and the copies that a
+send needs (`min`). Each change is a new record with a higher *epoch*. A *lease* is the master's
+time-limited right to write, from the other member or a majority of the nameservers.
+
 The rules of docs/internals/failover-rules.md are methods here. A replica tracks three things:
 
     state.promised   the highest epoch that it has accepted; it takes part in no lower one
@@ -48,6 +52,11 @@ PAUSE_S_MAX: Final = 10.0
 SKEW: Final = 1.02  # clocks of two hosts may run 2 % apart
 
 EpochPurpose = Literal["first", "promote", "restart", "degrade", "restore", "handover", "force"]
+"""Why a record is made.
+
+`degrade` drops the slave from the members, and `restore` adds it again. `handover` is a switchover.
+`force` is a promotion for which an operator accepts the loss of messages.
+"""
 
 
 class Timing(NamedTuple):
@@ -143,7 +152,10 @@ class Machine:
 
     @property
     def is_declared_lost(self) -> bool:
-        """Return whether this store must neither follow nor lead, unless it is forced to."""
+        """Return whether the pair was recovered without this store, after most hosts were lost.
+
+        It must then neither follow nor lead, unless it is forced to.
+        """
         state = self.state
         return pair.is_declared_lost(
             state.store_id, settled=state.settled.epoch, newest=state.promised
@@ -434,7 +446,8 @@ class Machine:
         purpose = request.purpose
         membership = self._choose_membership(request)
         epoch = self._next_epoch(request.above)
-        # A replica that has settled nothing since the floor may lack acknowledged messages.
+        # The floor is the oldest epoch whose members surely hold every acknowledged message. A
+        # replica that has settled nothing since then may lack some.
         raises_floor = membership.min_copies == 1 or purpose in {"first", "restore", "force"}
         return EpochRecord(
             epoch=epoch,

@@ -1,15 +1,16 @@
 """Tells a master when its slave has saved a change of the tables.
 
-A *marker* is a numbered frame that follows the changes on the replication stream. The slave echoes
-it once all changes before it are on its disk.
+The *tables* are topics, groups, consumer offsets and the like. A *marker* is a numbered frame that
+follows their changes on the replication stream. The slave echoes it once all changes before it are
+on its disk.
 
     master   change ─▶ SentMarkers.request ─▶ METADATA …, MARKER n ─┐
                               ▲                                     │
     slave                  MARKER n ◀─ ChangeSaver ◀─ ReceivedMarkers ◀┘
 
 A marker is no record of the commit log, so no send waits for a table's file. It counts like the ack
-of a send (failover rules 6 and 11): only from the other member, and a slave that was out of sync
-settles only after it has saved the master's whole tables.
+of a send (failover rules 6 and 11): only if it comes from the in-sync slave, the other *member*. A
+slave that was out of sync counts again only after it has saved the master's whole tables.
 """
 
 from collections import deque

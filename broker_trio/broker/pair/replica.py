@@ -5,6 +5,11 @@
                                ├──▶ pair.cbor     fsynced before anything that depends on it
                                └──▶ on_change     streams end, the registrar registers again
 
+An *epoch record* names the pair's master and its in-sync replicas (*members*); any other slave is a
+*learner*. A replica has *promised* the highest epoch that it has accepted, and *settled* the last
+record that took effect on it. It *leads* if the newest record is its own, even if only proposed.
+Rule numbers are those of docs/internals/failover-rules.md.
+
 Sends and streams use it as a `PairRole`. Every epoch record is made by `propose`, which stops
 appends, fsyncs the whole log, and then makes and saves the record.
 """

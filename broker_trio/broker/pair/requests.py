@@ -1,9 +1,13 @@
 """Handles the requests about a pair that other replicas and operators send to a broker.
 
-    26001 PAIR_CONFIRM   a member confirms exactly the epoch that it settled and promised
-    26002 PAIR_RECORD    it checks a record, saves it, and then responds
-    26003 PAIR_STATUS    it reports its durable and its current state
-    26004 PAIR_ORDER     it does one step of a command: a new record, a pause, a fence
+    26001 PAIR_CONFIRM   an in-sync slave renews its master's lease, if both have the same epoch
+    26002 PAIR_RECORD    a replica checks an epoch record, saves it, and then responds
+    26003 PAIR_STATUS    a replica reports its durable and its current state
+    26004 PAIR_ORDER     a replica does one step of a failover command: a record, a pause, a fence
+
+An *epoch record* names the master and the in-sync replicas. A *lease* is the master's time-limited
+right to write. Among the actions, `handover` is a switchover, and `restore` counts a slave as in
+sync again.
 
 No action overrides the rules in docs/internals/failover-rules.md. The broker logs each
 action and its result (`pair.order`), so an audit does not depend on the operator's own notes.

@@ -7,6 +7,10 @@
 The machine decides about epochs and epoch records by docs/internals/failover-rules.md, and
 saves them. The streams copy bytes and report their progress. They carry a record as opaque bytes.
 
+An *epoch record* names the master and the in-sync replicas (*members*) of one epoch. A replica has
+*promised* the highest epoch that it has accepted, and *settled* the last record that took effect on
+it. Its *epoch list* says at which offset of the commit log each epoch began.
+
 An `async` method returns when its change is on disk. Nothing that depends on it may be sent before.
 """
 

@@ -3,7 +3,7 @@
                  master attached                          master away
     pull         what is here is served; nothing here:    served, held, woken like a master's
                  PULL_RETRY_IMMEDIATELY (20) at broker 0
-    offset       committed, and forwarded to the master   committed, contributed when it returns
+    offset       committed, and forwarded to the master   committed, and sent to it on its return
     send         NO_PERMISSION (16) with state and epoch  16
     admin        16: topics, groups, resets are changed   16
                  at the master and arrive here

@@ -1,5 +1,8 @@
 """Loads and saves `broker_trio/pair.cbor`, which holds the store id and records of a replica.
 
+The *store id* is a random number that identifies this copy of the data. The *epoch records* say
+which store is the master, and which are in sync.
+
 This file cannot be rebuilt. A store without it may lack acknowledged messages, so it gets a new
 store id. The file has a checksum, is replaced as a whole, and is fsynced.
 
@@ -120,8 +123,9 @@ def at_start(
     """Return the state to start with. `cache` identifies the page cache, and is "" if unknown.
 
     If acks are sent before the fsync (`early`) and the host lost its page cache without a clean
-    stop, acked messages may be gone. The store then becomes a learner with a new id (rule 9). A log
-    that is older than the pair gets an epoch which no other store has.
+    stop, acked messages may be gone. The store then gets a new id, so it no longer counts as in
+    sync (failover rule 9). A log that is older than the pair gets an epoch which no other store
+    has.
     """
     entries: tuple[EpochStart, ...] = ()
     if kept is None:

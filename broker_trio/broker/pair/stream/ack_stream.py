@@ -1,8 +1,11 @@
 """Sends a slave's acks to its master.
 
-An ack says how much is written and fsynced, and whether it counts (failover rule 11). With
-SYNC_FLUSH it is sent after the fsync, and else after the write, in the same task step. A task is
-needed only until the epoch record has settled, and while the socket is full.
+An ack says how much of the commit log is written and fsynced. It counts towards SEND_OK only once
+the slave has *settled* its master's epoch: it is named as in sync, and has everything that was
+acknowledged before that epoch (failover rule 11).
+
+With SYNC_FLUSH the ack is sent after the fsync, and else after the write, without a switch of
+tasks. The task `run` is needed only until the slave has settled, and while the socket is full.
 """
 
 from collections.abc import Callable, Iterator

@@ -7,6 +7,10 @@ Under load a slave never quite reaches the log's end. To tell whether it has *ca
 compared with where that end was at an earlier ack. It is *in sync* while it is a settled member in
 this epoch, had caught up within the last `slave_timeout_s`, and lacks less than `gap_bytes_max`.
 
+A *member* is a slave that the pair's epoch record names; any other is a *learner*. A member has
+*settled* once it has everything that was acknowledged before the epoch. Only then do its acks count
+towards SEND_OK.
+
 This module does no I/O. `now` is the monotonic clock.
 """
 

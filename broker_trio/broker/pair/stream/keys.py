@@ -1,5 +1,7 @@
 """Holds the key of a pair, and during a rotation a second one; reads their files as they change.
 
+The replicas authenticate each other with this key. A rotation takes three steps:
+
             key_file   next_key_file
 1. accept   old        new              a replica proves itself with the first key,
 2. use      new        old              and accepts proofs made with either

@@ -6,9 +6,10 @@
 A slave that keeps up gets each write in the loop iteration that made it. Appends never wait for
 this module. A slave that is far behind gets a limited bandwidth, and one chunk in each iteration.
 
-Each chunk carries the confirm offset, up to which the slave dispatches. That offset is renewed only
-every `CONFIRM_S`, so the slave dispatches many records at once. A heartbeat is a chunk without
-data, and is also sent if the offset has moved and no chunk came to carry it.
+A *chunk* is a frame with the next bytes of the log. Each carries the *confirm offset*, up to which
+the slave may put records into its consume queues and so show them to consumers. That offset is
+renewed only every `CONFIRM_S`, so the slave handles many records at once. A heartbeat is a chunk
+without data, and is also sent if the offset has moved and no chunk came to carry it.
 """
 
 from typing import Final, final

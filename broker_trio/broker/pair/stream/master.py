@@ -1,11 +1,12 @@
 """Attaches slaves to a master, starts their streams, and applies their acks.
 
-    accept, who is it (port.py) ─▶ may it follow (master_attach.py) ─▶ ATTACHED
+    accept, authenticate (port.py) ─▶ check the slave (master_attach.py) ─▶ ATTACHED
 
     log, tables ─▶ LogStream (log_stream.py) ─▶ slave
     handle_ack ◀── _receive_acks ◀────────────────┘
 
-A connection belongs to one epoch. When the role changes, all of them end and the slaves reconnect.
+A `Follower` is the master's view of one attached slave. A connection belongs to one *epoch*, which
+changes with the master or the in-sync replicas. Then all connections end, and the slaves reconnect.
 """
 
 from functools import partial
@@ -108,7 +109,7 @@ class Master:
         return True
 
     def _waits_for_ack(self, written: int, now: float) -> bool:
-        """Return whether the window is full, its last chunk is recent, and little waits."""
+        """Return whether to hold back a small write, because the window has just become full."""
         is_recent = now < self._streamed_at + HELD_S_MAX
         is_little = 0 < written - self._streamed_offset < HELD_BYTES_MAX
         if not (is_recent and is_little and self._role.min_copies > 1):

@@ -3,7 +3,9 @@
     ATTACH ─▶ check_slave: role, ids, epoch, log ─▶ build_attached: common point ─▶ ATTACHED
            ─▶ send_queue_starts
 
-slave_attach.py is the other side.
+The *common point* is the offset up to which both commit logs are identical. A *queue start* is a
+queue's first offset at the master, which a slave cannot learn from the log if retention has deleted
+all messages of that queue. slave_attach.py is the other side.
 """
 
 from typing import Final, final

@@ -8,7 +8,8 @@
 
 A full or slow disk stops the reading, and so the master's sending. At most one record is buffered.
 
-Consumers read only up to the master's confirm offset.
+A *chunk* is a frame with the next bytes of the log. It also carries the master's *confirm offset*,
+up to which messages have their required copies. Consumers read only up to there.
 """
 
 from collections.abc import Callable, Sequence
@@ -134,7 +135,10 @@ class Slave:
             self._connection_scope.cancel()
 
     def hurry(self) -> None:
-        """Retry quickly for a moment: sends wait, and a master refuses slaves while it saves."""
+        """Reconnect quickly for a moment, because sends wait for this slave.
+
+        A master refuses slaves while it saves a new epoch, so the first attempts may fail.
+        """
         self._hurry_until = self._clock.monotonic() + HURRY_S
 
     def _is_hurried(self) -> bool:

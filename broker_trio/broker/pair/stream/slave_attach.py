@@ -4,7 +4,9 @@
            ─▶ QUEUE_STARTS: move empty queues forward, and save that before the first ack
            ─▶ take back the deletions of topics that the master never got
 
-master_attach.py is the other side.
+The *epoch record* names the master and the in-sync replicas. The *common point* is the offset up to
+which both logs are identical, and the *tail* is what this log has beyond it. master_attach.py is
+the other side.
 """
 
 from typing import Final, final

@@ -3,8 +3,9 @@
     role.on_change ─▶ acks, master, slave, delay levels       who writes, who follows, who delivers
     admission      ─▶ acks.check                              nothing is appended without the right
 
-broker/pipeline.py tells acks, master and slave when the log was written or fsynced. The confirm
-offset survives a restart (`confirmed.py`).
+`Replication` builds `Acks`, in which sends wait for their copies, the `Master` side and the `Slave`
+side. broker/pipeline.py tells them when the log was written or fsynced. The *confirm offset*, up to
+which consumers may read, survives a restart (`confirmed.py`).
 """
 
 from collections.abc import Sequence
@@ -159,7 +160,7 @@ class Replication:
         return (self.acks.run, serve, self.slave.run, self._keep_confirmed)
 
     async def make_durable(self) -> None:
-        """Fsync the whole log and keep it unchanged for a moment, so that a record can be made.
+        """Fsync the whole log and keep it unchanged for a moment, so that an epoch can begin.
 
         The caller stops its own appends, and this stops those of the stream. Raises `StoreFailed`.
         """

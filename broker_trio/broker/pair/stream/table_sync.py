@@ -23,18 +23,20 @@ or missed its absence, hides its old messages too.
 Delay offsets carry the master's log end, and apply once the slave has fsynced its log up to there.
 Otherwise a message that was delivered just before a failover would be skipped.
 
-The tallies of groups go just before their offsets, and apply in one task step with them. They are a
-table of their own, because an older slave ignores unknown tables and refuses unknown entries.
+A group's *tallies* count what it has received, filtered out or skipped. They go just before its
+offsets, and apply in one task step with them. They are a table of their own, because an older slave
+ignores unknown tables and refuses unknown entries.
 
-A `WholeTable` is sent whole after each change, and needs no code of its own here.
+A `WholeTable` is a small table that is sent whole after each change, and needs no code here.
 
-The loss points go first, as the pieces of their file. A master that has none sends nothing.
+*Loss points* say where each queue ended when the log once lost its end. They go first, as the
+pieces of their file. A master that has none sends nothing.
 
 A slave without a master accepts commits, and sends its offsets back on attaching (`contribution`),
-if their epoch ends at or before the common point. They count up to where that epoch ends in the
+if their epoch ends before the two logs diverge. They count up to where that epoch ends in the
 master's log (failover rule 16). The larger offset wins, unless the group was reset or deleted
-since, which the generation of each key shows. The group may be new to the master.
-It also sends the queue locks that it gave as a master.
+since, which the *generation* of each key, its count of resets and deletions, shows. The group may
+be new to the master. The slave also sends the queue locks that it gave as a master.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
