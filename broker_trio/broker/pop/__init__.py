@@ -10,5 +10,5 @@ docs/internals/pop.md has the rules.
 A *lease* hides a delivered message from other members until it is acknowledged or its invisible
 time ends. It is unrelated to the lease of a pair's master. A queue's *cursor* is the first offset
 that was never delivered. A *holder* is a proxy's client, whose leases are extended while it is
-connected (proxies.py).
+connected (proxies.py). A *grant* is the leases of one pop that has a holder or an attempt id.
 """

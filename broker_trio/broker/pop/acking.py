@@ -1,11 +1,15 @@
 """Answers the requests about leased messages: ack, change of invisible time, dead letter, list.
 
+A *lease* hides a popped message from the group's other members. The consumer names it by a
+*handle*, a text that came with the message. A queue's *cursor* is the first offset that was never
+delivered.
+
 A lease is found by the request's group, topic, queue and offset, so a forged handle reaches nothing
 that its sender has no right to. Of the handle only `popTime` counts: a crash may have given the
 offset to another message, and an ack from before must not acknowledge that one.
 
-An ordered group's ack or change succeeds only when its record is as durable as a send. If a crash
-could undo it, the queue would wait for a lease that no consumer works on any more.
+An ordered group's ack or change succeeds only when its record in the commit log is as durable as a
+send. If a crash could undo it, the queue would wait for a lease that no consumer works on any more.
 """
 
 from functools import partial
@@ -257,7 +261,7 @@ class AckRequests:
     def change(
         self, _request: Request, header: ChangeInvisibleTimeRequestHeader
     ) -> Response | Later:
-        """CHANGE_MESSAGE_INVISIBLETIME (200053): set a lease's time, and remove its holder."""
+        """CHANGE_MESSAGE_INVISIBLETIME (200053): set a lease's time, which no proxy extends."""
         self._state.check_leads()
         group = header.consumer_group
         pop_time, revive_qid = times_of(header.extra_info)

@@ -1,7 +1,11 @@
 """Chooses the queues of a topic that a pop reads, and gives a new group its cursors in them.
 
-The queues of the group's pop retry topics come first. Successive pops begin with different queues
-of the topic, so that none of them starves.
+A *cursor* is the first offset that was never delivered to the group, and a `PopWish` holds the
+fields of the request.
+
+The queues of the group's pop retry topics (`%RETRY%<group>+<topic>`) come first. The topic's own
+queues take turns at being first: each pop's `turn` is its number among the group's pops. So none of
+the queues starves.
 """
 
 from collections.abc import Sequence

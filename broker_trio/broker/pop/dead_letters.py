@@ -1,5 +1,8 @@
 """Moves leased messages to their group's dead-letter topic.
 
+A *lease* marks a popped message as unacknowledged, and is saved by records in the commit log. Its
+message becomes a dead letter when it has had all its attempts, or when its consumer asks for that.
+
 The dead letter is appended before the record that removes its lease. So a log that has lost the
 dead letter still has the lease, and the message is delivered again.
 """

@@ -3,9 +3,10 @@
 That table has the popped messages that are not acknowledged yet (*leases*), and each queue's first
 offset that was never delivered (its *cursor*).
 
-The last record names the first one that is needed. If one between them is gone or unreadable, the
-others might move a cursor past a message that nobody acknowledged. So then none counts, and each
-group goes on at its committed offset, which repeats messages and skips none.
+Each record names its *base*: the first record that a reader needs, where the last snapshot began.
+If a record between the base and the last one is gone or unreadable, the others might move a cursor
+past a message that nobody acknowledged. So then none counts, and each group goes on at its
+committed offset, which repeats messages and skips none.
 """
 
 from typing import Final, final

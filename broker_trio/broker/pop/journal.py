@@ -1,14 +1,16 @@
 """Keeps the lease table and the commit log in step, and reports the leases as pending work.
 
 That table has the popped messages that are not acknowledged yet. Its records in the log let it
-survive a restart or a failover.
+survive a restart or a failover. A record is *confirmed* once it is as durable as a send. The *base*
+is the record at which the last snapshot of the table began. As *pending work*, the leases make
+retention keep the log from there on.
 
     master   every 100 ms: a record of the changes ─▶ once it is confirmed: the table of offsets
              when the records outweigh the table: a snapshot, in slices
     slave    follows the records
 
-The table of offsets gets the lowest unacknowledged offset of each queue. So a pull consumer, an
-older release and Apache's broker repeat messages, and never skip one.
+The table of consumer offsets gets the lowest unacknowledged offset of each queue. So a pull
+consumer, an older release and Apache's broker repeat messages, and never skip one.
 """
 
 from collections import deque
@@ -220,7 +222,7 @@ class LeaseJournal:
         self._snapshot_at = self._clock.monotonic()
 
     def forget_deleted(self, queue: QueueLeases) -> None:
-        """Pass the messages that retention has deleted, like a pull that finds them gone."""
+        """Skip the messages that retention has deleted, like a pull that finds them gone."""
         if queue.lite is not None:
             return  # only the index of lite topics knows its first offset
         first = self._store.queues.min_offset(queue.topic, queue.queue_id)

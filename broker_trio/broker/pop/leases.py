@@ -34,7 +34,11 @@ NO_GRANT: Final = 0
 
 
 class PopLease(NamedTuple):
-    """A message that was delivered and is not acknowledged. `due_ms` is by the table's clock."""
+    """A message that was delivered and is not acknowledged.
+
+    `due_ms` is when the lease ends, by the clock of `LeaseTable`. `grant` numbers the pop that
+    delivered it, if that pop had an attempt id or named a proxy's client.
+    """
 
     offset: int
     due_ms: int
@@ -65,7 +69,7 @@ def _has_early_ack(due_ms: int, state: int) -> bool:
 
 @dataclass(slots=True)
 class LitePart:
-    """The additional state of a `QueueLeases` that stands for a lite topic."""
+    """The additional state of a `QueueLeases` for a lite topic: a small queue inside `parent`."""
 
     parent: str
     name: str

@@ -1,7 +1,10 @@
 """Answers the requests that ask for messages: pop, notification, peek and polling info.
 
-An unordered pop is answered at once. An ordered pop is answered when its record is as durable as a
-send, so that no new master hands the queue to a second consumer.
+A pop *leases* messages: it hides them from the group's other members until they are acknowledged or
+their invisible time ends. A `PopWish` holds the fields of the request, and a `Poll` lets it wait.
+
+An unordered pop is answered at once. An ordered pop is answered when its leases are in the commit
+log and as durable as a send, so that no new master hands the queue to a second consumer.
 
 A request waits for `pollTime` from its arrival. `bornTime` is ignored: it is by the client's clock.
 """

@@ -6,6 +6,9 @@ offset that was never delivered (its *cursor*).
     record   [format, the table's clock, base, [entry, …]]                        in CBOR
     entry    [topic@group, queue id, resets, cursor, leases, removed offsets, grants]
 
+`resets` counts the resets of the group's offsets. A *grant* is the leases of one pop, with that
+pop's attempt id and the proxy's client that holds them.
+
 An entry that moves a cursor lists each unacknowledged offset that it passes. So every prefix of the
 log is a safe state, and no state is ahead of its messages. A snapshot is made of the same entries,
 between which changes go on. `base` is the queue offset of the first record that a reader needs:

@@ -1,5 +1,8 @@
 """Builds the response to a pop, from which clients make the handles (wire/pop/handles.py).
 
+A *handle* identifies one delivery, and the consumer sends it back with its ack. A `PopWish` is the
+request, and a `PopBatch` the messages that it got.
+
 A first delivery is the stored record. A redelivery gets a raised `reconsumeTimes` and a handle that
 starts at its own offset, or a batch ack would need a bit for each offset up to the newer messages.
 """
@@ -111,7 +114,7 @@ def _show_in_parent(wish: PopWish, delivery: PopDelivery) -> PopDelivery:
 
 
 def format_lapsed(deliveries: list[PopDelivery]) -> str:
-    """List the indexes of the messages whose earlier lease has lapsed."""
+    """List the indexes of the messages whose last delivery timed out with no failure reported."""
     return ",".join(
         str(index) for index, one in enumerate(deliveries) if one.offset in one.queue.lapsed
     )

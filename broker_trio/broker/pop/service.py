@@ -1,4 +1,8 @@
-"""Creates the parts of pop consumption, and reports their metrics."""
+"""Creates the parts of pop consumption, and reports their metrics.
+
+In pop consumption the members of a group share messages instead of queues. A popped message has a
+*lease*, which hides it from the other members until it is acknowledged or its invisible time ends.
+"""
 
 from collections.abc import Iterable, Iterator
 from typing import Any, final

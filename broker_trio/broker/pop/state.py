@@ -1,7 +1,9 @@
 """Joins the lease table, its journal and the waiting pops, and ends leases on time.
 
 A *lease* hides a popped message from other consumers until it is acknowledged or its time ends. A
-*holder* is a proxy's client, whose leases are extended while it is connected.
+*holder* is a proxy's client, whose leases are extended while it is connected. A *grant* is the
+leases of one pop, together with their holder. A queue's *cursor* is the first offset that was never
+delivered. The *journal* saves the table's changes as records of the commit log.
 
 A holder's lease may last for hours, and a crash may have lost its ack. So after a crash or a
 failover, but not after a clean stop or a switchover, the master shortens these leases:
@@ -129,10 +131,12 @@ class PopState:
         self._config = config
         self._was_slave = False  # since this process last took the table over
         self._has_led = False
-        # The cursors, when this broker began to lead, of ordered queues whose leases were cut to
-        # `DOUBTED_MS`.
+        # Ordered queues whose leases were cut to `DOUBTED_MS`, each with the cursor that it had
+        # when this broker became the master.
         self._doubted_below: dict[QueueLeases, int] = {}
-        self._confirmed_grants: set[int] | None = None  # those known as a slave, until it leads
+        # The grants that this broker already had as a slave. Those that it reads only after its
+        # promotion were not confirmed, so their pops may have got no response.
+        self._confirmed_grants: set[int] | None = None
         self._alarm = Alarm()
         table.attach(self)
         store.arrivals.append(self._handle_arrivals)
@@ -155,7 +159,7 @@ class PopState:
         return config.consume_message_orderly or bound_parent(config) is not None
 
     def pop_time(self, queue: QueueLeases | None = None) -> int:
-        """Return the time for a handle, by which an ack shows which master it is from."""
+        """Return `popTime` for a response. Acks repeat it, which reveals an earlier master's."""
         return max(self.clock.wall_ms(), self.find_oldest_pop_time(queue))
 
     def find_oldest_pop_time(self, queue: QueueLeases | None) -> int:
@@ -254,7 +258,7 @@ class PopState:
             self.waiting.wake(queue.group, popped_topic(queue.group, queue.topic))
 
     def note_ended(self, queue: QueueLeases, ended: int) -> None:
-        """Wake the pops that an ordered queue or a limit kept waiting for `ended` leases."""
+        """After `ended` leases have ended, wake the pops that a limit or an ordered queue held."""
         if 0 < self.limits.leases_max - self.table.count <= ended:
             self.waiting.wake_all()
         if queue.is_dropped:

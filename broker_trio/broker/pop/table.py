@@ -11,7 +11,12 @@ Deadlines are by the table's own clock. It runs with the monotonic clock, and ea
 its reading, so that the slave and the next start go on from there: a lease may last longer than it
 should, and never shorter.
 
-A *grant* names the leases of one pop that has a holder or an attempt id.
+A *grant* is the leases of one pop that has a holder or an attempt id. A *holder* is a proxy's
+client, whose leases last while it is connected. With an *attempt id* a client repeats a pop whose
+response it has lost, and gets the same messages.
+
+In an ordered queue, an ack is *early* while a message before it has none. Its lease stays until
+then, because a redelivery of the earlier message must repeat this one too.
 """
 
 from collections import Counter
@@ -111,7 +116,7 @@ class LeaseTable:
         for queue in self.queues():
             queue.is_dropped = True
         self.groups.clear()
-        self.is_logged = False
+        self.is_logged = False  # true on the master, whose changes go into the commit log
         self.count = 0
         self.queue_count = 0
         self.lite_queue_count = 0

@@ -1,5 +1,8 @@
 """Chooses and leases the messages of one pop, in one task step.
 
+A *lease* hides a popped message from other consumers. It is *ready* once its time has ended without
+an ack. A queue's *cursor* is the first offset that was never delivered. A pop takes, in this order:
+
     1  the messages of an earlier pop with the same attempt id, if they are still leased
     2  ready leases, in all queues; one that has had its attempts becomes a dead letter
     3  messages from each cursor on; those that the filter rejects only move it
@@ -31,7 +34,7 @@ from broker_trio.wire.records.properties import find_property
 from broker_trio.wire.records.record import queue_offset_of, reconsume_times_of, stored_properties
 
 BYTES_MAX: Final = 256 << 10  # of a response; its last message may exceed it
-EMPTY_READS_MAX: Final = 4  # in one task step, after which other tasks get their turn
+EMPTY_READS_MAX: Final = 4  # in one task step, after which other tasks may run
 UNCONFIRMED_MS: Final = 60_000  # a holder's lease, until its proxy is known to have the response
 DEAD_LETTER_AGAIN_MS: Final = 5_000
 CRASH_ATTEMPTS: Final = 40  # extra attempts in which a client finds the message that crashes it
@@ -48,7 +51,11 @@ class ColdRead(NamedTuple):
 
 @dataclass(slots=True)
 class PopWish:
-    """What a pop or a notification asks for."""
+    """What a pop or a notification asks for.
+
+    `holder` is the id of a proxy's client. With `finds_crashes`, the client itself decides about
+    messages whose lease ran out with no failure reported, as after a crash of their consumer.
+    """
 
     group: str
     topic: str
@@ -65,7 +72,7 @@ class PopWish:
     finds_crashes: bool = False
     session: int = 0
     has_started: bool = False  # the group had offsets at an earlier try
-    turn: int | None = None  # chooses the first queue
+    turn: int | None = None  # the pop's number in its group, by which the first queue rotates
     cold: dict[ColdRead, GetResult] = field(default_factory=dict)
 
 
@@ -260,6 +267,7 @@ class PopTaker:
     # -- leasing ----------------------------------------------------------------------------------
 
     def _ensure_grant(self, batch: PopBatch) -> int:
+        """Return the number that ties this pop's leases to its holder and its attempt id."""
         if batch.grant is None:
             wish = batch.wish
             batch.grant = self._table.new_grant(

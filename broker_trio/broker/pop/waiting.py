@@ -1,9 +1,12 @@
-"""Keeps the pops and notifications that found nothing, in one line for each group and topic.
+"""Holds the long polls of pop consumption: the pops and notifications that found no message.
+
+A *notification* asks only whether a pop would find something. Both wait in a *line*, of which there
+is one for each group and topic. A *ready* lease is a popped message that may be delivered again.
 
     a message arrives, a lease is ready, an ordered queue is free ─▶ wake ─▶ a task serves the line
 
 The task tries the pops in their order until nothing is left, and then the notifications. Unlike a
-held pull, a pop that finds nothing again keeps its place. While a pop reads from the disk the
+held pull, a pop that finds nothing again keeps its position. While a pop reads from the disk the
 others of its line wait, since they would read the same messages.
 """
 
