@@ -1,5 +1,7 @@
 """Knows all acknowledged messages that no consumer can see yet, whatever they wait for.
 
-register.py   the register that every kind joins, and that retention and deletions ask
-delayed.py    the kind for delay levels and retries; timers and transactions implement theirs
+Such *pending work* has several *kinds*, such as delayed messages, timers and open transactions.
+
+register.py   joins all kinds, for retention and for the deletion of topics
+delayed.py    the kind for delay levels and retries; the other kinds are in their own packages
 """

@@ -1,6 +1,7 @@
 """Reports the messages that wait in the delay levels, retries among them, as pending work.
 
-Retention and the deletion of topics learn of them this way, through register.py.
+*Pending work* is the acknowledged messages that no consumer can see yet. Retention must keep them,
+and deleting their topic must cancel them. Both ask through register.py.
 
 A level is a queue with one offset, so all messages from that offset on are pending. Only their
 records name their topics. Unlike a timer, such a message is never copied to the end of the commit

@@ -53,8 +53,8 @@ class PendingKind(Protocol):
     def cancel(self, topic: str) -> bool:
         """Begin to cancel the messages for a topic that is being deleted. Raises `Refused`.
 
-        Return whether some may be left. `Store.cancellations` then covers them, and the kind must
-        neither deliver nor copy them.
+        Return whether some may be left. One cancellation record in the commit log then covers them
+        (`Store.cancellations`), and the kind must neither deliver nor copy them.
         """
         ...
 
@@ -70,7 +70,7 @@ def _is_topic(name: str) -> bool:
 
 @final
 class PendingWork:
-    """The register of one broker. It handles COUNT_PENDING."""
+    """Counts and cancels one broker's pending work of all kinds, and handles COUNT_PENDING."""
 
     def __init__(
         self, store: Store, admission: Admission, clock: Clock, kinds: Iterable[PendingKind]

@@ -1,7 +1,7 @@
 """Admits messages to the commit log, however they come; no message is stored without it.
 
     a producer's send or batch ───┐
-    the sends of a round, at once ┤
+    many single sends at once ────┤
     a message sent back ──────────┼─▶ admit ─▶ Appender ─▶ commit log
     a delayed message, now due ───┘
 

@@ -7,9 +7,10 @@ This is the fast path of sends. A *burst* is a series of single sends that were 
                     └─ no ─▶ `Send`, one by one ◀─ a single burst ─┘
 
 A burst has the sends of one connection, so halving keeps the order within each connection. The
-batch is turned into columns, and each check runs once for a column or for a topic.
+batch is turned into *columns*, one sequence for each field, and each check runs once for a column
+or for a topic.
 
-A batch only ever succeeds. If a send is unusual or refused, nothing has changed, and
+This path never responds with a refusal. If a send is unusual or refused, nothing has changed, and
 `Send.handle_send` finds the reason again. Only a refusal for lack of space in the log is then
 counted twice.
 """

@@ -56,7 +56,10 @@ class Congestion:
         return self._store.log.unflushed_bytes / self._unflushed_bytes_max
 
     def measure(self) -> float:
-        """Return the congestion as `RoundSteps.measure_congestion` defines it."""
+        """Return the congestion for the scheduler: the higher it is, the more senders wait.
+
+        At 0 no sender waits, at 1 only previously idle ones go on, and above 1 none does.
+        """
         congestion = self._measure_unconfirmed()
         unflushed = self._unflushed_fill
         if unflushed > UNFLUSHED_SLOWS_AT and not self.is_disk_overdue():

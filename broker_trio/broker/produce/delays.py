@@ -4,6 +4,7 @@
                                               │ unit.tags_code = store time + delay: when it is due
     real topic ◀─ append ◀─ rebuild ◀─────────┘ one position per level, in store order
 
+A *unit* is a message's entry in its consume queue.
 The store knows the delay of each level (`store/queues/delay_levels.py`). A queue above the highest
 level is served too, so that no message is left behind when the setting gets shorter.
 

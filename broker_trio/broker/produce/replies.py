@@ -1,4 +1,4 @@
-"""Passes the reply to a request (324, 325) on to the client that waits for it (326).
+"""Implements request-reply messaging: forwards a reply (324, 325) to the waiting client (326).
 
     replier ──325──▶ broker ──326──▶ requester, on its connection as a producer
                        └──▶ a copy in the reply topic, for people to look at

@@ -6,8 +6,11 @@
                       a member reads the retry topic, and nobody pops
 
 Remoting clients subscribe to the retry topic by themselves. The clients of a proxy do not, but a
-pop includes the pop retry topic on the right, as at Apache's broker. An offset passes a message
-only when its copy is as durable as a send, so a crash repeats messages and loses none.
+pop includes the pop retry topic on the right, as at Apache's broker. A *returned* dead letter is
+one that an operator has sent back to the retry topic.
+
+The group's offset moves past a message only when its copy is as durable as a send, so a crash
+repeats messages and loses none.
 """
 
 from math import inf
@@ -44,7 +47,7 @@ from broker_trio.wire.records.record import decode_record
 ROUND_S: Final = 1.0
 POPPING_S: Final = 30.0  # how long after its last pop a group still counts as popping
 MOVED_A_STEP: Final = 32
-STEPS_A_ROUND_MAX: Final = 100  # for one queue, so that the others get their turn
+STEPS_A_ROUND_MAX: Final = 100  # for one queue, so that the other queues are served too
 CHECKED_A_STEP: Final = 200  # groups
 
 log = structlog.get_logger()

@@ -1,8 +1,8 @@
 """Declares each table of a broker: how it is saved, replicated, repaired and backed up.
 
 A table is state that the commit log cannot rebuild. No field has a default, so whoever adds a
-table decides all four. Its module in this folder has its path and the format of its file, and
-core.py creates its holder (holders.py).
+table decides all four. A table's own module has the format of its file, and core.py creates its
+*holder*, the object that keeps it in memory (holders.py).
 """
 
 from collections.abc import Callable, Iterable
@@ -42,9 +42,10 @@ class TableBackup(Enum):
 class DeclaredTable(NamedTuple):
     """Says how one table of a broker is saved, replicated, repaired and backed up.
 
-    `streams` are its names in replication. Its holder is a `WholeTable`, unless table_sync.py has
-    code for it. Only a table with a `.bak` can have a `repair`, which needs a `rank` to compare two
-    copies of the file. That raises `RemoteProtocolError` for bytes that do not decode.
+    `streams` are its names in replication. It is sent whole after each change (`WholeTable`),
+    unless table_sync.py has code for it. Only a table that keeps its previous file as `.bak` can
+    have a `repair`, which needs a `rank` to compare two copies of the file. `rank` raises
+    `RemoteProtocolError` for bytes that do not decode.
     """
 
     path: str
@@ -75,6 +76,7 @@ def _rank_delays(data: bytes) -> TableRank:
     return (sum(tables.decode_delay_offsets_file(data).offset_table.values()),)
 
 
+# Where each queue ended when the commit log lost its end, to move consumers back to there.
 LOSS_POINTS: Final = DeclaredTable(
     path="broker_trio/loss_points.cbor",
     saving=TableSaving.BEFORE_RESPONSE,
@@ -131,6 +133,7 @@ DELAY_OFFSETS: Final = DeclaredTable(
     rank=_rank_delays,
     backup=TableBackup.BEFORE_LOG_END,
 )
+# The dead letters that an operator has sent back.
 RETURNED_LETTERS: Final = DeclaredTable(
     path=returned_runs.PATH,
     saving=TableSaving.IN_BACKGROUND,

@@ -1,4 +1,8 @@
-"""Declares what saving, loading and replication need from the object that holds a table."""
+"""Declares what saving, loading and replication need from the object that holds a table.
+
+A *table* is broker state beside the commit log, such as the topics or the consumer offsets.
+catalogue.py lists them all.
+"""
 
 from collections.abc import Mapping
 from typing import Annotated, Any, Protocol, runtime_checkable

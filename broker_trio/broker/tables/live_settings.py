@@ -79,7 +79,7 @@ def decode_entries(data: bytes) -> dict[str, LiveEntry]:
 
 
 def rank_copy(data: bytes) -> tuple[int, ...]:
-    """The copy with the latest change ranks highest."""
+    """Rank a copy of the file for a repair. The one with the latest change ranks highest."""
     return (find_last_change(decode_entries(data)),)
 
 

@@ -7,8 +7,9 @@ trusts its lock for 30 s, so two clients never both rely on one. Locks are kept 
 after a restart a queue may have two consumers for up to 30 s, as in RocketMQ 5.3. The same
 holds after a failover. At a switchover the former master hands its locks to the new one.
 
-A lock that is held only to hand its queue over also ends when its holder leaves the group. The
-members cannot see to that alone: those that start after a crash have never heard of the holder.
+Our client also locks queues without being orderly, to hand them over at a rebalance. Its client id
+then ends in `HANDOVER_SUFFIX`, and its lock also ends when it leaves the group. The other members
+could not release that lock: those that start after a crash have never heard of its holder.
 """
 
 from collections.abc import Callable, Iterable

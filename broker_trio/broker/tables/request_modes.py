@@ -24,7 +24,7 @@ def decode_modes(data: bytes) -> RequestModes:
 
 
 def rank_copy(data: bytes) -> tuple[int, ...]:
-    """All copies that decode rank the same."""
+    """Rank a copy of the file for a repair. All copies that decode rank the same."""
     decode_modes(data)
     return ()
 

@@ -1,4 +1,8 @@
-"""Defines the file of dead letters that were sent back: broker/groups/returned_letters.py."""
+"""Defines the file that lists the dead letters which an operator has sent back to their group.
+
+They stay in the dead-letter topic, so the file keeps them from counting as waiting. A *run* is a
+range of adjacent offsets. broker/groups/returned_letters.py keeps the table.
+"""
 
 from typing import Final
 
@@ -22,6 +26,6 @@ def decode_runs(data: bytes) -> SavedRuns:
 
 
 def rank_copy(data: bytes) -> tuple[int, ...]:
-    """All copies that decode rank the same."""
+    """Rank a copy of the file for a repair. All copies that decode rank the same."""
     decode_runs(data)
     return ()

@@ -1,4 +1,8 @@
-"""Saves the changes of tables that someone waits for, on a master and on its slave alike."""
+"""Saves the changes of tables that someone waits for, on a master and on its slave alike.
+
+For example, the response to a new topic or to an offset reset waits until the table is on disk. A
+*spare file* is space that was allocated in advance, so that this works on a full disk too.
+"""
 
 from collections.abc import Sequence
 from typing import final
@@ -16,7 +20,7 @@ from broker_trio.store.store import Store
 class ChangeSaver:
     """Waits until changed tables are on disk, and uses spare files if the disk is full.
 
-    The `Persister` has usually begun these writes already, but never uses a spare file.
+    The background task `Persister` has usually begun these writes, but never uses a spare file.
     """
 
     def __init__(self, disk: Disk, store: Store, files: Sequence[MetadataFile]) -> None:

@@ -1,9 +1,9 @@
 """Replaces a file even if the disk has no free block and no free inode.
 
-A master can hand its role over only if it saves the new epoch, and a reset may be what frees the
-disk. So some spare files are allocated while there is room. On a full disk one of them is
-overwritten and renamed. Deleting it to make room would not do, because whatever fills the disk
-could take that room first.
+Two ways out of a full disk need a write: a switchover saves the pair's new epoch, and an offset
+reset saves the consumer offsets. So some spare files are allocated while there is room. On a full
+disk one of them is overwritten and renamed. Deleting it to make room would not do, because whatever
+fills the disk could take that room first.
 """
 
 from collections.abc import Sequence

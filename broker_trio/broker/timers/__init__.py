@@ -1,5 +1,8 @@
 """Keeps timer messages in rmq_sys_wheel_timer, and delivers each in the second after its time.
 
+A *timer* is a message with a delivery time. A *recall* cancels it. A *copy* replaces an old timer
+at the end of the commit log, so that retention can delete the old segment.
+
 intake.py       stores sends as timers; records.py: the records of timers, recalls and copies
 progress.py     which timers are done, as a record in the commit log
 pending.py      the index of the others, in memory; sorted_numbers.py: its container

@@ -51,7 +51,7 @@ def _build_refusal(remark: str) -> Refused:
 
 @final
 class TimerIntake:
-    """The `Diversion` to rmq_sys_wheel_timer."""
+    """Stores timers in rmq_sys_wheel_timer instead of their own topic. Implements `Diversion`."""
 
     def __init__(
         self, timers: TimerService, clock: Clock, stats: BrokerStats, config: BrokerConfig

@@ -1,4 +1,7 @@
-"""Lists and counts the pending timers, for commands and for Apache's slaves."""
+"""Lists and counts the pending timers, for commands and for Apache's slaves.
+
+A *timer* is a message with a delivery time. It is *pending* until it is delivered or recalled.
+"""
 
 from functools import partial
 from typing import Any, Final, final

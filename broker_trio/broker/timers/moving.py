@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 AGE_MS_MAX: Final = 24 * 3_600_000
 KEPT_FACTOR: Final = 8  # A timer moves if it retains this many times the pending timers' bytes.
 KEPT_FACTOR_SHORT: Final = 2  # the factor while the disk is short of space
-DONE_MIN: Final = 250_000
+DONE_MIN: Final = 250_000  # Fewer finished timers behind a pending one are no reason to move it.
 
 
 class MovingRule(NamedTuple):
@@ -24,6 +24,7 @@ class MovingRule(NamedTuple):
     pending_bytes: int
 
     def moves(self, offset: int, position: int, stored_ms: int) -> bool:
+        """Return whether to copy the timer at this queue `offset` and commit-log `position`."""
         if self.now_ms - stored_ms > AGE_MS_MAX:
             return True
         # Each finished timer behind it costs 4 bytes of memory, and is read again at a start.

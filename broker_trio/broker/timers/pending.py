@@ -1,5 +1,8 @@
 """Indexes the pending timers in memory, in about 22 bytes each. It holds no message.
 
+Timers are the records of one queue, and are *pending* until they are delivered, cancelled by a
+*recall* record, or replaced by a copy. No timer below the queue offset `floor` is pending.
+
     cells     4 bytes for each queue offset from `floor` to `end`: topic and size, or 0 if done
     by time   second << 32 | offset                 the order of delivery
     by name   hash of `TimerName` << 32 | offset    for recalls and copies; the record decides

@@ -1,5 +1,8 @@
 """Cancels timers by their recall handles.
 
+A *timer* is a message with a delivery time, and its producer gets the handle in the response to the
+send. A recall is stored as a record in the timers' queue.
+
 A recall succeeds only if the message will not be delivered, and is as durable as a send. Repeating
 it succeeds until the message's time. A handle that names no pending timer stores nothing.
 """

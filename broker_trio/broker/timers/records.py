@@ -3,8 +3,9 @@
     queue 0   timer      the message, with TIMER_OUT_MS, REAL_TOPIC and REAL_QID
               recall     the same with TIMER_DEL_UNIQKEY; cancels the timers of that id and second
               copy       of either, with a higher TIMER_ROLL_TIMES; replaces its original
-    queue 1   progress   `TimerProgress` as JSON; Apache's broker does not read this queue
+    queue 1   progress   which timers are done, as JSON; Apache's broker does not read this queue
 
+A copy moves an old record to the end of the commit log, so that retention can delete its segment.
 TIMER_OUT_MS is the beginning of a second, and the timer is due at the end of that second.
 """
 

@@ -2,6 +2,10 @@
 
     each round:  follow the log ─▶ on the master: deliver a batch, or else move a batch
 
+A *timer* is a message that waits in queue 0 of rmq_sys_wheel_timer. A *recall* is a record there
+that cancels one. To *move* a timer is to copy it to the end of the commit log, so that retention
+can delete its segment. The *progress*, a record in queue 1, says which timers are done.
+
 * A second is delivered only once every record that was appended before its end has been read. So a
   recall or a copy counts even while it still waits for its flush or for the slave.
 * A timer is done only after its message was appended. A refused append is tried again.
@@ -100,7 +104,7 @@ class TimerService:
         self._closing: _Closing | None = None
         self._closed_s = 0  # the seconds before it may be delivered
         self._copies_end = 0
-        self._oldest = (-1, 0, 0)  # the arguments of `MovingRule.moves` for the floor
+        self._oldest = (-1, 0, 0)  # the arguments of `MovingRule.moves` for the oldest timer
 
     def _note_new_records(self, _entries: list[Entry]) -> None:
         end = self._store.queues.max_offset

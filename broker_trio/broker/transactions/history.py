@@ -1,5 +1,8 @@
 """Reads from the commit log which transactions are open, and how a closed one ended.
 
+A *half message* is the stored but invisible message of a transaction. An *op record* lists half
+messages that are closed. A transaction is *given up* if it is still undecided after its last check.
+
 A commit is one record, so no crash and no failover can tear it. The op record that closes its half
 message follows within a second, and may be missing. So a half message without an op record counts
 as open only if the key index knows no commit of it. That also repairs the stores of Apache, whose
@@ -173,10 +176,11 @@ class TransactionHistory:
         return list(found.values())
 
     async def open_from(self, apache: OpenFrom) -> OpenFrom:
-        """Return where reading begins; `apache` has the offsets of the group that checks there.
+        """Return the queue offsets from which half messages and op records must be read.
 
-        Offsets in a table may be ahead of the log after a crash or a failover. Those in the last op
-        record cannot be, and so come first.
+        `apache` has the consumer offsets with which Apache's broker tracks its checks. They may be
+        ahead of the log after a crash or a failover. Those in our last op record cannot be, and so
+        come first.
         """
         queues = self._store.queues
         stated = OpenFrom(0, 0)

@@ -1,4 +1,8 @@
-"""Answers LIST_TRANSACTIONS (26301) with the first open and all given-up transactions."""
+"""Answers LIST_TRANSACTIONS (26301) with the first open and all given-up transactions.
+
+Both kinds are undecided. The broker still asks producers about an *open* one. It has *given up* one
+whose last check brought no decision.
+"""
 
 from functools import partial
 from itertools import islice

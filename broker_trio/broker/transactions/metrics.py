@@ -1,4 +1,4 @@
-"""Counts decisions and checks, and turns them and the open transactions into samples."""
+"""Keeps the metrics of transactions: commits, rollbacks, checks, and those still undecided."""
 
 from collections import Counter
 from collections.abc import Iterator

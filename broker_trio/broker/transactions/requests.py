@@ -1,5 +1,9 @@
 """Handles END_TRANSACTION (37), RESUME_CHECK_HALF_MESSAGE (323), and the decisions of operators.
 
+A *decision* commits or rolls back a *half message*, the stored but invisible message of a
+transaction. Operators decide or resume a transaction that the broker has *given up*, because its
+producers gave no decision when they were asked (*checked*).
+
 The usual decision finds its message in memory and is stored at once. Any other waits in one queue
 for a task that reads the commit log. That task outlives the connection, because clients send their
 decision one-way and may close right after it.
@@ -63,7 +67,7 @@ class WaitingRequest(NamedTuple):
 
 
 def check_sender(header: EndTransactionRequestHeader, key: TransactionKey) -> None:
-    """Refuse a decision for another transaction. After a lost tail, offsets are given out again."""
+    """Refuse a decision for another transaction. A log that loses its end reuses offsets."""
     if header.producer_group != key.group:
         text = f"The producer group wrong: {header.producer_group[:80]!r} did not send this message"
         raise Refused(ResponseCode.SYSTEM_ERROR, text)

@@ -1,4 +1,9 @@
-"""Keeps the open transactions in memory. Does no I/O."""
+"""Keeps the open transactions in memory. Does no I/O.
+
+An open transaction has a *half message*, which is stored but invisible until its commit. Each
+*check*, which asks a producer for the decision, stores a copy of it. An *op record* in the commit
+log lists the queue offsets of half messages that are closed.
+"""
 
 import re
 from collections import OrderedDict
@@ -22,7 +27,7 @@ DRAFT_BYTES_MAX: Final = 32 << 20  # cached messages; beyond it a commit reads t
 
 @final
 class ClosedOffsets:
-    """A set of queue offsets that takes one byte for each from `begin` to `end`."""
+    """The queue offsets of closed half messages: a byte for each from `begin` to `end`."""
 
     def __init__(self, begin: int, end: int) -> None:
         self._begin = begin
@@ -54,11 +59,12 @@ class OpenTransaction(msgspec.Struct, gc=False, eq=False):
     physical_offset: int
     ops_from: int  # no earlier op record can close that half message
     began_ms: int
-    immune_s: int | None  # the producer's CHECK_IMMUNITY_TIME_IN_SECONDS
+    immune_s: int | None  # the wait before the first check, if the producer has set one
     draft: Draft | None = None  # the message for its own queue, kept until the first check
     checks: int = 0
     earlier: list[int] | None = None  # the queue offsets of its other half messages
-    unverified: ClosedOffsets | None = None  # the op records with which it was loaded: loader.py
+    # Set while it is only loaded from the log, where its commit may lack an op record.
+    unverified: ClosedOffsets | None = None
     unanswered: int = 0  # checks since a producer last reported that it does not know yet
 
     @classmethod

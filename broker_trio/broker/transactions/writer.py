@@ -1,5 +1,9 @@
 """Stores half messages and their commits, rollbacks and checks.
 
+A *half message* is the stored but invisible message of a transaction. A *check* asks a producer for
+a missing decision, and stores a copy of the half message. An *op record* lists half messages that
+are closed, and to *mark* them is to write it.
+
 Each change appends to the commit log and updates the table in one task step. If a method raises
 `Refused`, its transaction is unchanged.
 """
@@ -47,7 +51,7 @@ def _may_keep(properties: bytes) -> bool:
 
 @final
 class TransactionWriter:
-    """Stores half messages, as the `Diversion` to their topic, and then their outcomes."""
+    """Stores half messages in their system topic, and later their outcomes. Is a `Diversion`."""
 
     def __init__(
         self,
@@ -135,7 +139,7 @@ class TransactionWriter:
         return DivertedBurst(appended)
 
     def _accept(self, properties: bytes, uniq_keys: Sequence[bytes]) -> tuple[str, int | None]:
-        """Return the producer group and the immunity of new half messages, or refuse them."""
+        """Refuse new half messages, or return their group and any wait before the first check."""
         uniq_key = max(uniq_keys, key=len)
         group = find_property(properties, b"PGROUP") or b""
         if not 0 < len(group) <= PRODUCER_GROUP_MAX or len(uniq_key) > UNIQ_KEY_MAX:
