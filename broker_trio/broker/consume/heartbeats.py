@@ -6,6 +6,7 @@ from broker_trio.broker.consume.sessions import (
     CLIENT_ID_MAX,
     PRODUCER_GROUP_MAX,
     SUBSCRIPTIONS_MAX,
+    Membership,
     Sessions,
 )
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -101,15 +102,19 @@ class HeartbeatRequests:
                 permitted.append(one)
             except Refused as refusal:
                 first = first or refusal
-                self._sessions.leave((True, one.group_name, client_id), request.session)
+                member = Membership(is_consumer=True, group=one.group_name, client_id=client_id)
+                self._sessions.leave(member, request.session)
         return permitted, first
 
     def unregister(self, request: Request, header: UnregisterClientRequestHeader) -> Response:
         """UNREGISTER_CLIENT (35): remove the client; this succeeds for an unknown one too."""
+        client_id = header.client_id
         if header.producer_group:
-            self._sessions.leave((False, header.producer_group, header.client_id), request.session)
+            member = Membership(is_consumer=False, group=header.producer_group, client_id=client_id)
+            self._sessions.leave(member, request.session)
         if header.consumer_group:
-            self._sessions.leave((True, header.consumer_group, header.client_id), request.session)
+            member = Membership(is_consumer=True, group=header.consumer_group, client_id=client_id)
+            self._sessions.leave(member, request.session)
         return Response()
 
     def consumer_list(

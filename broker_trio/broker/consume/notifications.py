@@ -2,11 +2,12 @@
 
 When members or subscriptions change, NOTIFY_CONSUMER_IDS_CHANGED (40) makes all members rebalance
 now instead of within 20 s. After 16 changes in a second a group is notified once a second, or a
-thousand members that start together would cause half a million notifications. So is every group of
-more than 64 members, in slices.
+thousand members that start together would cause half a million notifications. A group of more than
+64 members is always notified once a second, and 64 members at a time, so that other tasks can run.
 """
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Final, final
 
 from broker_trio.broker.consume.members import OnlineGroup
@@ -20,8 +21,8 @@ from broker_trio.wire.headers.client import (
     NotifyConsumerIdsChangedRequestHeader,
 )
 
-NOTIFICATIONS_AT_ONCE_MAX: Final = 16  # notifications of one group in `TELL_S`; more are postponed
-TELL_S: Final = 1.0
+NOTIFICATIONS_AT_ONCE_MAX: Final = 16  # of one group in an interval; more are postponed
+NOTIFY_INTERVAL_S: Final = 1.0
 NOTIFICATIONS_A_SLICE: Final = 64  # members
 
 
@@ -35,11 +36,11 @@ class RebalanceNotifier:
         self._postponed: dict[str, None] = {}  # names of groups, in order
 
     def notify(self, group: OnlineGroup) -> None:
-        """Notify every member of a change, now or within `TELL_S`."""
+        """Notify every member of a change, now or within `NOTIFY_INTERVAL_S`."""
         if group.is_broadcasting:
             return
         now = self._clock.monotonic()
-        if now - group.notified_since >= TELL_S:
+        if now - group.notified_since >= NOTIFY_INTERVAL_S:
             group.notifications = 0
             group.notified_since = now
         group.notifications += 1
@@ -47,32 +48,27 @@ class RebalanceNotifier:
             group.notifications <= NOTIFICATIONS_AT_ONCE_MAX
             and len(group.channels) <= NOTIFICATIONS_A_SLICE
         ):
-            at_once(_tell(group))
+            at_once(_notify_members(group))
         else:
             self._postponed[group.name] = None
 
     def send_postponed(self) -> Slices[None]:
-        """Send the postponed notifications. Call this every `TELL_S`."""
+        """Send the postponed notifications. Call this every `NOTIFY_INTERVAL_S`."""
         postponed = self._postponed
         self._postponed = {}
         for name in postponed:
             group = self._groups.get(name)
             if group is not None:
-                yield from _tell(group)
+                yield from _notify_members(group)
                 yield
 
 
-def _tell(group: OnlineGroup) -> Slices[None]:
+def _notify_members(group: OnlineGroup) -> Slices[None]:
     """Notify each connection once. A client whose send queue is full rebalances within 20 s."""
-    ext = to_ext(NotifyConsumerIdsChangedRequestHeader(consumer_group=group.name))
     direct = (one.session for one in group.channels.values() if one.proxied_from is None)
     sessions = {session.id: session for session in direct}
-    code = RequestCode.NOTIFY_CONSUMER_IDS_CHANGED
-    return for_each(
-        sessions.values(),
-        lambda one: one.send_oneway(Command(code, ext=ext)),
-        NOTIFICATIONS_A_SLICE,
-    )
+    notify = partial(notify_connection, group=group.name)
+    return for_each(sessions.values(), notify, NOTIFICATIONS_A_SLICE)
 
 
 def notify_connection(session: Session, group: str) -> None:

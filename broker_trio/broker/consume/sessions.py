@@ -6,6 +6,9 @@
                     └─ channels       client id -> Channel(session, language, version, last seen)
     producer group ─── channels       client id -> Channel
 
+A *session* is a client's connection. A *channel* is one client id in one group, with the session of
+its last heartbeat. A *variant* is a set of subscriptions that some members have in common.
+
 One client id is one member of a group. The same id on a new connection replaces the old channel, or
 notifications would go to a dead socket until it expires. Consumers compute their share of the
 queues from the list of members, so all brokers must agree on it. It holds exactly the clients with
@@ -14,7 +17,7 @@ an open connection and a heartbeat within 120 s.
 heartbeats.py serves the clients' requests, and notifications.py tells a group that it has changed.
 """
 
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 import msgspec
 import structlog
@@ -22,7 +25,11 @@ import trio
 
 from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.consume.members import Channel, Channels, OnlineGroup, weight_of
-from broker_trio.broker.consume.notifications import TELL_S, RebalanceNotifier, notify_connection
+from broker_trio.broker.consume.notifications import (
+    NOTIFY_INTERVAL_S,
+    RebalanceNotifier,
+    notify_connection,
+)
 from broker_trio.broker.consume.shared_ids import DisplacedConnection, DisplacedConnections
 from broker_trio.broker.consume.subscriptions import (
     Variant,
@@ -58,6 +65,14 @@ CLIENT_ID_MAX: Final = 255  # characters
 PRODUCER_GROUP_MAX: Final = 255  # characters; producers' groups are not checked otherwise
 
 
+class Membership(NamedTuple):
+    """Names a client in a consumer group or in a producer group."""
+
+    is_consumer: bool
+    group: str
+    client_id: str
+
+
 @final
 class Sessions:
     """The members of all groups. Each method is atomic."""
@@ -77,7 +92,7 @@ class Sessions:
         self._notifier = RebalanceNotifier(self.consumers, clock)
         self._clients: dict[int, set[str]] = {}  # client ids of each connection
         self._producing: dict[str, dict[str, Session]] = {}  # by client id and group
-        self._of_session: dict[int, set[tuple[bool, str, str]]] = {}
+        self._of_session: dict[int, set[Membership]] = {}
         self._topics = topics
         self._groups = groups
         self._clock = clock
@@ -298,7 +313,7 @@ class Sessions:
         if known is not None and known.session.id == channel.session.id:
             channels[client_id] = channel
             return False
-        key = (consumer, group, client_id)
+        key = Membership(is_consumer=consumer, group=group, client_id=client_id)
         if known is None:
             self._admit(channel)
             self.channels += 1
@@ -340,7 +355,7 @@ class Sessions:
         }
         self._revise(group)
 
-    def leave(self, key: tuple[bool, str, str], session: Session | None) -> None:
+    def leave(self, key: Membership, session: Session | None) -> None:
         """Remove a member if `session` is still its connection, or is None."""
         consumer, name, client_id = key
         group = self.consumers.get(name) if consumer else None
@@ -413,7 +428,7 @@ class Sessions:
                         log.info(
                             "client.expired", group=name, client_id=client_id, silent_s=EXPIRE_S
                         )
-                        self.leave((consumer, name, client_id), None)
+                        self.leave(Membership(consumer, name, client_id), None)
                         expired += 1
                         yield
         return expired
@@ -428,7 +443,7 @@ class Sessions:
         task_status.started()
         scanned = self._clock.monotonic()
         while True:
-            await trio.sleep(TELL_S)
+            await trio.sleep(NOTIFY_INTERVAL_S)
             await in_slices(self._notifier.send_postponed())
             now = self._clock.monotonic()
             if now - scanned >= SCAN_S:

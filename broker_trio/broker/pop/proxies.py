@@ -1,6 +1,8 @@
-"""Answers PROXY_CLIENTS, by which a proxy names its clients, and keeps their leases alive.
+"""Answers PROXY_CLIENTS, by which a gRPC proxy lists its clients, and keeps their leases alive.
 
-A *lease* hides a popped message from other consumers while a client, its *holder*, works on it.
+A *lease* hides a popped message from other consumers while a client, its *holder*, works on it. A
+*grant* is the leases of one pop. A proxy repeatedly *names* its connected clients, in a list that
+it sends in numbered *parts*. For a holder:
 
     named within 30 s ─▶ its leases last, for 3 h at most
     no longer named, or its proxy's connection closed ─▶ 10 s more, to appear at another proxy
@@ -13,11 +15,11 @@ The clients also become members of their groups, for tools and for the checks of
 """
 
 from contextlib import suppress
-from typing import Any, Final, NamedTuple, final
+from typing import Any, Final, final
 
 import trio
 
-from broker_trio.broker.consume.sessions import CLIENT_ID_MAX, Sessions
+from broker_trio.broker.consume.sessions import CLIENT_ID_MAX, Membership, Sessions
 from broker_trio.broker.pop.table import NAMED_MS, LeaseHolder, LeaseTable, leases_of
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
@@ -36,14 +38,6 @@ MEMBERS_MAX: Final = 10 * PROXY_CLIENTS_MAX  # pairs of client and group or topi
 CHECKED_PER_SLICE: Final = 500
 
 
-class ClientRole(NamedTuple):
-    """A client as the consumer of a group, or as the producer of a topic."""
-
-    is_consumer: bool
-    group_or_topic: str
-    client_id: str
-
-
 @final
 class ProxyRoster:
     """The clients that each proxy has named last."""
@@ -51,7 +45,7 @@ class ProxyRoster:
     def __init__(self, table: LeaseTable, sessions: Sessions) -> None:
         self._table = table
         self._sessions = sessions
-        self._parts: dict[int, dict[int, dict[ClientRole, None]]] = {}  # by connection and part
+        self._parts: dict[int, dict[int, dict[Membership, None]]] = {}  # by connection and part
 
     def routes(self) -> tuple[Route[Any], ...]:
         note = "ours: the clients of a proxy"
@@ -67,12 +61,12 @@ class ProxyRoster:
         self._check(body, is_new=body.part not in parts)
         for client in body.restarted:
             self._release_inherited(client)
-        members: dict[ClientRole, None] = {}
+        members: dict[Membership, None] = {}
         for client in body.clients:
             if client.group:
-                members[ClientRole(True, client.group, client.client_id)] = None
+                members[Membership(True, client.group, client.client_id)] = None
             for topic in client.topics:
-                members[ClientRole(False, topic, client.client_id)] = None
+                members[Membership(False, topic, client.client_id)] = None
             with suppress(Refused, RemoteProtocolError):  # it is only missing from the lists
                 self._sessions.join_proxied(request, client)
         before = parts.get(body.part, {})
@@ -128,7 +122,7 @@ class ProxyRoster:
                 table.release(queue, lease)
                 table.events["released"] += 1
 
-    def _start_grace_time(self, member: ClientRole) -> None:
+    def _start_grace_time(self, member: Membership) -> None:
         """End a departed client's leases in `GONE_MS`, unless a proxy names it again by then."""
         if (holder := self._table.holders.get(member.client_id)) is not None:
             holder.until_ms = min(holder.until_ms, self._table.now_ms() + GONE_MS)
