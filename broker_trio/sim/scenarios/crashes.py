@@ -176,4 +176,4 @@ async def _until_failed(cluster: SimCluster) -> None:
     with trio.move_on_after(1.0):
         await node.stopped()
     if node.running or not cluster.store_failed(BROKER):
-        raise Violation("I21", f"a disk error did not end the broker: {node.crash!r}")
+        raise Violation("I57", f"a disk error did not stop the broker: {node.crash!r}")

@@ -224,7 +224,7 @@ def takes_everything(app: BrokerApp) -> None:
         ("delays", delivers_early, {"I12"}),
         ("retries", loses_retries, {"I4"}),
         ("kill9", commits_too_far, {"I7", "I19"}),
-        ("fsync_error", swallows_a_failed_fsync, {"I21", "I1"}),
+        ("fsync_error", swallows_a_failed_fsync, {"I57", "I1"}),
         ("overload", takes_everything, {"I17"}),
     ],
     ids=lambda value: getattr(value, "__name__", None) if callable(value) else None,
