@@ -84,7 +84,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} has skipped messages of topic {{ $labels.topic }}"
-          description: "{{ $value | humanize }} messages in 15 minutes, with the cause {{ $labels.cause }}. No operator has ordered that."
+          description: "{{ $value | humanize }} messages in 15 minutes, with the cause {{ $labels.cause }}. No operator asked for that."
           next: "broker-trio group lag {{ $labels.consumer_group }}"
           dashboard: bt-lag
           panel: "Skipped messages"

@@ -68,7 +68,7 @@ class QueueAdmin:
                   named(GET, "topic", "group"), "reads"),
             Route(code.QUERY_CORRECTION_OFFSET, QueryCorrectionOffsetRequestHeader,
                   self.corrections, compare_offsets, "reads",
-                  note="deletes no offsets, as Apache does of the groups that are left out"),
+                  note="unlike Apache, keeps the offsets of the groups that are left out"),
             Route(code.QUERY_CONSUME_QUEUE, QueryConsumeQueueRequestHeader, self.units,
                   named(GET, "topic", "consumerGroup?"), "reads"),
         )  # fmt: skip

@@ -184,7 +184,7 @@ def show_cells(reached: Sequence[Reached]) -> None:
     if reached:
         click.echo()
         rows = [(f"{one.at_s:.3f}", one.row, one.fault) for one in reached]
-        print_table("", ("AT S", "PROMISE OF", "AT"), rows)
+        print_table("", ("AT S", "GUARANTEE OF", "AT"), rows)
 
 
 def replay(scenario: str, seed: int, *, logs: bool) -> "SimResult[Any]":

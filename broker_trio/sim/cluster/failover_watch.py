@@ -179,7 +179,7 @@ class FailoverWatch:
                 raise Violation(
                     "I22",
                     f"{name} takes over in epoch {record.epoch}, and {master} has had its lease, "
-                    f"its disk and a line to its {source} for {now - since:.1f} s",
+                    f"its disk and a connection to its {source} for {now - since:.1f} s",
                 )
 
     # ---- I21

@@ -92,7 +92,7 @@ async def until_healthy(pair: Pair, operator: Operator) -> None:
             ]
             raise Violation(
                 "I19",
-                f"{HEALTHY_S:g} s after the last fault the pair is not healthy; told "
+                f"{HEALTHY_S:g} s after the last fault the pair is not healthy; advice "
                 f"{operator.instructions[-5:]}; " + "; ".join(reported),
             )
         found = await operator.follow()

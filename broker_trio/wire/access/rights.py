@@ -39,7 +39,7 @@ NAMES_KEPT_MAX: Final = 256  # cached results per rule
 KEPT_CHARS_MAX: Final = 255  # longer names belong to no topic and no group
 
 ADMINISTRATION: Final = Need((), "administrators")  # no entry of a policy gives these two
-CLUSTER_WORK: Final = Need((), "the cluster's own programs")
+CLUSTER_WORK: Final = Need((), "the cluster's own servers")
 STORED_TOPIC: Final = "`Sub` or `Get` on the stored message's topic"
 
 

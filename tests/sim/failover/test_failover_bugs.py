@@ -73,7 +73,7 @@ def votes_without_ever_connecting(patch: pytest.MonkeyPatch) -> None:
     ("bug", "scenario", "seed", "found"),
     [
         (takes_over_without_a_majority, "pair_auto_courses", 6, "I22: b1 takes over"),
-        (takes_over_despite_its_lag, "pair_auto_variants", 4, "I22: b1 gave orders"),
+        (takes_over_despite_its_lag, "pair_auto_variants", 4, "I22: b1 acted for"),
         (degrades_unheard, "pair_auto_faults", 2, "I22: b0 degrades"),
         (keeps_the_address_too_long, "pair_auto_faults", 2, "I23: b0 keeps the address"),
         (leaves_an_action_lying, "pair_auto_courses", 15, "I21: "),

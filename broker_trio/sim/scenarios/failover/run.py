@@ -255,7 +255,7 @@ class Unattended:
     def check_causes(self, name: str, *causes: Cause) -> None:
         """Check the causes of all actions that this process took by itself."""
         found = self.watch.list_causes(name)
-        self.claim(found == causes, f"{name} gave orders for {found}, not {causes}", "I22")
+        self.claim(found == causes, f"{name} acted for {found}, not {causes}", "I22")
 
     async def wait_healthy(self, within_s: float = HEALTHY_S) -> None:
         """Check that the slave gets in sync again."""

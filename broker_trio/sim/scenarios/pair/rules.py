@@ -55,7 +55,7 @@ SLOW: Final = 200.0  # factor of a disk's waits, so that saving an epoch record 
 
 
 async def pair_rules(world: World, *, plant: Plant = sound) -> PassedRun:
-    """One of ten unlucky courses, by the seed."""
+    """One of ten sequences of badly timed faults and commands, chosen by the seed."""
     script, letters = SCRIPTS[world.seed % len(SCRIPTS)]
     world.log("script", script.__name__)
     async with trouble(world, plant, letters=letters, on_call=False, shift=len(SCRIPTS)) as run:

@@ -117,7 +117,7 @@ def test_the_promises_that_were_put_to_the_test_are_listed() -> None:
         ("SYNC", "kill −9", 3.25),
     ], "an end by OSError is none that a broker has"
     lines = invoke(*words).stdout.splitlines()
-    head = next(number for number, line in enumerate(lines) if "PROMISE OF" in line)
+    head = next(number for number, line in enumerate(lines) if "GUARANTEE OF" in line)
     assert lines[head + 1].split() == ["1.500", "SYNC", "clock", "step"]
 
 
