@@ -57,7 +57,7 @@ class ReturnedRequests:
         return (
             Route(RequestCode.LIST_RETURNED, ListReturnedRequestHeader, self.list_runs,
                   named(READ, "topic"), "reads",
-                  note="ours: the dead letters that were sent back while older ones wait, or dismissed"),
+                  note="ours: dead letters sent back while older ones wait, or dismissed"),
             Route(RequestCode.MARK_RETURNED, MarkReturnedRequestHeader, self.mark,
                   named(SUB + UPDATE, "topic"), "local",
                   note="ours: dead letters were sent back while older ones wait"),
