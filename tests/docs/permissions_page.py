@@ -13,7 +13,8 @@ HEAD: Final = f"""# Permissions by request
 
 What an [account](../operating/accounts.md) needs for each request, and which requests get
 a line in the [audit log](../operating/accounts.md#audit-log).
-"The cluster" is `Cluster:` plus the server's `cluster_name`.
+"The cluster" is `Cluster:` plus the server's `cluster_name`. A slave serves a request itself
+unless the table says that it refuses it, or [forwards](../operating/failover.md#forwarding) it.
 
 | permission | audited | at a slave | requests |
 |---|---|---|---|"""
