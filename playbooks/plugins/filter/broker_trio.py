@@ -1,4 +1,9 @@
-"""The playbooks' filters: functions of `rmq_inventory`, each as `broker_trio.cluster.NAME`."""
+"""Registers the Jinja filters of the playbooks with Ansible, each as `broker_trio.cluster.NAME`.
+
+A filter is a plain function, mostly of the package `rmq_inventory`, that runs on the controller and
+computes a value from the inventory or from task results. For example, `hostvars |
+broker_trio.cluster.cluster_problems(groups)` calls `cluster.cluster_problems(hostvars, groups)`.
+"""
 
 from ..module_utils import rmq_features
 from ..module_utils.rmq_secured import certificates_in
@@ -243,6 +248,8 @@ FILTERS = (
 FILTERS_BY_NAME = {each.__name__: with_cached_hostvars(each) for each in FILTERS}
 # This module is loaded before Ansible forks its workers, so the file is parsed only once.
 REDIRECTS = read_yaml(controller.ROOT / "meta/runtime.yml")["plugin_routing"]["filter"]
+# The filters under the names of earlier releases, which meta/runtime.yml redirects.
+# filter_plugins/short_names.py offers them to operators' own plays.
 FILTERS_BY_OLD_NAME = {
     old_name: FILTERS_BY_NAME[route["redirect"].removeprefix("broker_trio.cluster.")]
     for old_name, route in REDIRECTS.items()

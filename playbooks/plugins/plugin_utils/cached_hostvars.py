@@ -2,6 +2,8 @@
 
 Ansible merges all of a host's sources of variables again at each access. Nothing can change them
 while a filter runs, so one merge for each host and call is enough.
+
+filter/broker_trio.py wraps every filter of the playbooks in `with_cached_hostvars`.
 """
 
 import functools

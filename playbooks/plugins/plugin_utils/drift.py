@@ -1,14 +1,15 @@
-"""Decides the verdict of the playbook drift: whether the hosts differ from the inventory.
+"""Decides the verdict of drift.yml: whether the hosts differ from the inventory.
 
-That playbook is a dry run of site. The callback recap_json passes its results here, and ends the
-run with the verdict's exit code.
+drift.yml is a dry run of site.yml, the playbook that deploys the inventory. So each task that
+reports "changed" is a difference. At the end of the run, the callback plugin `recap_json` passes
+the changed, failed and unreachable results here, and exits with the verdict's exit code.
 """
 
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 Results = Sequence[Sequence[str]]
-"""The host and the task of each result, as the recap has them."""
+"""Each result as (host, task). A failed or unreachable one has its error as a third item."""
 
 
 class DriftVerdict(NamedTuple):
@@ -33,7 +34,7 @@ def drift_verdict(changed: Results, failed: Results, unreachable: Results) -> Dr
 
 
 def drift_findings(changed: Results, failed: Results, unreachable: Results) -> list[str]:
-    """A line for each difference, and for each obstacle."""
+    """Return a line for each difference, failed task and unreachable host, without repeats."""
     lines = [f"{host} differs: {task}" for host, task in changed]
     lines += [f"{host} failed: {task}" for host, task, _ in failed]
     lines += [f"{host} is unreachable" for host, _, _ in unreachable]

@@ -1,10 +1,12 @@
-"""Fails a pair over for the action rmq_failover, and chooses the new master on the controller.
+"""Runs the manual failover of failover.yml, for the action plugin rmq_failover.
+
+A *pair* is a master broker and its slave. A failover promotes the slave, and *fences* the old
+master, which bars it from being master again. It has three steps:
 
     host: pair status ──▶ controller: plan_failover ──▶ host: fence, promote
 
-The module rmq_failover runs twice on the host. A host may run an older release, so it only observes
-and acts, and the controller's own broker_trio package decides in between. To *fence* the old master
-is to bar it from being master again.
+The module rmq_failover takes the first and the last step. Its host may run an older release, so the
+module only observes and acts, and the controller's own broker_trio package decides in between.
 """
 
 from collections.abc import Callable, Mapping
@@ -17,6 +19,7 @@ from .rmq_inventory.pairs import view_of
 from broker_trio.client.admin.pairs.failover import FailoverOutcome, plan_failover
 
 Result = dict[str, Any]
+# Exit codes of the `broker-trio` command, which a failed task reports as `rc`.
 REFUSED = 3
 UNREACHABLE = 4
 
@@ -24,7 +27,12 @@ UNREACHABLE = 4
 def fail_over(
     run_module: Callable[..., Result], options: Mapping[str, Any], *, is_dry: bool
 ) -> Result:
-    """Return the task's result. `run_module` takes the options to add to those of the task."""
+    """Fail the pair over, and return the task's result.
+
+    `run_module` runs the module on the host, with its arguments added to the task's `options`.
+    Those are `pair` (the broker name), and optionally `to` (the replica to promote, such as
+    broker-a/2) and `hosts` (each replica's host, for messages). `is_dry` is Ansible's check mode.
+    """
     read = run_module(step="status")
     if read.get("failed") or read.get("unreachable"):
         return read
@@ -40,6 +48,7 @@ def fail_over(
             "msg": f"{pair}: {plan.text}; start the replica to promote first",
         }
     result: Result
+    # NEEDLESS: the pair has a working master, because its automatic failover was faster.
     if plan.outcome is FailoverOutcome.NEEDLESS:
         result = {"changed": False, "verdict": "already", "plan": {"loss": "nothing by this run"}}
     else:

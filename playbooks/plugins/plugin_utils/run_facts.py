@@ -1,4 +1,10 @@
-"""Tells callbacks the run's playbooks and hosts, which Ansible's objects hold only privately."""
+"""Tells callback plugins the run's playbooks and hosts, which Ansible does not pass to them.
+
+A *run* is one call of `ansible-playbook`. The callbacks `recap_json`, `progress` and
+`strict_inventory` use these functions to name the run, to tell our plays from an operator's own,
+and to notice an empty inventory. A playbook may be given as a path, or by its name in the
+collection, such as `broker_trio.cluster.site`.
+"""
 
 import os
 from collections.abc import Iterator

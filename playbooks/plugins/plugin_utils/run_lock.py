@@ -1,12 +1,16 @@
 """Holds the state of the lock that lets only one playbook run at a time change a cluster.
 
+The lock has two parts: a file lock on the controller, and a lock on a nameserver's host, which also
+excludes runs from other controllers. Three processes on the controller take part:
+
     ansible-playbook ── locks the inventory's file on the controller, and sets `current`
       └─ a worker ───── takes the lock on a nameserver's host, and forks
            └─ a keeper ─ renews that lock, and frees it when ansible-playbook ends in any way
 
-The first line is the callback `recap_json`, and the other two are the action `rmq_lock`. Workers
-and keepers inherit `current`. Its pair of sockets works in both directions: a keeper sees the end
-of the run as the end of the stream, and writes into it why the run must stop.
+A *worker* is the process that Ansible forks for one task, and the *keeper* is a child that outlives
+it. The first line is the callback plugin `recap_json`, and the other two are the action plugin
+`rmq_lock`. Workers and keepers inherit `current`. Its pair of sockets works in both directions: a
+keeper sees the end of the run as the end of the stream, and writes into it why the run must stop.
 """
 
 import getpass
@@ -22,9 +26,11 @@ OUTCOMES = ("was interrupted", "succeeded", "failed")
 
 
 class RunLock:
-    """The identity of a run that changes a cluster.
+    """The identity of a run that changes a cluster, and its channel to its keepers.
 
-    `finished_tokens` are those of this controller's previous runs, whose locks may be replaced.
+    `token` is a random id that marks the lock as this run's, and `holder` describes the run for
+    people. `finished_tokens` are those of this controller's previous runs, whose locks may be
+    replaced.
     """
 
     def __init__(self, playbook: str, finished_tokens: Sequence[str]) -> None:
@@ -64,7 +70,7 @@ class RunLock:
         self._keeper_end.close()
 
     def close_other_files(self) -> None:
-        """Let go of a worker's pipes, on which Ansible and its caller would wait."""
+        """In a keeper, drop the pipes inherited from the worker, on which Ansible would wait."""
         kept = self._keeper_end.fileno()
         nothing = os.open(os.devnull, os.O_RDWR)
         for stream in range(3):

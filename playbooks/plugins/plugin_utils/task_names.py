@@ -1,4 +1,8 @@
-"""Names a task for the output and the recap of a run."""
+"""Names a task for the output and the recap of a run.
+
+The callback plugins `progress` and `recap_json` call `name_task`. The *recap* is the JSON summary
+of a run. The role `common` holds tasks that several other roles import.
+"""
 
 from typing import Any, Final
 

@@ -4,6 +4,10 @@ The inventory's `prometheus_alerts` changes an alert's threshold, duration or se
 it: for example `{HostDown: {severity: page, for: 5m}}`. The `tuned_…` filters write those changes
 into the shipped rule files and into Alertmanager's routing. `prometheus_rule_files` lists the
 operator's own files.
+
+The roles prometheus and alertmanager call these filters when they write their files on a *monitor*
+(a host of Prometheus), and preflight.yml reports `list_alert_problems` beforehand. The severity
+`page` calls for a person at once, while a `ticket` can wait.
 """
 
 import difflib
@@ -30,10 +34,12 @@ from .variables import Variables, option, read_choice
 
 SEVERITIES = ["page", "ticket", "info"]
 KEYS = ("threshold", "for", "severity", "enabled")
+# Likely wrong keys, each with the right one, for the hint in the error message.
 OTHER_WORDS = {"duration": "for", "wait": "for", "disabled": "enabled", "limit": "threshold"}
 ALERT = re.compile(r"^ {6}- alert: (\w+)\n(?: {8}.*\n)+", re.MULTILINE)
 """One alert in a file of grafana/rules."""
 OWN_PREFIX = "own-"
+# One alert's changes: the YAML text for a rule's keys `expr`, `for` and `labels`, and `enabled`.
 Changes = dict[str, Any]
 
 
@@ -45,6 +51,11 @@ def _list_alert_names() -> list[str]:
 
 @functools.cache
 def _load_thresholds() -> dict[str, dict[str, str]]:
+    """Load the alerts that have a threshold to change, by name.
+
+    Each has its `kind` (duration, size, ratio or number), its `default`, and its `expr`, in which
+    the word THRESHOLD stands for the number.
+    """
     return dict(json.loads(Path(shipped_path("grafana/rules/thresholds.json")).read_text()))
 
 
@@ -84,7 +95,7 @@ def _write_expression(name: str, value: Any) -> str:
 
 
 def _read_changes(name: str, written: Any) -> Changes:
-    """One alert's changes, by the keys of a rule and `enabled`. Raises `ValueError`."""
+    """Convert an entry of `prometheus_alerts` to `Changes`. Raises `ValueError`."""
     if name not in _list_alert_names():
         hint = _suggest(name, _list_alert_names()) or "; `broker-trio runbook` lists them"
         raise ValueError(f"unknown alert {name}{hint}")
@@ -212,9 +223,10 @@ def _find_groups(document: Any) -> list[Any]:
 
 
 def with_own_groups(rules: str, variables: Variables) -> str:
-    """Append the operator's groups to a rule file, each with its file's name before its own.
+    """Append the operator's rule groups to a rule file, with their file's name as a name prefix.
 
-    YAML's nodes keep every value as it was written. Loading them would turn `on` into `true`.
+    It works on YAML's nodes, which keep every value as it was written. Loading the values would
+    turn `on` into `true`.
     """
     files = own_rule_files(variables)
     if not files:

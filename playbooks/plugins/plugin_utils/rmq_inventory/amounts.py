@@ -1,11 +1,18 @@
 """Turns the durations, sizes, ratios and rates of an inventory into what the hosts can read.
 
+An operator may write such an *amount* with its unit, in a server's settings, in a playbook's option
+or in a role's variable. One example of each:
+
     broker_settings: {store: {disk_used_ratio_delete: 70%}}   ──▶  disk_used_ratio_delete = 0.7
     -e decommission_timeout=10m                               ──▶  600
     prometheus_retention: 30 days                             ──▶  30d
 
-The package's parsers read them on the controller. Hosts get plain numbers, because they may run a
+broker_trio's parsers read them on the controller. Hosts get plain numbers, because they may run a
 release that refuses `70%`, or that takes a quota of `1M` for 60.
+
+Playbooks call `play_amount` as a filter. The other functions run whenever a variable is read
+(variables.py) or checked (validation.py). A `Quantity` says what a value measures and in which
+unit, and parses it. A value is *ambiguous* if it is like `1M`, which may mean a minute or a month.
 """
 
 import contextlib
@@ -94,7 +101,11 @@ def write_prometheus_size(value: Any) -> str:
 
 @functools.cache
 def _load_quantities() -> Mapping[str, Mapping[str, str]]:
-    """By variable and dotted key, the name of a `Quantity`."""
+    """Load what each setting with a unit measures, by inventory variable and dotted key.
+
+    A value names a `Quantity`, such as "BYTES". For a setting with several amounts, its shape comes
+    first, as in "table of PER_SECOND".
+    """
     found: Mapping[str, Mapping[str, str]] = read_yaml(SETTINGS_FILE)["settings_quantities"]
     return found
 
@@ -102,7 +113,10 @@ def _load_quantities() -> Mapping[str, Mapping[str, str]]:
 def _map_amounts(
     tree: Mapping[str, Any], variable: str, convert: Callable[[str, Quantity, Any], Any]
 ) -> dict[str, Any]:
-    """A copy of the settings in which `convert` has replaced each text that has a quantity."""
+    """Copy nested settings, with `convert(key, quantity, text)` in place of each amount's text.
+
+    `tree` is the value of the inventory's `variable`, such as broker_settings.
+    """
 
     def visit(key: str, value: Any, quantity: Quantity | None) -> Any:
         if name := _load_quantities()[variable].get(key):

@@ -4,6 +4,13 @@ A pair may have a TCP load balancer (`broker_balancer`) that leads clients to it
 The alternative is a floating IP address (`broker_address`). `broker_balancer_sources` are the
 addresses from which the balancer connects. With *direct return*, packets arrive with the balancer's
 address as their destination, as on Google Cloud.
+
+A *pair* is a master broker and its slave, which share a broker name. An *instance* is the dict that
+describes one of these replicas: `name` is the broker name, `address` its own HOST:PORT, `balancer`
+the balancer's HOST:PORT, and `floating` the floating address. The last two are "" if unset.
+
+preflight.yml reports `balancer_problems` before a playbook changes any host. The role `base` writes
+`balancer_rule` into the host's firewall.
 """
 
 from collections.abc import Iterator, Sequence
@@ -33,6 +40,7 @@ def balancer_problems(hostvars: HostVars, groups: Groups) -> list[str]:
 
 
 def _address_problem(name: str, instances: Sequence[Instance]) -> str:
+    """Say what is wrong with the balancer's address of the broker `name`, or return ""."""
     replicas = [each for each in instances if each["name"] == name]
     address = replicas[0]["balancer"]
     if len(replicas) == 1:
@@ -76,7 +84,11 @@ def _source_mistakes(
 
 
 def balancer_rule(variables: Variables, groups: Sequence[str]) -> dict[str, Any]:
-    """The ports of a host that its load balancers may reach, and their addresses."""
+    """Return the `ports` that a host opens to its load balancers, and their `allowed` sources.
+
+    Each broker has two such ports: its HTTP port, and the port for the balancer's connections.
+    `groups` are the names of the host's groups.
+    """
     instances = instances_of(variables) if "brokers" in groups else []
     ports = []
     for each in instances:

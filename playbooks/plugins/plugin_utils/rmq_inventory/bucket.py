@@ -2,6 +2,11 @@
 
 With `broker_backup_bucket`, each broker is backed up continuously to that bucket. The other kind of
 backup is *scheduled* (`broker_backup_schedule`), and goes into a directory.
+
+recover.yml rebuilds brokers from the bucket, for example on new hosts after a site is lost. It
+calls `recovery_sources` and then `recovery_plan`, before it restores anything. A *store* is a
+broker's data directory. preflight.yml reports the mistakes and warnings, and the summary at the end
+of site.yml shows `list_bucket_failures`.
 """
 
 import json
@@ -28,12 +33,13 @@ def read_bucket(variables: Variables) -> dict[str, Any]:
 
 
 def bucket_file(variables: Variables) -> dict[str, str]:
-    """The settings as an entry of `files`, for rmq_files."""
+    """Return the hosts' file with the bucket's settings, for the module rmq_files to write."""
     lines = [f"{key} = {json.dumps(value)}\n" for key, value in read_bucket(variables).items()]
     return {"path": str(HOST_SETTINGS), "content": "".join(sorted(lines)), "mode": "0600"}
 
 
 def bucket_mistakes(hostvars: HostVars, groups: Groups) -> list[Found]:
+    """Return (host, mistake) for invalid bucket settings, and for those that differ among hosts."""
     hosts = groups.get("brokers", [])
     found = []
     for host in hosts:
@@ -47,7 +53,10 @@ def bucket_mistakes(hostvars: HostVars, groups: Groups) -> list[Found]:
 
 
 def backup_warnings(hostvars: HostVars, groups: Groups) -> list[str]:
-    """Warn if the inventory limits only the other kind of backup: scheduled, or in a bucket."""
+    """Warn if the inventory says how long to keep backups, but only for the other kind of backup.
+
+    `broker_backup_keep` counts scheduled backups, and `broker_backup_keep_days` is for a bucket.
+    """
     found = set()
     for variables in (hostvars[host] for host in groups.get("brokers", [])):
         has_bucket = bool(option(variables, "broker_backup_bucket"))
@@ -69,7 +78,10 @@ def backup_warnings(hostvars: HostVars, groups: Groups) -> list[str]:
 
 
 def list_bucket_failures(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, str]]:
-    """The causes that `backup check` has named in this run, once for each remedy."""
+    """Yield (problem, remedy) for the hosts that cannot use the bucket, once for each remedy.
+
+    The role `broker` has run `broker-trio backup check`, and registered `broker_bucket_checked`.
+    """
     failed: dict[str, dict[str, str]] = {}
     for host in groups["brokers"]:
         result = hostvars[host].get("broker_bucket_checked", {})
@@ -86,12 +98,13 @@ def list_bucket_failures(hostvars: HostVars, groups: Groups) -> Iterator[tuple[s
 
 
 def recovery_sources(inspected: Sequence[Mapping[str, Any]]) -> dict[str, str]:
-    """Choose what to restore for each broker.
+    """Choose what to restore for each broker name.
 
     A broker without a store maps to its own name. One whose recovery was interrupted maps to the
-    backup that it began with. Other brokers are left out.
+    backup that it began with, as BROKER/…. Other brokers are left out.
 
-    `inspected` has the results of rmq_restore for all replicas.
+    `inspected` has a result of the module rmq_restore for each replica. In it, `broker_each` is the
+    replica, and `backup` is the backup that its store names as its origin, or "".
     """
     sources = {}
     for name in sorted({each["broker_each"]["name"] for each in inspected}):
@@ -113,7 +126,17 @@ def recovery_plan(
     accept_loss: bool,
     supersede: bool,
 ) -> dict[str, Any]:
-    """Read the result of `backup plan`. `settings_from` names the backup with the accounts."""
+    """Turn the task result of `broker-trio backup plan` into the plan of recover.yml.
+
+    `sources` is from `recovery_sources`, and `brokers` are the inventory's broker names. Two
+    findings stop the recovery unless the operator overrules them: `supersede` overrules `activity`
+    (the old site has just written a backup, so it may still run), and `accept_loss` overrules
+    `missing_pieces` (objects of the backup are missing or cut).
+
+    The plan has `lines` to print, `problems` that stop the run, and the chosen `backups` by broker.
+    `settings_from` names the backup from which accounts and key-value settings are restored; it is
+    "" if some broker keeps its store.
+    """
     if not sources:
         problem = (
             "every broker has a store, and none is replaced: use new hosts, or destroy the cluster "

@@ -2,6 +2,9 @@
 
 The *canary* is a monitoring client that keeps sending and consuming test messages. It signs in with
 an account of its own, and never gets the cluster secret with which servers authenticate each other.
+
+The playbooks call these functions when they deploy a canary. All accounts are read from the
+inventory's variables of the first nameserver.
 """
 
 import hashlib
@@ -22,6 +25,11 @@ def _find_account(hostvars: HostVars, groups: Groups, name: str) -> dict[str, An
 
 
 def canary_auth_section(hostvars: HostVars, groups: Groups, host: str) -> dict[str, Any]:
+    """Return `[auth]` for the canary on a host.
+
+    Prometheus scrapes the canary with the secret of the account `prometheus`. The canary gets only
+    the digests of that secret and, if the account has one, of its `old_secret`.
+    """
     scraper = _find_account(hostvars, groups, "prometheus")
     secrets = [str(scraper[key]) for key in ("secret", "old_secret") if scraper.get(key)]
     return {
@@ -32,14 +40,17 @@ def canary_auth_section(hostvars: HostVars, groups: Groups, host: str) -> dict[s
 
 
 def canary_secret_files(hostvars: HostVars, groups: Groups, host: str) -> list[dict[str, Any]]:
-    """`files` for rmq_files, in a cluster with accounts."""
+    """Return the secret file of the canary's account, for the module rmq_files to write."""
     secret = _find_account(hostvars, groups, CANARY_ACCOUNT)["secret"]
     group = option(hostvars[host], "base_user")
     return [{"path": SECRET_FILE, "content": f"{secret}\n", "group": group, "mode": "0640"}]
 
 
 def deployed_canary_hosts(hostvars: HostVars, groups: Groups) -> list[str]:
-    """The canaries' hosts on which this run has found one."""
+    """Return those of the inventory's canary hosts that have a canary installed already.
+
+    The host fact `stateless` lists which of console, proxy and canary have a systemd unit there.
+    """
     return [
         host
         for host in canary_hosts(groups)

@@ -3,6 +3,10 @@
 Without a group `canaries`, each *monitor* (a host of Prometheus) gets one by default. Nobody has
 asked for it there, so a monitor that cannot run it is left out and named in the summary. The same
 obstacle on a host of the group `canaries` is an error.
+
+canaries.yml deploys to `wanted_canary_hosts`, and the role `prometheus` scrapes `canary_targets`.
+The *summary* is the report that ends site.yml. The host fact `stateless` lists which of console,
+proxy and canary are installed on a host.
 """
 
 from typing import Any
@@ -15,7 +19,12 @@ from .systems import python_problems
 
 
 def find_canary_obstacle(hostvars: HostVars, groups: Groups, host: str) -> str:
-    """Why a monitor is left out, or "". A canary that is installed is never removed for this."""
+    """Say why a monitor cannot get its default canary, or return "".
+
+    Its Python may be too old, its `auth_mode` or `tls_mode` may differ from the cluster's, or a TLS
+    file may be missing. The result is "" for a canary that is installed, so that none is removed,
+    and for a monitor that needs broker-trio anyway, for another server.
+    """
     is_installed = "canary" in facts_of(hostvars, host).get("stateless", [])
     if is_installed or not has_optional_canary(groups, host):
         return ""
@@ -40,7 +49,7 @@ def wanted_canary_hosts(hostvars: HostVars, groups: Groups) -> list[str]:
 
 
 def canary_targets(hostvars: HostVars, groups: Groups) -> list[dict[str, Any]]:
-    """Prometheus' targets."""
+    """Return Prometheus' scrape targets for the canaries."""
     return [
         describe_target(hostvars, host, "canary") for host in wanted_canary_hosts(hostvars, groups)
     ]

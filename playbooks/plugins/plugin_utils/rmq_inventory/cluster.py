@@ -1,10 +1,17 @@
-"""Finds for preflight the mistakes that an inventory shows without any host being read.
+"""Finds the mistakes that an inventory shows by itself, without any host being read.
 
-values that cannot be read ──▶ refused at once, because nothing can be computed from them
-all other mistakes ─────────▶ reported together with those that the hosts' facts show
+preflight.yml calls it before a playbook changes anything. Mistakes are reported at two moments:
 
-It checks groups, pairs, stores, addresses and keys, and collects the checks of the other modules.
-An *instance* is one broker process, as a dict with its name, id, host, address and directory.
+    `blocking_problems` ──▶ at once, because nothing can be computed from an unreadable value
+    `cluster_problems` ───▶ later, together with the mistakes that the hosts' facts show
+
+This module checks groups, pairs, stores, addresses and keys, and collects the checks of the other
+modules. Each check returns lines for the operator.
+
+A *pair* is a master broker and its slave, which share a broker name. Its *key* is the secret with
+which the two authenticate each other. An *instance* is one broker process, as a dict: its broker
+`name`, its `id` (the inventory's broker_id, 0 for the first master), its `replica` name (such as
+broker-a/1), its `host`, its `address`, and `data`, the directory of its store.
 """
 
 import difflib
@@ -31,6 +38,7 @@ from .stateless import stateless_problems
 from .validation import Known, mistakes, sound, unreadable
 
 KEY_CHARS_MIN = 16
+# The groups that must not be empty, each with the reason.
 EMPTY = {
     "nameservers": "clients need a nameserver to find brokers",
     "brokers": "a cluster needs a broker to store messages",
@@ -60,7 +68,7 @@ def misspelt(name: str, groups: Groups) -> str:
 
 
 def pair_problems(instances: Sequence[Instance]) -> list[str]:
-    """What is wrong with the shape of each broker name."""
+    """Report each broker name that is neither a single broker nor a pair, with one broker_id 0."""
     problems = []
     for name in sorted({each["name"] for each in instances}):
         members = [each for each in instances if each["name"] == name]
@@ -115,7 +123,7 @@ def key_problems(hostvars: HostVars, instances: Sequence[Instance]) -> list[str]
 
 
 def blocking_problems(hostvars: HostVars, groups: Groups) -> list[str]:
-    """Mistakes because of which no host can be asked: empty groups, and values that cannot be read."""
+    """Return the mistakes that stop preflight at once: empty groups and unreadable values."""
     unread = [(host, text) for host, _, text in unreadable(hostvars, groups)]
     return group_problems(groups) + per_mistake(unread, groups)
 
@@ -129,8 +137,10 @@ def cluster_problems(hostvars: HostVars, groups: Groups, known: Known | None = N
         known = read_yaml(SETTINGS_FILE)["known_settings"]
     problems = blocking_problems(hostvars, groups)
     unread = unreadable(hostvars, groups)
+    # Replace each unreadable value with a harmless one, so that the other checks can run.
     hostvars = sound(hostvars, groups, unread)
     instances = all_instances(hostvars, groups.get("brokers", []))
+    # A replaced broker_id would make its pair look wrong, so that pair is not checked.
     without_id = {host for host, name, _ in unread if name == "broker_id"}
     unsure = {each["name"] for each in instances if each["host"] in without_id}
     problems += pair_problems([each for each in instances if each["name"] not in unsure])

@@ -1,6 +1,11 @@
 """Finds files on the Ansible controller, for playbooks in a checkout or an installed collection.
 
 Among them are *bundles*, the tar files of wheels from which hosts install a release.
+
+Playbooks and roles call these functions as filters. The playbooks run either from playbooks/ of a
+git checkout, or as the Ansible collection `broker_trio.cluster`, and files lie elsewhere in each
+case. *Shipped* files come with broker-trio, such as the alert rules. *Operator's* files belong to
+the person who runs the playbooks, such as built bundles and reports.
 """
 
 import hashlib
@@ -34,7 +39,7 @@ def role_template_path(name: str, role: str) -> str:
 
 
 def operator_path(name: str) -> str:
-    """The place of an operator's files: in the checkout, else in the current directory."""
+    """Resolve the path of an operator's file, relative to the checkout or the current directory."""
     return str((Path.cwd() if IS_INSTALLED else ROOT.parent) / name)
 
 
@@ -44,9 +49,10 @@ def newest_bundle_in(directory: str) -> str:
 
 
 def bundle_cache_directory(options: Sequence[str]) -> str:
-    """The directory for the bundle that these options build from the installed package.
+    """Return the cache directory for the bundle that `broker-trio bundle` builds with `options`.
 
-    It is named after the package's content, because commits share a version.
+    Its name is a digest of the options and of the package's files, because different commits have
+    the same version number.
     """
     package = Path(broker_trio.__file__).parent
     digest = hashlib.sha256("\0".join(options).encode())

@@ -3,6 +3,14 @@
 The *guard* is `broker_deletion_guard: refuse`. With it, site.yml stops instead of warning if a
 shorter retention or a disk limit would delete unread messages. A topic is *stranded* if only the
 pair that decommission.yml is to remove has it.
+
+A *pair* is a master broker and its slave. Brokers delete messages by age and by disk use, whether
+or not consumers have read them. The functions here are independent of each other:
+
+    uncounted_deletions      for the role `broker`, before it writes a broker's new settings
+    is_deletion_guarded      for topics.yml
+    list_deletion_choices    for the summary that ends site.yml
+    stranded_topic_problems  for decommission.yml, before it drains the pair
 """
 
 import json
@@ -23,6 +31,7 @@ from .placement import pair_retentions
 from .servers import broker_tree
 from .variables import option
 
+# The settings of `[store]` that decide when a broker deletes messages.
 DELETING_KEYS = (
     "retention_hours",
     "delete_when_hours",
@@ -35,9 +44,12 @@ GUARD_EFFECTS = {"refuse": "stops before it deletes any", "warn": "warns, and DE
 
 
 def uncounted_deletions(compared: list[Mapping[str, Any]]) -> list[str]:
-    """A line for each broker that gets stricter settings, and could not count what they delete.
+    """Return a line for each broker that gets stricter settings, and cannot count what they delete.
 
-    `compared` has the results of the module rmq_settings.
+    `compared` has the results of the module rmq_settings, which asks a running broker how many
+    unread messages its new settings would delete. If that fails, as with a stopped broker, the
+    result has `uncounted`: the broker's `address`, the `reason`, and the text of `[store]` `before`
+    and `after` the change.
     """
     lines = []
     for uncounted in filter(None, (result.get("uncounted") for result in compared)):
@@ -89,7 +101,10 @@ def is_deletion_guarded(hostvars: HostVars, groups: Groups) -> bool:
 
 
 def list_deletion_choices(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, str]]:
-    """The summary's lines on what happens to unread messages, with the brokers if they differ."""
+    """Yield the summary's rows, as (label, text), on when unread messages are deleted.
+
+    A row names its brokers only if not all brokers have the same settings.
+    """
     brokers: dict[str, set[str]] = {}
     for each in all_instances(hostvars, groups["brokers"]):
         store = broker_tree(hostvars, groups, each["host"], each)["store"]
@@ -111,7 +126,11 @@ def stranded_topic_problems(
     holdings: Mapping[str, Any],
     abandon: Collection[str],
 ) -> list[str]:
-    """Say what to do about each topic that only this pair has, by `cluster holdings --json`."""
+    """Say what to do about each topic that only this pair has.
+
+    `holdings` is the output of `broker-trio cluster holdings --json`, which lists those topics in
+    `only_here`. `abandon` are the topics that the operator has agreed to lose.
+    """
     others = {name: one for name, one in pair_retentions(hostvars, groups).items() if name != pair}
     # `promised` lists the topics whose own retention has not passed.
     retentions = {one["topic"]: one["hours"] for one in holdings.get("promised", ())}
@@ -130,6 +149,11 @@ def stranded_topic_problems(
 
 
 def _advise_on_move(topic: str, hours: int, fitting: list[str]) -> str:
+    """Return the end of a sentence on how to keep a topic whose retention is `hours`.
+
+    `fitting` are the other pairs that may take it. A *reserved* pair takes only topics that have a
+    retention of their own.
+    """
     retention = retention_text(hours)
     if fitting:
         words = [] if hours == NO_TOPIC_RETENTION else ["--retention", retention]

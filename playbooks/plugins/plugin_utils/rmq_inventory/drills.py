@@ -1,12 +1,16 @@
-"""Computes the hosts and the arguments of fault.sh for each step of a drill.
+"""Computes on which hosts, and with which arguments, each step of a drill injects its fault.
 
-drill's steps + master and slave of the pair + inventory ──▶ steps with hosts and arguments
+A *drill* injects a fault into a running cluster on purpose, and measures the recovery. An operator
+starts one with a playbook of playbooks/drills/, whose tasks call these filters. Most drills hit one
+*pair*, a master broker and its slave.
 
-A *drill* injects a fault on purpose, and measures the recovery. Each step has an action (`do`) and
-a target (`whom`): the master, the slave, a proxy, or the `last`, the `others` (all but the first)
-or `all` of the nameservers. playbooks/drills/files/fault.sh injects the fault on a host. The
-*conductor* is the program that takes the steps in order, and the *ledger* sends numbered messages
-meanwhile, to prove that none is lost.
+A drill is a list of steps, such as `{"do": "kill", "whom": "master", "seconds": 0}`. `do` is the
+action. `whom` is the master, the slave, a proxy, or the `last`, the `others` (all but the first) or
+`all` of the nameservers. `drill_steps` resolves `whom` to *targets*, the servers that are hit.
+
+The script playbooks/drills/files/fault.sh injects the fault on a target's host. The *conductor* is
+the program that takes the steps in order. Meanwhile the *ledger*, a test client, sends numbered
+messages to prove that none is lost.
 """
 
 import base64
@@ -30,12 +34,17 @@ from .security.modes import pair_key_path
 from .stateless import stateless_service
 
 Step = dict[str, Any]
+# A server that is hit: its `host`, its name for people (`who`), its systemd `unit`, its `data`
+# directory and its `instance` name. A broker also has its `port`, and in `other` the address of the
+# pair's other replica. `drill_steps` adds `words`, the arguments of fault.sh.
 Target = dict[str, Any]
 Run = Mapping[str, Any]
-"""The drill's run.json: `pair`, and `master` and `slave` as NAME/ID."""
+"""The drill's run.json: the broker name (`pair`), its `master` and `slave` (such as broker-a/1),
+the addresses of the `proxies` that the drill sends through, and the `steps`."""
 
 FAULTS = (BREAKS - {"flood"}) | {"start"}
-"""The steps that fault.sh carries out. The conductor takes the others by itself."""
+"""The actions that fault.sh carries out: `start`, and every fault (`BREAKS`) except a flood of
+sends. The conductor takes the other steps by itself."""
 
 
 def targets_of(whom: str, run: Run, hostvars: HostVars, groups: Groups) -> list[Target]:
@@ -86,7 +95,19 @@ def targets_of(whom: str, run: Run, hostvars: HostVars, groups: Groups) -> list[
 
 
 def arguments_of(fault: str, target: Target, hostvars: HostVars) -> list[str]:
-    """The arguments with which fault.sh does a fault to a target."""
+    """Return the arguments with which fault.sh injects a fault into a target.
+
+    The less obvious faults are:
+
+        block     close the client ports to all but the other replica's host
+        shut      close the client ports and the replication port to everyone
+        isolate   drop all of the host's packets, except those of ssh
+        cut       drop the packets from and to the other replica's host
+        fill      fill the disk
+        hang      freeze the file system
+        forget    restart the server with an empty data directory
+        key       restart the replica with a wrong key, so that its peer refuses it
+    """
     root = hostvars[target["host"]].get("runtime_root", "/opt/broker-trio")
     other_host = target["other"].rpartition(":")[0].strip("[]")
     if fault == "block":
@@ -123,10 +144,11 @@ def hidden(targets: Sequence[Target], groups: Groups) -> list[Target]:
 def drill_steps(
     steps: Sequence[Step], run: Run, hostvars: HostVars, groups: Groups, human: bool = False
 ) -> list[Step]:
-    """Each step with its `targets`: the hosts on which fault.sh runs, and its arguments there.
+    """Return each step with its `targets`: the hosts on which fault.sh runs, and its arguments.
 
-    The run's own steps fit its pair's failover mode; `steps` count where an older release
-    wrote none. With `human`, the play's output does not show which host is hit.
+    The steps in `run` are adapted to the pair's manual or automatic failover, so they are
+    preferred. `steps` is the fallback for an older release that wrote none. With `human`, a person
+    practises the diagnosis, so the play's output must not show which host is hit.
     """
     found = []
     for step in run.get("steps") or steps:
@@ -146,9 +168,11 @@ def drill_conductor_archive(steps: Sequence[Step]) -> str:
 
 
 def drill_ledger_host(drill: str, pair: str, hostvars: HostVars, groups: Groups) -> str:
-    """The host that keeps the ledger: the first nameserver's, unless the drill may cut that off.
+    """Choose the host on which the ledger runs: by default that of the first nameserver.
 
-    It stays the same for a drill and a pair, so that their results are one series of metrics.
+    If the drill has a fault that would also cut off a client on the same host (`CUT_OFF`), a host
+    without the pair's replicas is preferred. The choice stays the same for a drill and a pair, so
+    that their results are one series of metrics.
     """
     first = groups["nameservers"][0]
     found = find(drill)

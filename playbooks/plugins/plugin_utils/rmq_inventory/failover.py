@@ -3,6 +3,11 @@
 A *floating address* (`broker_address`) is an IP address that moves to the host of a pair's current
 master. In the settings, `takeover` chooses automatic or manual failover, and `alone` says whether a
 master without its slave runs degraded or refuses sends.
+
+A *pair* is a master broker and its slave, and *degraded* means acknowledging sends with one copy.
+preflight.yml, which checks the inventory and the hosts before a playbook changes anything, reports
+`floating_problems`, `floating_obstacles` and `survival_notes`. tasks/pause_pairs.yml calls
+`pairs_to_pause` around planned work.
 """
 
 from collections.abc import Mapping, Sequence
@@ -20,7 +25,13 @@ Pairs = dict[str, list[Instance]]
 
 
 def pairs_of(hostvars: HostVars, groups: Groups) -> Pairs:
-    """Both replicas of each pair, with the settings that they get, broker_settings included."""
+    """Return both replicas of each pair, by broker name.
+
+    A replica is a dict with its `host`, its `address` and its `instance` name (such as broker-a-1).
+    Three keys come from its final settings, which include broker_settings: `settings` is the
+    section `[replication]`, `is_auto` says whether failover is automatic, and `floating` is the
+    floating address or "".
+    """
     found: Pairs = {}
     for each in all_instances(hostvars, groups.get("brokers", [])):
         section = broker_tree(hostvars, groups, each["host"], each).get("replication")
@@ -37,9 +48,10 @@ def pairs_of(hostvars: HostVars, groups: Groups) -> Pairs:
 def pairs_to_pause(
     hostvars: HostVars, groups: Groups, host: str, worked_on: Sequence[str], only: str = ""
 ) -> dict[str, list[str]]:
-    """The replicas' addresses of this host's pairs whose automatic failover must be paused.
+    """Return the replicas' addresses of this host's pairs whose automatic failover must be paused.
 
-    That is so only if both hosts of a pair are worked on. Otherwise the other one should take over.
+    A pair is paused only if both of its hosts are in `worked_on`, the hosts of the run. Otherwise
+    the replica outside the run should be able to take over. `only` selects one pair by its name.
     """
     return {
         name: [each["address"] for each in both]
@@ -53,7 +65,10 @@ def pairs_to_pause(
 def floating_addresses(
     hostvars: HostVars, groups: Groups, host: str, release: str = ""
 ) -> dict[str, list[str]]:
-    """The floating address and the peer's host, for each instance of a host that has a usable one."""
+    """Return [floating address, the peer's host address] for each of a host's replicas with one.
+
+    An invalid address is left out, and so are all if `release` lacks automatic failover.
+    """
     return {
         mine["instance"]: [mine["floating"], address_of(hostvars[peer["host"]])]
         for both in pairs_of(hostvars, groups).values()
@@ -65,7 +80,7 @@ def floating_addresses(
 
 
 def package_file_text(path: str) -> str:
-    """The text of a file of our package, to be run on a host where that is not installed."""
+    """Return a source file of broker_trio, to be run on a host that lacks the package."""
     return resources.files("broker_trio").joinpath(path).read_text()
 
 
@@ -93,7 +108,11 @@ def floating_problems(hostvars: HostVars, groups: Groups) -> list[str]:
 
 
 def floating_obstacles(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
-    """Why hosts could not take their floating addresses, as the probe in preflight.yml found."""
+    """Say why hosts could not take their floating addresses.
+
+    preflight.yml has run a probe for each address, and registered the results as `floating_probed`.
+    A probe prints the obstacle, such as that the address is in use, or else nothing.
+    """
     problems = []
     for host in hosts:
         for probe in hostvars[host].get("floating_probed", {}).get("results", []):
@@ -106,7 +125,10 @@ def floating_obstacles(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
 
 
 def survival_notes(hostvars: HostVars, groups: Groups) -> list[str]:
-    """For each pair that is meant to be automatic, the faults that it survives by itself."""
+    """Say which faults each pair with automatic failover survives without an operator.
+
+    A pair in which only one replica is automatic gets a note that its failover is manual.
+    """
     nameservers = [address_of(hostvars[host]) for host in groups["nameservers"]]
     notes = []
     for name, both in pairs_of(hostvars, groups).items():

@@ -1,11 +1,19 @@
-"""Computes the addresses that a host's firewall lets in: the inventory's hosts, and clients' networks.
+"""Computes the addresses that a host's firewall lets in: the inventory's hosts, and clients.
+
+The role `base` writes them into the host's nftables rules. Before that, preflight.yml reports
+`unknown_names` and `cut_off`, the cases in which those rules would block the cluster itself.
+
+An *entry* is something to let in: a host's *cluster address* (`cluster_address`, or else
+`ansible_host`), or an item of `base_client_networks` or `base_operator_networks`. `whose` chooses
+between those two lists, as "client" or "operator". An entry becomes addresses like this:
 
     IP address or network ──▶ as it is written
     name ──▶ its addresses on that host, read by preflight: the controller may have another DNS
     anything else ──▶ refused, because a firewall without the entry would drop its packets
 
-A packet has the source address that the sender's routes choose, which may differ from the one in the
-inventory. So preflight also reads from which address each host reaches the others.
+A packet has the source address that the sender's routes choose, which may differ from the one in
+the inventory. So preflight also reads from which address each host reaches the others. Both
+readings are in the host fact `peers`.
 """
 
 import functools
@@ -30,9 +38,10 @@ Peers = Mapping[str, Mapping[str, Sequence[str]]]
 
 
 def peers_of(hostvars: HostVars, groups: Groups, host: str) -> Peers:
-    """The other hosts' addresses as a host resolves them.
+    """Return the other hosts' addresses as a host resolves them.
 
-    The controller resolves monitors that the host does not know: no server of ours connects to one.
+    If the host cannot resolve a *monitor* (a host of Prometheus), the controller resolves it
+    instead. That is enough, because monitors connect to the servers and never the other way round.
     """
     found = dict(facts_of(hostvars, host).get("peers", {}))
     for monitor in groups.get("monitors", []):
@@ -63,10 +72,10 @@ def looked_up(name: str) -> list[str]:
 def entries_of(
     hostvars: HostVars, groups: Groups, host: str, whose: str = "client"
 ) -> dict[str, str]:
-    """The names, addresses and networks that a host lets in, each with its variable.
+    """Return a host's entries, each with the variable that it comes from, for error messages.
 
-    An `ansible_host` beside a `cluster_address` is let in if it is an IP address: a name may be known to
-    the controller's ssh only. Raises `ValueError`.
+    If a host has both `cluster_address` and `ansible_host`, the latter is let in too, but only if
+    it is an IP address: a name may be known only to the controller's ssh. Raises `ValueError`.
     """
     networks = client_networks if whose == "client" else operator_networks
     found = dict.fromkeys(networks(hostvars[host]), f"base_{whose}_networks")
@@ -128,7 +137,10 @@ def followed_names(hostvars: HostVars, groups: Groups) -> list[str]:
 
 
 def unknown_names(hostvars: HostVars, groups: Groups, host: str) -> Iterator[str]:
-    """Entries without an address on a host, so that its firewall would drop their packets."""
+    """Yield an error for each name that a host cannot resolve, or resolves only to loopback.
+
+    Loopback is accepted if the host's own cluster address is loopback too.
+    """
     peers = peers_of(hostvars, groups, host)
     own = address_of(hostvars[host])
     is_cluster_on_loopback = not any(map(is_outside, _resolve_entry(own, peers)))
@@ -146,7 +158,7 @@ def unknown_names(hostvars: HostVars, groups: Groups, host: str) -> Iterator[str
 
 
 def cut_off(hostvars: HostVars, groups: Groups, host: str) -> Iterator[str]:
-    """Source addresses of a host that the firewalls of hosts which it needs would drop."""
+    """Yield an error for each source address of this host that another's firewall would drop."""
     peers = peers_of(hostvars, groups, host)
     closed: dict[str, list[str]] = {}
     for other in needed_by(hostvars, groups, host):

@@ -4,6 +4,14 @@ health.yml fails with these reasons, and status.yml shows them.
 
 Those tasks run the module rmq_state for each server. Its result has a sentence for each unmet
 condition in `missing`, and a code for each sentence in `causes`.
+
+The tasks register those results as `health_nameserver` and `health_brokers`. The latter is a loop,
+in whose results `broker_each` describes the broker. status.yml also registers `host_read`, the
+facts that the module rmq_host has read of the host.
+
+A *pair* is a master broker and its slave. Three of the codes matter here: `NO_RESPONSE` (the server
+does not respond on its own host), `NAMESERVER` (a nameserver that was queried does not respond),
+and `PAIR` (the pair is not healthy; the result's `seen` then has its status).
 """
 
 import json
@@ -25,7 +33,8 @@ from .messages import playbook_command
 from .operations import TaskResult
 from .status import pair_lines, pair_status
 
-NOT_ASKED = "not_asked"  # a cause beside those of `rmq_state`
+# Causes that this module adds to those of rmq_state.
+NOT_ASKED = "not_asked"  # The task failed without a finding.
 SSH_FAILED = "ssh_failed"
 NOT_CONFIGURED = "not_configured"
 NO_SETTINGS = (
@@ -35,7 +44,7 @@ NO_SETTINGS = (
 
 
 class Problem(NamedTuple):
-    """One reason. `cause` is a code for programs, and `unit` is that of the server on `host`."""
+    """One reason: a code for programs, a sentence, and the server's host and systemd unit."""
 
     cause: str
     text: str
@@ -44,6 +53,7 @@ class Problem(NamedTuple):
 
 
 def find_problems(hostvars: HostVars, hosts: Sequence[str], groups: Groups) -> Iterator[Problem]:
+    """Yield the problems of these hosts' nameservers and brokers."""
     instances = all_instances(hostvars, groups.get("brokers", []))
     for host in hosts:
         variables = hostvars[host]
@@ -67,7 +77,10 @@ def find_problems(hostvars: HostVars, hosts: Sequence[str], groups: Groups) -> I
 def read_result(
     result: TaskResult, host: str, unit: str, who: str, instances: Sequence[Instance]
 ) -> Iterator[Problem]:
-    """The problems in one result of `rmq_state`. A failed task is a problem too."""
+    """Yield the problems in one result of rmq_state. A failed task is a problem too.
+
+    `who` names the server in the sentences, and `instances` are the inventory's brokers.
+    """
     if result.get("skipped"):
         return
     if result.get("unreachable") or "missing" not in result:
@@ -110,10 +123,11 @@ def health_problems(
 
 
 def health_report(hostvars: HostVars, groups: Groups, loss_playbook: str = "") -> dict[str, Any]:
-    """Whether health.yml has `passed`, its `problems`, and the `lines` that status.yml adds.
+    """Return whether health.yml would have `passed`, its `problems`, and `lines` for status.yml.
 
     The lines leave out what status.yml shows anyway: pairs, and hosts that ssh does not reach.
-    After a loss, `loss_playbook` comes before any start of a server.
+    `loss_playbook` is the playbook that status.yml recommends after a loss of data or hosts, or "".
+    That playbook must run first, so with one the lines do not advise starting servers.
     """
     hosts = [host for host in hosts_of(groups, SERVER_GROUPS) if "host_read" in hostvars[host]]
     problems = list(find_problems(hostvars, hosts, groups))

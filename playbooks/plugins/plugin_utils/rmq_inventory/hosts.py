@@ -1,14 +1,29 @@
 """Finds what is wrong with a host by its facts: system, clock, ports, files, disks and names.
 
+preflight.yml runs before a playbook changes anything. It reads each host with the module rmq_host,
+keeps the result in the variable `host_now`, and judges its facts in two ways:
+
     rmq_host on each host ──▶ facts ──▶ problems_of_hosts ──▶ preflight refuses
                                   └──▶ host_cautions ──▶ refused on a new host, else a warning
 
 A *caution* is a finding that need not stop a running cluster, such as an unsupported system or any
 problem of a host without a broker or nameserver. So a cluster can be restarted and repaired,
-whatever is wrong with its monitoring.
+whatever is wrong with its monitoring. A host is *new* if it has no /etc/broker-trio yet.
 
-Preflight keeps the result of rmq_host in the variable `host_now`. `bundle` describes the tar file
-of wheels that the run installs: its release, Pythons and CPUs.
+The facts whose names do not explain them:
+
+    volumes       by data directory: its file system, its `free` and `total` bytes, and `is_root`
+    taken         by port, the unit or command that listens there and is not one of our servers
+    has_address   whether the host can listen on its address in the inventory
+    peers         by host name: its `addresses` as resolved here, and the `sources` used to reach it
+    releases      the installed releases; `release` is the current one
+    serves        by release whose bundle the host keeps, the Pythons and CPUs that it is for
+    foreign       files that a run would replace, and that somebody else wrote
+    occupied      data directories with another user's files, each with that user
+
+A *bundle* is the tar file of wheels from which hosts install a release. The argument `bundle` has
+the release, Pythons and CPUs of the one that the run installs, and is empty if it installs none.
+Beside one host's `variables`, `groups` is mostly the list of that host's group names.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -97,7 +112,10 @@ def file_system_warnings(facts: Facts) -> Iterator[str]:
 
 
 def clock_problems(facts: Facts, seen_at: float) -> list[str]:
-    """A clock that is certainly wrong, given the time that the request and its response took."""
+    """Report a clock that is certainly wrong, whatever time the request and its response took.
+
+    The host read its `clock` between `asked_at` and `seen_at`, which are the controller's times.
+    """
     if not facts["asked_at"]:
         return []
     at_least = facts["clock"] - seen_at
@@ -115,7 +133,10 @@ def taken(port: int | str, who: str) -> str:
 def port_problems(
     facts: Facts, variables: Variables, groups: Sequence[str], release: str
 ) -> Iterator[str]:
-    """Yield the ports that other programs use. A proxy's count only if the release has a proxy."""
+    """Yield an error for each needed port that another program uses.
+
+    The gRPC proxy's ports are needed only if `release` has a proxy.
+    """
     for port, who in sorted(facts["taken"].items()):
         if int(port) not in proxy_ports(variables, groups):
             if int(port) in ports_of(variables, groups):
@@ -130,9 +151,10 @@ def port_problems(
 def host_problems(
     facts: Facts, variables: Variables, groups: Sequence[str], bundle: Facts, seen_at: float
 ) -> list[str]:
-    """What is wrong with a host by itself; `seen_at` is the controller's time now."""
+    """Return what is wrong with a host itself. `seen_at` is when the controller got the facts."""
     problems: list[str] = []
     # A monitor without a suitable Python gets no canary, and so no release.
+    # The canary is a test client that runs by default on each monitor (a host of Prometheus).
     gets_canary = runs_canary(variables, groups) and not any(python_problems(variables, {}, ""))
     if set(groups) & {*WITH_RELEASE, "canaries"} or gets_canary:
         problems += python_problems(variables, bundle, "")
@@ -151,7 +173,7 @@ def host_problems(
 
 
 def network_problems(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
-    """Names and firewalls by which a host and the others would not reach each other."""
+    """Report names and firewall rules that would keep a host and the others from connecting."""
     peers = peers_of(hostvars, groups, host)
     name = address_of(hostvars[host])
     own = peers.get(name, {}).get("addresses", [])
@@ -212,7 +234,11 @@ def release_problems(
     release: str,
     asked: Iterable[TaskResult],
 ) -> list[str]:
-    """Hosts that cannot run the release that they are to get: by default the cluster's `release`."""
+    """Report hosts whose Python or CPU cannot run the release that they are to get.
+
+    That is a host's `runtime_release`, or else its deployed one, or else the cluster's `release`.
+    `asked` has the results of rmq_host for hosts outside `--limit`, which may keep the bundle.
+    """
     reads = [*(hostvars[host].get("host_now", {}) for host in hosts), *asked]
     serves = {k: v for read in reads for k, v in read.get("facts", {}).get("serves", {}).items()}
     found: list[Found] = []
@@ -225,13 +251,18 @@ def release_problems(
         )
         is_sound = facts and not list(python_problems(variables, {}, ""))
         is_missing = is_sound and wanted in serves and wanted not in facts["releases"]
+        # A bundle that can be extended to the host's newer Python is no problem.
         if is_missing and not extension_options(variables, wanted):
             found += [(host, text) for text in python_problems(variables, serves[wanted], wanted)]
     return per_mistake(found, groups)
 
 
 def host_cautions(hostvars: HostVars, groups: Groups, host: str, bundle: Facts) -> Iterator[str]:
-    """An unsupported system, what belongs to others, and all problems of a host without data."""
+    """Yield a host's cautions.
+
+    They are an unsupported system, the ports, files and directories that belong to other programs,
+    and every problem of a host without a broker or nameserver.
+    """
     variables = hostvars[host]
     facts = facts_of(hostvars, host)
     yield from unsupported(variables)

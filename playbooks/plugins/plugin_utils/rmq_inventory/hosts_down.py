@@ -1,9 +1,17 @@
 """Decides whether a run may go on without hosts that do not respond, and says what to do.
 
-    ssh fails, and other hosts are deployed ──▶ the group `hosts_down`, which later plays leave out
+preflight.yml calls it after it has tried to read every host, and before anything is changed. A host
+is *down* if ssh does not reach it while other hosts are deployed. There are two outcomes:
+
+    the run is safe without it ──────────────▶ the group `hosts_down`, which later plays leave out
     the run is not safe without it ──────────▶ preflight refuses
 
 In a new cluster no host counts as down: one that does not respond is a mistake in the inventory.
+
+The variable `host_now` has the result of reading a host (the module rmq_host). Its fact `units`
+lists the systemd units of our nameserver and brokers there, so it is empty before a deployment. A
+*pair* is a master broker and its slave. The nameservers keep a record of each pair's master, and a
+failover needs a majority of them.
 """
 
 from collections.abc import Iterator, Sequence
@@ -73,7 +81,7 @@ def advise_on_host(groups: Groups, host: str) -> str:
 
 
 def advise_on_sudo(variables: Variables) -> list[str]:
-    """What to do if Ansible waited in vain for sudo. A host that hangs gives the same error."""
+    """Say what to do if Ansible timed out waiting for sudo. A hanging host gives the same error."""
     error = str(variables.get("host_now", {}).get("msg", ""))
     if not any(text in error for text in SUDO_TIMEOUTS):
         return []
@@ -100,9 +108,10 @@ def down_notes(hostvars: HostVars, groups: Groups) -> list[str]:
 
 
 def down_host_problems(hostvars: HostVars, groups: Groups, release: str, need: str) -> list[str]:
-    """Why this run is not safe without the nameservers and brokers that are down, and what to do.
+    """Say why this run is not safe without the servers that are down, and what to do.
 
-    `release` is the one that the run installs; `need` says why its playbook needs every host.
+    `release` is the one that the run installs, or "". A playbook that always needs every host gives
+    its reason in `need`.
     """
     down = down_hosts(groups, SERVER_GROUPS)
     if not down:
@@ -133,6 +142,7 @@ def _find_reasons(hostvars: HostVars, groups: Groups, release: str) -> Iterator[
 
 
 def _find_missing_majority(hostvars: HostVars, groups: Groups) -> Iterator[str]:
+    """Yield why the run cannot do without the nameservers that are down."""
     down = down_hosts(groups, ["nameservers"])
     if not down:
         return
@@ -146,19 +156,22 @@ def _find_missing_majority(hostvars: HostVars, groups: Groups) -> Iterator[str]:
 
 
 def _find_missing_brokers(hostvars: HostVars, groups: Groups) -> Iterator[str]:
+    """Yield a reason for each broker name that has a replica down, and no other one running."""
     brokers = all_instances(hostvars, groups["brokers"])
     down = groups[DOWN]
     for name in dict.fromkeys(each["name"] for each in brokers if each["host"] in down):
         others = [each for each in brokers if each["name"] == name and each["host"] not in down]
         servers = [running(hostvars[each["host"]]).get(each["instance"]) for each in others]
+        # `pair` has the digests of the key that the server shares with its peer.
         if not any(server and server["pair"] for server in servers):
             yield f"no other replica of {name} runs"
 
 
 def restart_obstacles(hostvars: HostVars, groups: Groups) -> list[str]:
-    """Why servers cannot restart while hosts are down, and what to do.
+    """Say why servers cannot restart while hosts are down, and what to do.
 
-    Only *stale* servers need a restart: those whose files have changed since they started.
+    Only *stale* servers need a restart: those whose files have changed since they started. The
+    roles have listed a host's stale brokers in `broker_stale`, and have set `nameserver_stale`.
     """
     down = groups.get(DOWN, [])
     brokers = all_instances(hostvars, groups["brokers"])

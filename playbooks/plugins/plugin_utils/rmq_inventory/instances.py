@@ -1,9 +1,16 @@
 """Computes the nameservers and brokers of hosts, with their addresses, ports and directories.
 
-An *instance* is one broker process, described by the dict of `instances_of`. It is called
-`<broker name>-<replica id>`, where the replica id is the inventory's broker_id + 1. In a new
-cluster, broker_id 0 is the master. After a failover it may be the slave, so the inventory does not
-tell the present roles.
+It reads the inventory on Ansible's controller, for the playbooks' filters and the other modules of
+this package. `variables` are those of one host. An argument `groups` is Ansible's mapping from
+group to hosts if its type is `Groups`, and otherwise the names of one host's groups.
+
+An *instance* is one broker process, described by the dict of `instances_of`. It is called `<broker
+name>-<replica id>`, where the replica id is the inventory's broker_id + 1. Two instances with one
+broker name are a *pair*. In a new cluster, broker_id 0 is the master. After a failover it may be
+the slave, so the inventory does not tell the present roles.
+
+The other groups hold *monitors* (hosts of Prometheus), web *consoles*, gRPC *proxies* and
+*canaries* (clients that keep sending test messages). A server's HTTP port is its own port + 2.
 """
 
 from collections.abc import Mapping, Sequence
@@ -21,7 +28,9 @@ Groups = Mapping[str, Sequence[str]]
 Facts = Mapping[str, Any]
 
 SERVER_GROUPS = ("nameservers", "brokers")
+# The groups whose hosts always get broker-trio installed.
 WITH_RELEASE = (*SERVER_GROUPS, "consoles", "proxies")
+# All groups that the playbooks manage.
 OURS = (*SERVER_GROUPS, "monitors", "consoles", "proxies", "canaries")
 DOWN = "hosts_down"
 """The group in which preflight puts the hosts that the run goes on without."""
@@ -73,7 +82,7 @@ def canary_hosts(groups: Groups) -> list[str]:
 
 
 def has_optional_canary(groups: Groups, host: str) -> bool:
-    """Whether a monitor gets the release only for its default canary."""
+    """Whether a host is a monitor that needs broker-trio only for its default canary."""
     is_default = "canaries" not in groups and host in groups.get("monitors", [])
     return is_default and host not in hosts_of(groups, WITH_RELEASE)
 
@@ -85,7 +94,10 @@ def runs_canary(variables: Variables, groups: Sequence[str]) -> bool:
 
 
 def facts_of(hostvars: HostVars, host: str) -> Facts:
-    """The facts that preflight read of a host (`host_now`); empty where it read nothing."""
+    """Return the facts that the module rmq_host read of a host; {} if it was not read.
+
+    preflight.yml, which runs before a playbook changes anything, keeps them in `host_now`.
+    """
     facts: Facts = hostvars[host].get("host_now", {}).get("facts", {})
     return facts
 
@@ -138,7 +150,18 @@ def balancer_of(each: Variables, variables: Variables, port: int) -> str:
 
 
 def instances_of(variables: Variables) -> list[Instance]:
-    """A host's brokers with names, ports, addresses, unit and directory."""
+    """Return a dict for each broker of a host.
+
+    Its keys are:
+
+        name, id           the broker name, and the inventory's broker_id
+        instance, replica  broker-a-1 for files and units, and broker-a/1 for commands and messages
+        port               unless it is set for the instance, 10 more for each further broker
+        address, http      HOST:PORT for clients, and for HTTP
+        data, unit         the directory of its store, and its systemd unit
+        floating           the IP address that moves to the pair's master, or ""
+        balancer           HOST:PORT of the pair's load balancer, or ""
+    """
     found = []
     for index, each in enumerate(declared_of(variables)):
         name = option(each, "broker_name")
@@ -200,7 +223,10 @@ def peer_of(hostvars: HostVars, hosts: Sequence[str], name: str, number: int) ->
 def servers_of(
     hostvars: HostVars, groups: Groups, hosts: Sequence[str], group: str
 ) -> list[Instance]:
-    """The servers of these hosts that belong to the group, as `members` of `rmq_state`."""
+    """Describe the hosts' `nameservers` or `brokers`, for the module rmq_state to wait for.
+
+    A broker's `pair` says whether it must also be in sync with its other replica.
+    """
     if group == "nameservers":
         addresses = [nameserver_of(hostvars[host]) for host in hosts]
         return [
@@ -231,6 +257,7 @@ def ports_of(variables: Variables, groups: Sequence[str]) -> list[int]:
     if "nameservers" in groups:
         port = nameserver_of(variables)["port"]
         found += [port, port + 2]
+    # A broker listens at -2 (RocketMQ's VIP channel), 0, +1 (replication) and +2 (HTTP).
     if "brokers" in groups:
         found += [
             each["port"] + offset for each in instances_of(variables) for offset in (-2, 0, 1, 2)

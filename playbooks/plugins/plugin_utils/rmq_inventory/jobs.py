@@ -1,5 +1,7 @@
 """Lists and checks the jobs, the systemd units that run beside a broker.
 
+There are four kinds, each turned on by a variable of the inventory:
+
     ship            continuous backups to an S3 bucket
     backup          scheduled backups into a directory
     restore-drill   a scheduled trial restore of the newest backup
@@ -7,6 +9,9 @@
 
 A job is called KIND@INSTANCE, such as ship@broker-a-1, and its unit
 broker-trio-KIND@INSTANCE.service.
+
+An *instance* is one broker process. The role `broker` installs the jobs of `jobs_of`, and
+preflight.yml reports `job_mistakes` before a playbook changes anything.
 """
 
 import re
@@ -17,6 +22,7 @@ from .instances import Groups, HostVars, instances_of, peer_of
 from .messages import Found
 from .variables import option
 
+# The program of `backup_program_files`.
 JOB_LAUNCHER = """\
 import json, os, sys
 
@@ -50,7 +56,10 @@ FORMS = {
 
 
 def jobs_of(hostvars: HostVars, groups: Groups, host: str, release: str) -> list[str]:
-    """The jobs that a host of the group brokers should have."""
+    """Return the jobs that a broker's host should have, without those that `release` lacks.
+
+    Only a broker with a peer (a master or its slave) gets a hook.
+    """
     variables = hostvars[host]
     found = []
     for each in instances_of(variables):
@@ -67,7 +76,11 @@ def jobs_of(hostvars: HostVars, groups: Groups, host: str, release: str) -> list
 
 
 def backup_program_files(directory: str) -> list[dict[str, str]]:
-    """For operators' own plays: a program that gives a job file of 0.10.0 to `backup take`."""
+    """Return a backup program as a file to write, for operators' own plays from release 0.10.0.
+
+    The program reads that release's JSON description of a backup job, and runs `broker-trio backup
+    take` with its values. Our playbooks do not use it.
+    """
     return [{"path": f"{directory}/__main__.py", "content": JOB_LAUNCHER}]
 
 

@@ -1,7 +1,10 @@
 """Decides from what status.yml has observed which one playbook repairs a loss.
 
+status.yml calls `loss_advice`, and prints the advice; nothing is repaired here. A *pair* is a
+master broker and its slave, and a *store* is a replica's data. The losses and their playbooks are:
+
     most nameservers are lost, and a pair has a store ──▶ recover_majority
-    no replica of a broker has its store ───────────────▶ recover with a bucket, else restore
+    no replica of a broker has its store ───────────────▶ recover with an S3 bucket, else restore
     a pair has a master, and its other replica
         has lost its store, or is fenced ───────────────▶ rejoin
         is on a bare host ──────────────────────────────▶ site
@@ -13,6 +16,10 @@ is not lost if the cluster sees it with its store, whatever ssh says, or if its 
 The broker_trio package judges each pair, and this module adds what only ssh and the inventory can
 tell. Nobody can observe that a silent host is lost for good, so the advice leaves that to the
 operator.
+
+There are two sources. `host_read` has the facts that the module rmq_host read over ssh: `units` are
+our systemd units, and `stores_begun` the directories with any part of a store. A `PairView` has the
+statuses that a pair's replicas and the nameservers gave over the network.
 """
 
 from collections.abc import Mapping, Sequence
@@ -112,6 +119,7 @@ class Observations:
             # `told` has the instances whose settings file is on the host.
             return Condition.EMPTY if replica["instance"] in facts["told"] else Condition.BARE
         if view is not None:
+            # The replica gave no status, but its peer or a nameserver may still hear from it.
             is_heard = stores.is_silent_replica_heard(view)
         else:
             is_heard = replica["address"] in self.registered
@@ -133,6 +141,7 @@ class Observations:
 
 
 def advise_on_nameservers(seen: Observations) -> Advice | None:
+    """Advise recover_majority if at least half the nameservers are lost, and a pair needs them."""
     lost = [host for host in seen.nameserver_hosts if seen.judge_nameserver(host) in GONE]
     if not lost or 2 * len(lost) < len(seen.nameserver_hosts):
         return None
@@ -151,6 +160,7 @@ def advise_on_nameservers(seen: Observations) -> Advice | None:
 
 
 def advise_on_brokers(seen: Observations) -> Advice | None:
+    """Advise restoring a backup if some broker has lost the stores of all its replicas."""
     lost = [
         name
         for name, replicas in seen.brokers.items()
@@ -202,6 +212,7 @@ def advise_on_replica(seen: Observations, view: PairView) -> Advice | None:
         )
         return Advice("rejoin", [reason, f"{rejoin} -e rebuild={replica}"])
     status = view.find(replica)
+    # `kept_of` gives the replica's durable state.
     if status is not None and kept_of(status).fenced:
         reason = f"{view.locate(replica)} is fenced, so it cannot take over"
         return Advice("rejoin", [reason, rejoin])

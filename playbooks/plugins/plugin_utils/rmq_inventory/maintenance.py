@@ -2,6 +2,11 @@
 
 To *degrade* a master is to let it acknowledge sends with one copy while its slave is down. A pair
 with automatic failover (`is_auto`) does that by itself, and `broker_alone: refuse` forbids it.
+
+A *pair* is a master broker and its slave. A replica of one is a dict with its `host`, its `replica`
+name (such as broker-a/1), and in `settings` its section `[replication]`. patch.yml first downloads
+each host's updates, and registers the result as `patch_found`: the `packages` to update, and
+`needs_reboot`. tasks/silence.yml creates the silences in Alertmanager.
 """
 
 from collections.abc import Sequence
@@ -18,9 +23,12 @@ from .instances import (
 )
 from .variables import option
 
+# The matchers of one silence: by label, the values that it matches.
 Silence = dict[str, list[str]]
 
-# Tickets only: a page means that clients are affected, which planned work must not hide.
+# The alerts that planned work causes: about the host itself, about the pairs of its brokers (whose
+# label `node_id` is the broker name), and about its nameserver. All have the severity `ticket`. An
+# alert that pages means that clients are affected, which planned work must not hide.
 OF_HOST = [
     "HostDown",
     "TargetMissing",
@@ -94,7 +102,11 @@ def downtime_reasons(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -
 
 
 def patch_order(hostvars: HostVars, groups: Groups, hosts: Sequence[str], every: bool) -> list[str]:
-    """The hosts to patch, each once: nameservers, slaves, masters, and then all others."""
+    """Return the hosts to patch, each once: nameservers, slaves, masters, and then all others.
+
+    Hosts that need no update or reboot are left out, unless `every` is set. An earlier task has put
+    the hosts of the current masters into the group `brokers_restart_master`.
+    """
 
     def rank(host: str) -> int:
         if host in groups["brokers"]:

@@ -1,6 +1,10 @@
 """Formats the playbooks' error messages, so that a mistake which many hosts share takes one line.
 
 The line begins with those hosts, or with the name of their group if all of its hosts are affected.
+
+The inventory's checks in this package collect (host, mistake), and `per_mistake` makes lines of
+them, such as "group brokers: unknown variable broker_prot". `OURS` are the groups that the
+playbooks manage.
 """
 
 from collections.abc import Iterable
@@ -12,7 +16,7 @@ Found = tuple[str, str]
 
 
 def per_mistake(found: Iterable[Found], groups: Groups) -> list[str]:
-    """One line a mistake, in the order of the first host of each."""
+    """Return one line for each distinct mistake, with its hosts, in order of first occurrence."""
     hosts: dict[str, list[str]] = {}
     for host, text in found:
         hosts.setdefault(text, []).append(host)

@@ -4,6 +4,12 @@ A *monitor* is a host on which the playbooks install Prometheus and Alertmanager
 has a Prometheus already can ask for an *export*: a directory with our scrape jobs, rules and
 routing. That Prometheus has other targets, alerts and maybe clusters. So our jobs carry the
 cluster's name, and our rules, route and inhibitions match only series with the cluster's label.
+
+The roles of the monitoring programs call these filters when they write their files,
+tasks/export_prometheus.yml writes the export, and preflight.yml reports `monitoring_problems`
+beforehand. A *destination* is where such files go: a dict with the `host`, the directory
+(`folder`), the files' `owner` and `group`, and whether Ansible must `become` root. *Consoles* (web
+consoles), *proxies* (gRPC proxies) and *canaries* (test clients) are further groups of hosts.
 """
 
 import grp
@@ -42,9 +48,11 @@ CONTROLLER = "localhost"
 PASSWORD_CHARS_MIN = 8
 SAMPLES_SHARE = 1 / 3
 """The samples' default share of their file system. Compaction and the host need the rest."""
+# Drops the series of the topic to which the canary sends its test messages.
 DROP_CANARY_TOPIC = {"action": "drop", "source_labels": ["topic"], "regex": CANARY_TOPIC}
 HEADER = "# Written by broker-trio's playbooks, which replace it.\n"
 ROUTES = ROOT / "roles/alertmanager/templates/alertmanager.yml.j2"
+# Alerts about Prometheus and Alertmanager themselves, which an export leaves out.
 OF_PROMETHEUS_ITSELF = (
     "AlertmanagerUnreachable",
     "ConfigReloadFailed",
@@ -52,12 +60,16 @@ OF_PROMETHEUS_ITSELF = (
     "SamplesNotStored",
     "Watchdog",
 )
+# These two match a link in a shipped rule file, where a Go template supplies its base URL. `path`
+# is the part after the base.
 RUNBOOK_URL = re.compile(
     r'^(?P<key> +(?:runbook|symptoms)_url: )".*\}\}(?P<path>\w+)\{\{ end \}\}"\n', re.MULTILINE
 )
 PANEL_URL = re.compile(
     r'^(?P<key> +panel_url: )".*\}\}(?P<path>/d/.*)\{\{ end \}\}"\n', re.MULTILINE
 )
+# Matches a PromQL selector, as its `metric` and its `labels`. Strings and lists of label names are
+# matched first, so that they are not taken for metrics.
 SELECTOR = re.compile(
     r"""
       "[^"]*" | \b(?:by|on|without|ignoring|group_left|group_right)\s*\([^)]*\)  # not metrics
@@ -105,7 +117,11 @@ def node_targets(hostvars: HostVars, groups: Groups) -> list[dict[str, Any]]:
 
 
 def scraped_certificate_names(hostvars: HostVars, groups: Groups) -> list[str]:
-    """Each `tls_certificate_name` that a scrape must check, and so needs a job for."""
+    """Return each `tls_certificate_name` of a scraped host.
+
+    That variable is the name to verify in a host's certificate, in place of its address. A scrape
+    job verifies only one name, so each needs its own job.
+    """
     canaries = [describe_target(hostvars, host, "canary") for host in canary_hosts(groups)]
     stateless = [*proxy_targets(hostvars, groups), *canaries]
     of_stateless = {each["labels"].get("__tls_name") for each in stateless}
@@ -115,10 +131,12 @@ def scraped_certificate_names(hostvars: HostVars, groups: Groups) -> list[str]:
 def prometheus_size_limit(
     chosen: str, volume_bytes: int, held_bytes: int = 0, present_limit: str = "0"
 ) -> str:
-    """The size above which Prometheus deletes its oldest samples, in its own notation.
+    """Return the size above which Prometheus deletes its oldest samples, in its own notation.
 
-    It is rounded down to two digits: on ZFS a volume's size varies, and a new value is a restart.
-    A Prometheus that holds more keeps its present limit, because a default must delete no history.
+    That is the inventory's `chosen` size, or by default a share of the volume. The default is
+    rounded down to two digits: on ZFS a volume's size varies, and a new value causes a restart. If
+    the samples already take more (`held_bytes`), `present_limit` stays, because a default must
+    delete no history.
     """
     if size := option_value(chosen, "prometheus_retention_size"):
         return str(size)
@@ -136,7 +154,10 @@ def prometheus_data_directory(variables: Variables) -> str:
 
 
 def runbooks_url(hostvars: HostVars, groups: Groups, host: str) -> str:
-    """What an alert's name follows in its link: `prometheus_runbooks`, the first console, or ""."""
+    """Return the base URL of the alerts' runbook links, to which an alert's name is appended.
+
+    It is `prometheus_runbooks`, or else the runbook pages of the first console, or else "".
+    """
     if chosen := option(hostvars[host], "prometheus_runbooks"):
         return str(chosen)
     consoles = groups.get("consoles", [])
@@ -181,7 +202,10 @@ def _write_links(rules: str, annotation: re.Pattern[str], base_url: str) -> str:
 
 
 def without_resolved(receiver: Mapping[str, Any]) -> dict[str, Any]:
-    """Turn off `send_resolved` for Watchdog: a dead man's switch would count it as a heartbeat."""
+    """Turn off `send_resolved` in the receiver of Watchdog, the alert that always fires.
+
+    That receiver is a dead man's switch, which would count a resolved notice as a heartbeat.
+    """
     return {
         kind: [{"send_resolved": False, **each} for each in configs or []]
         for kind, configs in receiver.items()
@@ -246,7 +270,7 @@ def export_destinations(variables: Variables) -> list[dict[str, Any]]:
 
 
 def prometheus_servers(variables: Variables, groups: Groups) -> list[dict[str, Any]]:
-    """Every place that has our targets and CA: the monitors, and the exports."""
+    """Return the destinations that hold our scrape targets and CA: monitors and exports."""
     ours = {"folder": OUR_FOLDER, "become": True, "owner": "root", "group": "root"}
     return [{"host": host, **ours} for host in groups.get("monitors", [])] + export_destinations(
         variables
@@ -256,7 +280,11 @@ def prometheus_servers(variables: Variables, groups: Groups) -> list[dict[str, A
 def export_files(
     hostvars: HostVars, groups: Groups, destination: Mapping[str, Any], texts: Mapping[str, str]
 ) -> list[dict[str, Any]]:
-    """`files` for rmq_files. `texts` are the CA and the targets by their names, written last."""
+    """Return the files of an export, for the module rmq_files to write.
+
+    `texts` has the CA's certificate and the files of scrape targets, by file name. They come last.
+    `prometheus_export_seen_as` is the path under which Prometheus sees `prometheus_export_dir`.
+    """
     variables = _choose_export_variables(hostvars, groups)
     seen_as = option(variables, "prometheus_export_seen_as")
     directory = f"{seen_as}/{_name(variables)}" if seen_as else destination["folder"]
@@ -319,6 +347,7 @@ def _matcher(cluster: str) -> str:
 
 
 def _jobs(hostvars: HostVars, groups: Groups, directory: str) -> Iterator[dict[str, Any]]:
+    """Yield the scrape jobs of an export, whose files Prometheus finds in `directory`."""
     variables = hostvars[groups["nameservers"][0]]
     interval = option(variables, "prometheus_scrape_interval")
 
@@ -365,7 +394,10 @@ def _rule_groups(variables: Variables, runbooks: str, panels: str) -> Iterator[d
 
 
 def _build_routing(variables: Variables) -> dict[str, Any]:
-    """A whole configuration, so that amtool can check it; its receivers notify nobody."""
+    """Build the export's Alertmanager configuration, with our routes limited to this cluster.
+
+    It is a complete configuration, so that amtool can check it. Its receivers notify nobody.
+    """
     ours = tuned_routing(parse_yaml(ROUTES.read_text().partition("\nreceivers:")[0]), variables)
     matcher = _matcher(option(variables, "cluster_name"))
     routes = [

@@ -1,11 +1,20 @@
 """Small filters for the playbooks restart, decommission, destroy, restore and support_bundle.
 
-Most of them read the facts of the module rmq_host, which an earlier task has registered:
+Most of them read the facts of the module rmq_host, which an earlier task has registered (as
+`host_now` in preflight.yml, and as `host_read` in destroy.yml):
 
+    release    the release of broker-trio that is installed, or ""
+    units      by systemd unit of our nameserver and brokers, its state
+    security   in `programs`, an entry for each server that has a settings file
     told       by broker instance that has a settings file, the nameservers in that file
     draining   by instance, when an earlier run of decommission began to drain it
     emptied    the instances that an earlier run of decommission found empty
     stores     the data directories that have a commit log
+
+An *instance* is one broker process, such as broker-a-1, and the `members` of a *pair* are a master
+and its slave. decommission.yml removes a pair. It first *drains* it: the nameservers stop routing
+producers to it, and consumers read what is left. destroy.yml removes the whole cluster, and
+support_bundle.yml collects logs and statuses from all hosts.
 """
 
 from collections.abc import Mapping, Sequence
@@ -34,10 +43,11 @@ def can_query_cluster(read: TaskResult) -> bool:
 
 
 def query_host(results: Sequence[TaskResult]) -> str:
-    """The host from which a play asks the cluster, by the results of tasks/find_asker.yml.
+    """Choose the host on which a play runs its `broker-trio` commands.
 
-    If no host has settings, one with just the command is chosen, which is enough for an open
-    cluster.
+    `results` are those of tasks/find_asker.yml, which reads one `candidate` after another. If no
+    host has settings, one with just the command is chosen, which is enough for a cluster without
+    accounts and TLS.
     """
 
     def fitness(read: TaskResult) -> tuple[bool, bool, bool]:
@@ -47,7 +57,11 @@ def query_host(results: Sequence[TaskResult]) -> str:
 
 
 def restart_plan(groups: Groups, hosts: Sequence[str], tags: Sequence[str] = ("all",)) -> str:
-    """Describe the order of the restarts, for the hosts and tags of this run."""
+    """Describe the order of the restarts, for the hosts and tags of this run.
+
+    An earlier task has sorted the brokers' hosts by their current role, into the groups
+    `brokers_restart_slave` and `brokers_restart_master`.
+    """
     order = []
     only = ""
     if {"all", "restart_nameservers"} & set(tags):
@@ -77,9 +91,11 @@ def is_drained(hostvars: HostVars, members: Sequence[Instance]) -> bool:
 
 
 def drain_start_time(hostvars: HostVars, members: Sequence[Instance], holdings: TaskResult) -> int:
-    """When an earlier run began to drain a pair, in seconds since 1970; 0 where none did.
+    """Return when an earlier run began to drain a pair, in seconds since 1970; 0 if none did.
 
-    If a nameserver lets producers write there again, somebody has ended that drain: a new one begins.
+    `holdings` is the output of `broker-trio cluster holdings`. Its `writable` says by nameserver
+    whether producers may write to the pair. If they may, somebody has ended the earlier drain, so
+    the result is 0 and a new drain begins.
     """
     if any(holdings.get("writable", {}).values()):
         return 0
@@ -94,7 +110,7 @@ def hosts_read_by_destroy(hostvars: HostVars) -> list[str]:
 
 
 def stores_of(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
-    """The stores and epoch records on hosts, as HOST:PATH."""
+    """Return the data directories with a commit log on these hosts, as HOST:PATH."""
     known = {host: hostvars[host].get("host_read", {}).get("facts", {}) for host in hosts}
     return [f"{host}:{path}" for host in hosts for path in known[host].get("stores", [])]
 

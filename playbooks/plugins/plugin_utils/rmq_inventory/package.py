@@ -1,10 +1,14 @@
 """Makes the Python package of this collection's version importable in Ansible's Python.
 
+The playbooks' filters import `broker_trio`, and need the same version as the Ansible collection
+(the playbooks) has. `provide` runs when `rmq_inventory` is first imported, and chooses like this:
+
     an installed package of that version ──▶ that package
     else ──────────────────────────────────▶ the checkout of these playbooks, also through links
     neither, or no libraries for it ───────▶ ImportError: what is wrong, and what to do
 
-Ansible is often installed apart from all other packages, and ansible-galaxy installs none.
+The package may well be missing: Ansible often has a virtual environment of its own, and
+ansible-galaxy installs no Python packages.
 """
 
 import importlib
@@ -18,6 +22,7 @@ from pathlib import Path
 from .shipped_yaml import read_yaml
 
 NAME = "broker_trio"
+# Dependencies of broker_trio that Ansible's Python must have, in order to use a checkout.
 LIBRARIES = ("msgspec", "cbor2")
 COLLECTION = Path(__file__).resolve().parents[3]
 

@@ -3,6 +3,12 @@
 The hosts may run an older release. So the playbooks take only the servers' statuses from that
 output, as a `PairView`, and the controller's own broker_trio package judges them. In a view,
 `witnesses` are the nameservers. Each keeps the pair's *epoch record*, which names its master.
+
+A *pair* is a master broker and its slave, and `broker-trio pair status --json` prints what both and
+the nameservers report. A replica's name, such as broker-a/1, is its `label`. `verdict(view)` gives
+the master and an instruction for the operator (`todo` below), with a `text`, a `command` and
+`is_slave_in_sync`. `instances` are the inventory's brokers, each a dict with its broker `name`, its
+`id` (broker_id), its `replica` name, its `address` and its `host`.
 """
 
 import json
@@ -45,7 +51,7 @@ def view_of(text: str, pair: str, instances: Sequence[Instance] = ()) -> PairVie
 
 
 def view_in(result: TaskResult, instances: Sequence[Instance]) -> PairView:
-    """The view in one result of a loop over `pair_name`."""
+    """Return the view in one result of tasks/ask_pairs.yml, whose `pair_name` names the pair."""
     return view_of(result.get("stdout", ""), result["pair_name"], instances)
 
 
@@ -69,7 +75,11 @@ def source_of(view: PairView, wanted: str) -> dict[str, str]:
 def backup_sources(
     results: Sequence[TaskResult], hostvars: HostVars, brokers: Sequence[str], wanted: str = ""
 ) -> dict[str, dict[str, str]]:
-    """The replica to copy for each broker name: {name: {"replica", "address", "problem"}}."""
+    """Choose the replica that backup.yml copies: {broker name: {"replica", "address", "problem"}}.
+
+    Each of `results` has the status of the broker `backup_name`. `brokers` are the hosts of that
+    group, and `wanted` is a replica that the operator has named.
+    """
     found = {}
     for each in results:
         name = each["backup_name"]
@@ -83,7 +93,11 @@ def backup_sources(
 
 
 def restore_loss(verified: TaskResult) -> dict[str, Any]:
-    """What `verify --dir` found: `is_checked`, `is_damaged`, `lines` for people, and `good_end`."""
+    """Summarize the check of a backup before a restore, by the result of `verify --dir`.
+
+    It returns `is_checked`, `is_damaged`, `lines` for people, and `good_end`, the log offset at
+    which the last good record ends.
+    """
     found = parsed(verified.get("stdout") or "")
     errors = [
         line
@@ -104,7 +118,12 @@ def restore_loss(verified: TaskResult) -> dict[str, Any]:
 
 
 def master_state(text: str, replica: str) -> str:
-    """Returns "own" if this replica is master, "other" if it must be promoted, "" until known."""
+    """Say whether a restored replica has become the master, by the output of `pair status`.
+
+    The result is "own" if it has. It is "other" if the nameservers' epoch records name another
+    store as the master, so that the replica must be promoted. It is "" while neither is known, and
+    tasks/start_restored.yml then polls again.
+    """
     view = view_of(text, replica.rpartition("/")[0])
     mine = next((each for each in view.replicas.values() if label(each) == replica), None)
     if mine is None:
@@ -116,7 +135,10 @@ def master_state(text: str, replica: str) -> str:
 
 
 def switchover_masters(text: str, pair: str, instances: Sequence[Instance] = ()) -> dict[str, str]:
-    """The old and the new master of a switchover as `from` and `to`, and both with their hosts."""
+    """Return the old and the new master of a switchover, a planned swap of the roles.
+
+    `from` and `to` are their replica names. `old` and `new` add their hosts, for messages.
+    """
     view = view_of(text, pair, instances)
     master = view.last_master
     old, new = (label(master), label_of_peer(master)) if master else (f"{pair}/1", f"{pair}/2")
@@ -126,9 +148,10 @@ def switchover_masters(text: str, pair: str, instances: Sequence[Instance] = ())
 def failback_plan(
     results: Sequence[TaskResult], instances: Sequence[Instance]
 ) -> dict[str, list[Any]]:
-    """The `switchovers` that make each broker_id 0 the master, and the `obstacles` of the others.
+    """Plan failback.yml, which makes the replica with broker_id 0 the master of each pair again.
 
-    `results` are those of a loop over `pair_name`; `instances` are the inventory's.
+    It returns the `switchovers` to do, and in `obstacles` a line for each pair that cannot switch.
+    `results` are those of tasks/ask_pairs.yml.
     """
     switchovers = []
     obstacles = []

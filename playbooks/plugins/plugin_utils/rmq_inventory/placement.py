@@ -9,6 +9,11 @@ before a host is changed, and covers pairs that do not run yet.
 
 Release 0.10.0 ignored a topic's `retention`. So an unplaced topic that exists already, in an
 inventory that may be that old, is *ignored*: it causes a warning instead of an error.
+
+A *pair* is a master broker and its slave; here a single broker counts as one too. site.yml,
+scale_out.yml and topics.yml report `placement_problems`, and topics.yml creates each topic on all
+but its `excluded_brokers`. Retentions are in hours, and `NO_TOPIC_RETENTION` (0) stands for a topic
+without one. `declared_of` gives the inventory's variables of each broker on a host.
 """
 
 import json
@@ -36,7 +41,7 @@ from .variables import Variables, option
 
 DEFAULT_HOURS = StoreConfig().retention_hours
 NOT_SHARED = ("broker_data", "broker_address", "broker_balancer")
-"""Variables of a host that fit only one of its brokers."""
+"""Variables of a host that fit only one broker, so an added broker must override them."""
 
 
 def retention_settings(variables: Variables, name: str) -> dict[str, Any]:
@@ -52,6 +57,7 @@ def retention_settings(variables: Variables, name: str) -> dict[str, Any]:
 
 
 def _read_replica(variables: Variables, name: str) -> BrokerRetention:
+    """Read one replica's retention. broker_retention and broker_reserved beat broker_settings."""
     layers = (retention_settings(variables, name), option(variables, "broker_settings"))
 
     def find(section: str, key: str, default: object) -> Any:
@@ -127,7 +133,10 @@ def _find_unplaced(hostvars: HostVars, groups: Groups) -> dict[str, int]:
 
 
 def old_unplaced_topics(hostvars: HostVars, groups: Groups) -> list[str]:
-    """The topics that no pair fits, unless the inventory is evidently newer than 0.10.0."""
+    """Return the unplaced topics, if the inventory may have been written for release 0.10.0.
+
+    An inventory that gives a broker broker_retention or broker_reserved is newer.
+    """
     unplaced = list(_find_unplaced(hostvars, groups))
     if not unplaced:
         return []
@@ -139,7 +148,11 @@ def old_unplaced_topics(hostvars: HostVars, groups: Groups) -> list[str]:
 def ignored_retentions(
     hostvars: HostVars, groups: Groups, listed: Mapping[str, Any], *, if_unknown: bool = False
 ) -> list[str]:
-    """List the `old_unplaced_topics` that exist, by the result of tasks/old_retentions.yml."""
+    """Return the ignored topics: those of `old_unplaced_topics` that exist in the cluster.
+
+    `listed` is the task result of `broker-trio topic list --json`. If that failed, `if_unknown`
+    says whether all of them count as existing.
+    """
     unplaced = old_unplaced_topics(hostvars, groups)
     try:
         existing = json.loads(listed["stdout"])["topics"]
@@ -190,7 +203,10 @@ def _describe_unplaced(
 
 
 def _advise_on_new_pair(hostvars: HostVars, groups: Groups, hours: int) -> str:
-    """The lines that add a reserved pair to the hosts of the first one."""
+    """Advise on keeping messages for `hours`, with inventory lines that add a reserved pair.
+
+    The new pair goes on the hosts of the inventory's first pair.
+    """
     retention = retention_text(hours)
     first = _list_names(hostvars[groups["brokers"][0]])[0]
     hosts = [host for host in groups["brokers"] if first in _list_names(hostvars[host])]

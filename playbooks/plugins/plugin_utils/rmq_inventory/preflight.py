@@ -2,6 +2,11 @@
 
 They read the run's *bundle* (the tar file of wheels from which hosts install a release), tell a new
 cluster from a running one, and write the notes that preflight prints.
+
+Playbooks such as site.yml import preflight.yml first. A *problem* stops the run, and a *note* is
+only printed. A *caution* is a valid value that is probably a mistake: it is a problem in a first
+deployment, and a note in a running cluster. A *pair* is a master broker and its slave, and a
+*monitor* is a host of Prometheus.
 """
 
 import tarfile
@@ -58,8 +63,9 @@ def bundle_facts(path: str, build_error: str = "") -> dict[str, Any]:
 
 
 def missing_directories(rules: str, groups: Groups) -> list[str]:
-    """Directories that must lie beside playbooks/, and are missing where it was copied
-    without them.
+    """Report that the directory of alert rules is missing, if the inventory has monitors.
+
+    That happens if playbooks/ was copied out of the checkout without grafana/.
     """
     if not groups.get("monitors") or any(Path(rules).glob("*.yml")):
         return []
@@ -67,7 +73,11 @@ def missing_directories(rules: str, groups: Groups) -> list[str]:
 
 
 def is_new_cluster(hostvars: HostVars, hosts: Sequence[str]) -> bool:
-    """Whether the cluster is new: all hosts were read, and none has a record of pairs or a store."""
+    """Whether the cluster is new: all hosts were read, and none has any data.
+
+    The fact `witness` says that a host has a nameserver's records of the pairs' masters, and
+    `stores` lists its directories with a commit log.
+    """
     known = [facts_of(hostvars, host) for host in hosts]
     return all(known) and not any(facts["witness"] or facts["stores"] for facts in known)
 
@@ -82,9 +92,10 @@ def first_deployment_problems(hostvars: HostVars, groups: Groups) -> list[str]:
 
 
 def preflight_notes(hostvars: HostVars, groups: Groups, is_upgrade: bool = False) -> list[str]:
-    """Notes that preflight prints in each run.
+    """Return the notes that preflight prints in each run.
 
-    An upgrade changes neither who gets in nor what a pair survives, so it leaves those out.
+    An upgrade changes neither the security modes nor the faults that a pair survives, so it gets no
+    notes on those.
     """
     modes = [] if is_upgrade else mode_notes(hostvars[groups["nameservers"][0]], groups)
     survival = [] if is_upgrade else survival_notes(hostvars, groups)
@@ -107,6 +118,7 @@ def cautions(hostvars: HostVars, groups: Groups) -> list[str]:
             texts += unread_keys(variables)
             texts += [PUBLIC_KEY] if variables.get("broker_pair_key") == EXAMPLE_KEY else []
         found += [(host, text) for text in texts]
+    # A broker_id above 1 makes a *learner*, which copies the master but never counts as in sync.
     learners = [
         f"broker {each['name']} needs broker_id 0 and 1, has {each['id']} on {each['host']}: a "
         "third replica is never in sync, so a synchronous pair refuses all messages"

@@ -1,9 +1,29 @@
-"""Lists the connections that hosts need, for preflight to try, and the ports to open in firewalls.
+"""Lists the connections that hosts need, so that they can be tested, and the ports to open.
 
-a new host has no servers ───────────▶ it listens on their ports for a moment
-the run will open a host's firewall ─▶ its ports are tried after that, in hosts.yml
+preflight.yml runs before a playbook changes anything. It has the module rmq_reach connect from each
+host to the ports that this host needs on the others, in order to find firewalls between them. Two
+cases need more:
 
-The module rmq_reach does the listening and connecting. A *firewall manager* is firewalld or ufw.
+A *new* host has no servers yet. So rmq_reach listens there for a moment, on the ports that the
+servers will use (`ports_to_listen`).
+
+A host's own firewall may block a port that this very run is going to open. The test of that port is
+postponed until hosts.yml has applied the Ansible role `base`, which configures the firewall.
+
+A host can have two firewalls: the nftables table that the playbooks install, and a *firewall
+manager* (firewalld or ufw), for which `port_changes` computes the changes.
+
+The functions use these facts, which preflight has gathered with the module rmq_host:
+
+    has_etc       whether /etc/broker-trio exists; it does not on a new host
+    has_address   whether the host really has the address that the inventory gives it
+    taken         by port, the unit or command that listens there, unless it is a broker-trio server
+    listening     those of the host's ports on which anything listens
+    firewall      manager    "firewalld", "ufw" or ""
+                  zone       firewalld's zone for the host's address, or ""
+                  open       the ports that are open in the manager, as ZONE:PORT/PROTOCOL
+                  opened     the ports that the playbooks have opened there, in the same form
+                  admitted   by port that our nftables table filters, the networks that it accepts
 """
 
 from collections.abc import Iterator, Sequence
@@ -25,17 +45,23 @@ from .instances import (
 from .systems import hosts_with_release, monitoring_ports
 from .variables import Variables, option
 
-HTTP = 2  # distances from a server's port
+# Offsets from a server's main port to its other ports.
+HTTP = 2
 REPLICATION = 1
 
 
 def is_new_host(hostvars: HostVars, host: str) -> bool:
-    """Whether a host was read, and no playbook has changed it yet."""
+    """Whether a host's facts were gathered, and show that no playbook has changed it yet."""
     return facts_of(hostvars, host).get("has_etc") is False
 
 
 def needed_ports(hostvars: HostVars, groups: Groups, host: str) -> set[tuple[str, int]]:
-    """The other hosts and their ports that a host connects to."""
+    """Return (other host, port) for each connection that a host needs.
+
+    A host with broker-trio installed connects to all nameservers and brokers. A broker's host also
+    connects to the replication port of that broker's other replica. A *monitor* (a host of
+    Prometheus) connects to the HTTP ports of servers and proxies, and to the monitoring programs.
+    """
     brokers = all_instances(hostvars, groups["brokers"])
     servers = [(each["host"], each["port"]) for each in brokers]
     servers += [(each, nameserver_of(hostvars[each])["port"]) for each in groups["nameservers"]]
@@ -53,7 +79,7 @@ def needed_ports(hostvars: HostVars, groups: Groups, host: str) -> set[tuple[str
 def ports_to_listen(
     hostvars: HostVars, groups: Groups, host: str, ports: Sequence[int]
 ) -> list[int]:
-    """Those of a new host's ports on which nothing listens."""
+    """Return those of a new host's `ports` that are free, for rmq_reach to listen on."""
     facts = facts_of(hostvars, host)
     if not is_new_host(hostvars, host) or not facts["has_address"] or len(hosts_of(groups)) < 2:
         return []
@@ -63,7 +89,12 @@ def ports_to_listen(
 def reachability_targets(
     hostvars: HostVars, groups: Groups, host: str, hosts: Sequence[str], is_later: bool = False
 ) -> list[dict[str, Any]]:
-    """The `targets` of rmq_reach among `hosts`: in preflight, or later those that it left out."""
+    """Return the ports on `hosts` that rmq_reach is to test from `host`, as its option `targets`.
+
+    preflight.yml gets all but the postponed ports. hosts.yml sets `is_later`, and gets only those.
+    A target's `listens` says that something listens there, so that a refused connection means a
+    firewall and not a stopped server.
+    """
     if not facts_of(hostvars, host):
         return []
     peers = peers_of(hostvars, groups, host)
@@ -71,13 +102,17 @@ def reachability_targets(
     for other, port in sorted(needed_ports(hostvars, groups, host)):
         facts = facts_of(hostvars, other)
         variables = hostvars[other]
+        # The other host's `addresses` as this host resolves them, and the `sources` from which this
+        # host's packets would be sent to them.
         route = peers.get(address_of(variables), {})
         # A wrong address, and a port of another program, are mistakes with their own messages.
         if other not in hosts or not facts.get("has_address") or not route.get("addresses"):
             continue
+        # Our monitoring programs appear in `taken` too, and their ports are tested.
         owner = facts["taken"].get(str(port), "").removesuffix(".service")
         if owner and owner not in monitoring_ports(variables, groups):
             continue
+        # Each port is tested once: later if the run is going to open it, and otherwise now.
         if is_later != _will_open(variables, facts, port, route["sources"]):
             continue
         listens = facts["listening"] + ([] if is_later else _list_probed_ports(variables))
@@ -96,13 +131,13 @@ def reachability_targets(
 
 
 def _list_probed_ports(variables: Variables) -> list[int]:
-    """The ports on which preflight listens."""
+    """Return the ports on which rmq_reach listens for preflight (its result `host_listens`)."""
     ports: list[int] = variables.get("host_listens", {}).get("listening", [])
     return ports
 
 
 def _will_open(variables: Variables, facts: Facts, port: int, sources: Sequence[str]) -> bool:
-    """Whether a host's firewall drops a connection now, and the role base is going to change that."""
+    """Whether a host's firewall drops connections from `sources`, until this run opens the port."""
     firewall = facts["firewall"]
     if (admitted := firewall["admitted"].get(str(port))) is not None:
         networks = [ip_network(each, strict=False) for each in admitted]
@@ -113,19 +148,24 @@ def _will_open(variables: Variables, facts: Facts, port: int, sources: Sequence[
 
 
 def blocked(variables: Variables) -> Iterator[str]:
-    """The connections that a host could not open in preflight."""
+    """Yield an error for each connection that a host failed to open in preflight.
+
+    `host_reached` is the registered result of rmq_reach.
+    """
     yield from variables.get("host_reached", {}).get("blocked", [])
 
 
 def port_changes(firewall: Facts, ports: Sequence[str]) -> dict[str, list[str]]:
-    """What to `close` and `open` in a firewall manager, and which ports are then `ours`.
+    """Return the ports to `close` and to `open` in a firewall manager, and which are then `ours`.
 
-    A port that the operator had opened never becomes ours, so that no playbook closes it.
+    `ports` are those that should be open, as PORT/PROTOCOL. `ours` becomes the next run's fact
+    `opened`. A port that the operator had opened never becomes ours, so that no playbook closes it.
     """
     if not firewall.get("manager"):
         return {"close": [], "open": [], "ours": []}
     wanted = {f"{firewall['zone']}:{port}" for port in ports}
     opened = set(firewall["opened"])
+    # Wanted but still closed, so these are the ports to open.
     closed = wanted - set(firewall["open"])
     found = {"close": opened - wanted, "open": closed, "ours": opened & wanted | closed}
     return {key: sorted(entries) for key, entries in found.items()}

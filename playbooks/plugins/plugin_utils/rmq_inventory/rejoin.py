@@ -1,14 +1,19 @@
-"""Plans how rejoin.yml brings a replica back into its pair.
+"""Plans how rejoin.yml brings a replica back into its pair, a master broker and its slave.
 
-    pair status, the hosts' stores ──▶ rejoin ──┬─ problem    why nothing may be done now
-                                                ├─ degrade    the replica that must degrade first
-                                                ├─ text       what is going to happen, for the plan
-                                                └─ answered   the replicas that gave a status
+An operator runs that playbook after a failover, or after a replica has lost its *store* (its data
+directory). `rejoin_plan` reads the output of `broker-trio pair status --json`, and the stores that
+were found on the hosts. Its plan has these keys:
+
+    problem    why nothing may be done now, or ""
+    degrade    the master, if it must be degraded first, or ""
+    text       what is going to happen, for the operator
+    answered   the replicas that gave a status
 
 A replica that returns with an empty store never replaces its old store automatically, while the
 pair counts that one as in sync. The old store may only be unmounted, and may be the only one with
-some acknowledged messages. So the operator names the replica to *rebuild*. The master is then
-*degraded*, which stops the old store from counting as in sync, before the empty one starts to copy.
+some acknowledged messages. So the operator names the replica to *rebuild*, such as broker-a/2. The
+master is then *degraded*, which stops the old store from counting as in sync, before the empty one
+starts to copy.
 """
 
 from collections.abc import Sequence
@@ -23,10 +28,12 @@ from .pairs import view_of
 
 
 def without_store(members: Sequence[Instance], hostvars: HostVars, rebuild: str) -> list[str]:
-    """Members whose host was read and has no store in their directory.
+    """Return the replicas whose host was read and has no store in their directory.
 
-    A store gets its commit log only with its first message. So one without a log counts as lost
-    only if the operator has named it in `rebuild`.
+    `rejoin_host` is the result of the module rmq_host. Its fact `stores` lists the directories with
+    a commit log, and `stores_begun` those with any part of a store. A store gets its commit log
+    only with its first message. So one without a log counts as lost only if the operator has named
+    it in `rebuild`.
     """
     empty = []
     for each in members:
@@ -58,7 +65,11 @@ def against_rebuild(view: PairView, rebuild: str, names: list[str]) -> str:
 def rejoin_plan(
     text: str, pair: str, members: Sequence[Instance], hostvars: HostVars, rebuild: str = ""
 ) -> dict[str, Any]:
-    """What to do with a pair; `members` are its instances, with their hosts."""
+    """Return the plan for a pair whose status is `text`.
+
+    `members` are the pair's brokers in the inventory, each with its `replica` name, its `host` and
+    its `data` directory.
+    """
     view = view_of(text, pair, members)
     data = {each["replica"]: each["data"] for each in members}
     back = f"wait until the slave of {pair} is in sync"
@@ -75,7 +86,8 @@ def rejoin_plan(
     replaced = find_replaced(view, source, others, without_store(members, hostvars, rebuild))
     if not replaced:
         return plan
-    # `settled` is the master's epoch record in force, whose other member is the old store.
+    # `settled` is the master's durable record of the two stores that are in sync. The one that is
+    # not its own is the old store.
     lost = view.name_store(kept_of(source).settled.other(kept_of(source).store_id))
     if rebuild not in replaced:
         problem = (

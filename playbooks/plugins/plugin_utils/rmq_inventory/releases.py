@@ -1,12 +1,19 @@
 """Chooses the release that each host gets, and finds the hosts that have its bundle.
 
-runs a release ───────────▶ keeps it: only upgrade.yml and rollback.yml change what runs
-is new, others run one ───▶ gets the release of most of them
-is new in a new cluster ──▶ gets the newest bundle's
+The playbooks call these filters before they install anything, so that a repeated run never upgrades
+a cluster by accident. By default, a host that:
+
+    runs a release ───────────────▶ keeps it: only upgrade.yml and rollback.yml change what runs
+    is new in a running cluster ──▶ gets the release that most hosts run
+    is new in a new cluster ──────▶ gets the release of the newest bundle
 
 A *bundle* is the tar file of wheels from which hosts install a release. A release is called
 `<version>-<digest of its bundle>`. The variable `host_now` has what the module rmq_host read of a
 host.
+
+Among the `facts` in it, `release` is the host's current release, `previous` the one before, and
+`bundles` the releases whose bundles the host keeps. Those can be copied to a new host. An argument
+`asked` has such results for hosts outside `--limit`, each with the host's name in `left_out`.
 """
 
 import functools
@@ -35,7 +42,10 @@ def settings_since() -> Mapping[str, Mapping[str, str]]:
 
 
 def lacking_settings(role: str, release: str) -> set[str]:
-    """The dotted names of the keys and sections that a release refuses; "" is this checkout."""
+    """Return the dotted names of the keys and sections that a release does not know, and refuses.
+
+    `role` is the kind of server, such as "broker". The release "" stands for these playbooks' own.
+    """
     return {
         name
         for name, first in settings_since()[role].items()
@@ -73,7 +83,11 @@ def newest_bundle(paths: Sequence[str]) -> str:
 
 
 def deployed_release(read: TaskResult | None) -> str:
-    """The release of a host with our units or a broker's settings (`told`); "" for a new host."""
+    """Return the release that is deployed on a host, or "" for a new host.
+
+    An installed release alone does not count. The host must also have a server's systemd unit (the
+    fact `units`) or a broker's settings file (the fact `told`).
+    """
     facts = (read or {}).get("facts") or {}
     release: str = facts.get("release", "")
     return release if facts.get("units") or facts.get("told") else ""
@@ -82,20 +96,23 @@ def deployed_release(read: TaskResult | None) -> str:
 def hosts_to_query_for_release(
     hostvars: HostVars, groups: Groups, hosts: Sequence[str]
 ) -> list[str]:
-    """The hosts that `--limit` leaves out, where all hosts of the run are new."""
+    """Return the servers' hosts outside `--limit`, if only they can tell the cluster's release.
+
+    That is so if all of `hosts`, those of the run, are new.
+    """
     if any(deployed_release(hostvars[host].get("host_now")) for host in hosts):
         return []
     return [host for host in hosts_of(groups, SERVER_GROUPS) if host not in hosts]
 
 
 def common_release(hostvars: HostVars, hosts: Sequence[str], asked: Iterable[TaskResult]) -> str:
-    """The release of most hosts; "" in a new cluster. `asked`: responses of `hosts_to_query_for_release`."""
+    """Return the release that most hosts run; "" in a new cluster."""
     reads = [*(hostvars[host].get("host_now") for host in hosts), *asked]
     return most_common(map(deployed_release, reads))
 
 
 def common_previous_release(hostvars: HostVars, hosts: Sequence[str]) -> str:
-    """The release that ran before on most hosts, by their `rollback_now`."""
+    """Return the previous release of most hosts, by the facts that rollback.yml has registered."""
     reads = [hostvars[host].get("rollback_now") or {} for host in hosts]
     return most_common(read.get("facts", {}).get("previous") for read in reads)
 
@@ -119,7 +136,11 @@ def host_with_bundle(
 def release_plan(
     hostvars: HostVars, hosts: Sequence[str], newest: str = "", bundle: str = ""
 ) -> str:
-    """The plan of hosts.yml: which hosts get which release. `newest` is that of the file `bundle`."""
+    """Return the line in which hosts.yml announces which hosts get which release.
+
+    A host's variable `release_wanted` is the release that it is to get. `bundle` is the path of the
+    run's bundle, and `newest` is that bundle's release.
+    """
     there = {host: deployed_release(hostvars[host].get("host_now")) for host in hosts}
     wanted = {host: hostvars[host]["release_wanted"] for host in hosts}
     parts = []
@@ -147,7 +168,7 @@ def release_plan(
 
 
 def lacks_native(bundle: str) -> bool:
-    """Whether a bundle has a pure wheel of ours, although its release has a native module."""
+    """Whether a bundle has a pure-Python wheel of a release that has a compiled module."""
     with tarfile.open(bundle) as tar:
         wheels = [re.fullmatch(r"broker_trio-(.*)-none-any\.whl", name) for name in tar.getnames()]
     return any(wheel and rmq_features.has_native_module(wheel[1]) for wheel in wheels)

@@ -3,6 +3,9 @@
 A *restore drill* (`broker-trio backup drill`) proves that a backup works: it restores the newest
 one into a scratch directory, and reads every message back. In a pair it runs on the slave's host,
 unless `on_master` is set.
+
+A *pair* is a master broker and its slave. An operator runs the drill with restore_drill.yml, and
+`broker_restore_drill_schedule` runs it from a systemd timer on the brokers' hosts.
 """
 
 import json
@@ -13,7 +16,10 @@ from broker_trio.ops.backup.bucket.settings import HOST_SETTINGS
 
 from .variables import Variables, option
 
+# The directory from which the node exporter publishes metrics files.
 METRICS = "/var/lib/prometheus/node-exporter"
+# The drill must not fill a disk to the level at which a broker deletes messages to free space. So
+# it stays MARGIN_PERCENT below that level.
 DELETING_RATIO = 0.85  # The default of store.disk_used_ratio_force.
 MARGIN_PERCENT = 5
 
@@ -21,7 +27,12 @@ MARGIN_PERCENT = 5
 def restore_drill_arguments(
     variables: Variables, broker: Mapping[str, Any], cluster: str, on_master: bool = False
 ) -> list[str]:
-    """The arguments of `broker-trio` for one of a host's brokers."""
+    """Return the arguments of `broker-trio` that run the drill for one of a host's brokers.
+
+    `broker` has its broker `name`, and its `instance` name, such as broker-a-1. The backups come
+    from the S3 bucket if there is one (`HOST_SETTINGS` is its settings file), else from a
+    directory.
+    """
     instance = broker["instance"]
     backups = option(variables, "broker_backup_dir")
     if variables.get("broker_backup_bucket"):
@@ -50,7 +61,11 @@ def restore_drill_arguments(
 def restore_drill_outcome(
     hosts_runs: Iterable[Mapping[str, Any]], names: Iterable[str]
 ) -> dict[str, list[str]]:
-    """Collect the `lines` and `problems` of all drills. An untested broker is a problem too."""
+    """Collect the `lines` and `problems` of all drills. An untested broker is a problem too.
+
+    `hosts_runs` has each host's registered loop over its brokers (`broker_each`), and `names` are
+    the broker names that should have been tested. A run that skipped a master reports no `drills`.
+    """
     lines = []
     problems = []
     tried = set()

@@ -1,13 +1,19 @@
 """Finds the nameservers and brokers that scale_out.yml adds, and writes its plan.
 
-instances of the inventory ─┬─ a unit on their host ──▶ running
-                            └─ none ──────────────────▶ added, where others run
+An operator adds hosts or brokers to the inventory of a running cluster, and runs that playbook. A
+server is new if its host has no systemd unit for it yet. An *instance* is one broker process, such
+as broker-a-1, and a *pair* is a master and its slave.
 
-It also checks changes of the list of nameservers. A failover is recorded by a majority of them, so
-no change may allow a majority that lacks those records.
+This module also checks changes of the list of nameservers, for site.yml and replace_nameserver.yml
+too. A pair's failover is recorded by a majority of the nameservers, so no change may allow a
+majority that lacks those records.
 
-Of a host's facts, `told` has the nameservers in each broker's settings file, and `late` lists the
-brokers whose files have changed since they started.
+It uses these facts, which preflight.yml has read of each host:
+
+    units               by systemd unit of our nameserver and brokers, its state
+    told                by instance, the nameservers in its settings file
+    late                the instances whose files have changed since they started
+    nameserver_listen   the address in the settings file of the host's nameserver
 """
 
 import json
@@ -33,7 +39,11 @@ NAMESERVERS_AT_ONCE = 1
 
 
 class Added(TypedDict):
-    """What the inventory has and the cluster has not yet."""
+    """What the inventory has and the cluster has not yet.
+
+    `nameservers` are the hosts of new nameservers, `instances` the new broker processes, `brokers`
+    their broker names, and `hosts` the hosts of all new servers.
+    """
 
     nameservers: list[str]
     instances: list[str]
@@ -60,6 +70,8 @@ def unknown_nameservers(
     found: dict[str, str] = {}
     for host in nameservers:
         address = nameserver_of(hostvars[host])["address"]
+        # `seen` has a row for each nameserver's address, whose `missing` lists the routes that only
+        # other nameservers have.
         shown = [hostvars[each].get("scale_seen", {}).get("seen", {}) for each in nameservers]
         row: Mapping[str, Any] = next((each[address] for each in shown if address in each), {})
         for each in all_instances(hostvars, brokers):
@@ -190,7 +202,11 @@ def scale_problems(
     has_pairs: bool,
     needs_new: bool = True,
 ) -> list[str]:
-    """Why nothing can be added now. `everybody` are all hosts, `run` those of this run."""
+    """Say why nothing can be added now.
+
+    `everybody` are the hosts of all servers, and `run` are the hosts of this run.
+    replace_nameserver.yml passes a false `needs_new`, because it may have nothing to add.
+    """
     there = deployed_hosts(hostvars, everybody)
     missing = sorted(set(everybody) - set(run))
     problems = []
@@ -235,9 +251,11 @@ def scale_summary(
     declared: Sequence[Mapping[str, Any]] = (),
     reserved: Sequence[str] = (),
 ) -> list[str]:
-    """What an operator has to know afterwards. `topics` is from `topic list --long --json`.
+    """Return what an operator has to know afterwards, such as topics that a new broker lacks.
 
-    No topic is missed on a `reserved` broker, and the `declared` ones with a retention are placed.
+    `topics` is the output of `topic list --long --json`, and `declared` are the inventory's topics.
+    Two cases are intended, and so not reported. A topic with a retention of its own belongs only on
+    the brokers that fit it, and a `reserved` broker takes only such topics.
     """
     lines = []
     if new["nameservers"]:

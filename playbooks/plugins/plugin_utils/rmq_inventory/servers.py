@@ -1,7 +1,16 @@
 """Writes the settings files of nameservers and brokers, and checks them with the servers' code.
 
-inventory ──▶ settings ──▶ TOML ──┬─▶ role: writes the file, which the host's server checks
-                                  └─▶ preflight: the same check on the controller
+The Ansible roles `nameserver` and `broker` write the files. Before that, preflight.yml reports
+`refused_settings`, so that a bad setting stops a run before any host is changed:
+
+    inventory ──▶ settings ──▶ TOML ──┬─▶ role: writes the file, which the host's server checks
+                                      └─▶ preflight: the same check on the controller
+
+A *tree* is the settings as nested dicts, one for each TOML section. The operator's
+`broker_settings` and `nameserver_settings` override the computed ones. A host may run an older
+`release`, which refuses keys that it does not know, so those are left out; "" stands for these
+playbooks' own release. A broker (`each`) is a dict of instances.py, and its *peer* is the other
+replica with its broker name.
 """
 
 import json
@@ -26,6 +35,7 @@ from .security.modes import KINDS, is_secured, pair_key_path, sections
 from .variables import option
 
 Tree = dict[str, Any]
+# Where systemd provides the key that a broker shares with its peer, without accounts and TLS.
 KEY_FILE = "/run/credentials/broker-trio-broker@%s.service/pair-key"
 
 
@@ -48,6 +58,7 @@ def nameserver_tree(hostvars: HostVars, groups: Groups, host: str, release: str)
         "allow_insecure_listen": option(variables, "allow_insecure_listen"),
         "log_json": True,
         "http": {"address": mine["http"]},
+        # The other nameservers, which also keep a record of each broker's current master.
         "witness": {"others": [each for each in everybody if each != mine["address"]]},
         **connection_limits(release),
         **sections(hostvars, groups, host),
@@ -95,6 +106,8 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
         if is_secured(variables):
             file = pair_key_path(variables, each["instance"])
             tree["replication"] |= {"key_file": file, "next_key_file": file + NEXT}
+        # `takeover` is automatic failover. `alone` says whether a master without its slave goes on
+        # with one copy, or refuses sends.
         if option(variables, "broker_takeover") == "auto":
             tree["replication"] |= {"takeover": "auto", "alone": option(variables, "broker_alone")}
         if each["floating"]:
@@ -113,10 +126,10 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
 
 
 def for_release(tree: Tree, role: str, release: str) -> tuple[Tree, list[str]]:
-    """The settings that a release has, and the dotted names of the others.
+    """Return the settings that a release knows, and the dotted names of those left out.
 
-    Accounts or TLS that are switched on stay, so that the release refuses the file and does not
-    run without them.
+    Accounts or TLS that are switched on are never left out. An old release then refuses the file,
+    instead of running without them.
     """
     lacking = lacking_settings(role, release)
     left_out = list[str]()

@@ -1,4 +1,8 @@
-"""Reads the YAML files that ship with the playbooks."""
+"""Reads the YAML files that ship with the playbooks.
+
+They are files such as the roles' argument specs and vars/settings.yml. The playbooks' filters read
+them on the controller.
+"""
 
 from pathlib import Path
 from typing import Any

@@ -3,6 +3,14 @@
 The *canary* is a monitoring client that keeps sending and consuming test messages. All three run
 the cluster's release. A host that runs nothing else is checked just before it is deployed, so that
 its loss blocks no work on the cluster.
+
+The *console* is the web interface, and the *proxy* serves gRPC clients. An argument `kind` is
+"console", "proxy" or "canary". The Ansible roles of the three call these filters to write their
+settings, the role `prometheus` scrapes the targets, and preflight.yml reports `stateless_problems`.
+
+The variable `host_now` has the facts that were read of a host. Among them, `stateless` lists the
+kinds that are installed there. `release_wanted` is the release that a host is to get. The *cluster
+secret* (`inner`) is the one with which servers authenticate to each other.
 """
 
 import re
@@ -40,6 +48,8 @@ WORKER_BYTES = 448 << 20  # A proxy's worker when both of its default buffers ar
 
 
 class ServerKind(NamedTuple):
+    """What differs among the three. `probe` is the HTTP page that shows whether one is up."""
+
     role: str  # and the prefix of its variables
     title: str
     http_offset: int  # from its port to that of `probe`
@@ -96,7 +106,7 @@ def stateless_services(hostvars: HostVars, groups: Groups, host: str) -> list[di
 
 
 def stateless_toml(hostvars: HostVars, groups: Groups, host: str, kind: str) -> str:
-    """The settings as TOML."""
+    """Return the settings file of a host's console, proxy or canary, as TOML."""
     variables = hostvars[host]
     mine = stateless_service(hostvars[host], kind)
     tree = {
@@ -136,7 +146,7 @@ def stateless_toml(hostvars: HostVars, groups: Groups, host: str, kind: str) -> 
 
 
 def _count_workers(facts: Facts) -> int:
-    """Return one for each core, but no more than the host's memory holds under overload."""
+    """Count a proxy's worker processes: one for each core, as far as the memory holds them."""
     fitting: int = min(facts["cores"], facts["memory_bytes"] // WORKER_BYTES, WORKERS_MAX)
     return max(fitting, 1)
 
@@ -165,6 +175,7 @@ def proxy_targets(hostvars: HostVars, groups: Groups) -> list[dict[str, Any]]:
 
 
 def describe_target(hostvars: HostVars, host: str, kind: str) -> dict[str, Any]:
+    """Return Prometheus' scrape target for a host's proxy or canary."""
     return {
         "targets": [stateless_service(hostvars[host], kind)["http"]],
         "labels": {
@@ -223,6 +234,7 @@ def _problems(hostvars: HostVars, groups: Groups, host: str, kind: str) -> Itera
 
 
 def list_mode_differences(hostvars: HostVars, groups: Groups, host: str) -> Iterator[str]:
+    """Yield an error if a host's auth_mode or tls_mode is not that of the first nameserver."""
     variables = hostvars[host]
     for nameserver in groups.get("nameservers", [])[:1]:
         for each in KINDS:
@@ -231,7 +243,10 @@ def list_mode_differences(hostvars: HostVars, groups: Groups, host: str) -> Iter
 
 
 def stateless_secret_problems(variables: Variables) -> list[str]:
-    """Why the inventory's cluster secret must not replace that of a host: the servers lack it."""
+    """Refuse to give a proxy's host a changed cluster secret, which the servers would not accept.
+
+    The host reports its present secret as a digest, which `known_as` computes.
+    """
     there = variables["host_now"]["facts"].get("security", {}).get("inner")
     if security_mode(variables, "auth") == "disabled" or not there:
         return []

@@ -1,10 +1,17 @@
 """Turns the responses that status.yml collects into data for programs and lines for people.
 
+That playbook runs three `broker-trio` commands on one host, and passes their task results here:
+
     cluster nameservers --json ─┐                ┌─▶ the recap's `told` (BROKER_TRIO_RECAP)
     cluster list --json ────────┼─▶ status_report┤
     pair status --json ─────────┘                └─▶ status_lines: a table each, a line a pair
 
-`told` is the part of the run's JSON recap in which a playbook reports data.
+`told` is the part of the run's JSON recap in which a playbook reports data, and the environment
+variable BROKER_TRIO_RECAP names the recap's file.
+
+A *pair* is a master broker and its slave. Its *verdict* says what an operator should do, as a word
+(such as ok, wait or promote), a sentence, and the next command. `instances` are the inventory's
+brokers, each a dict with its `host`, its `address` and its `replica` name, such as broker-a/1.
 
 A server that did not respond has a row with its error. A broker is shown with the host and replica
 that the inventory has for its address, because its broker id says only whether it is the master now.
@@ -40,19 +47,24 @@ def rows_of(asked: TaskResult, key: str) -> list[Row]:
 def pair_statuses(
     results: Sequence[TaskResult], instances: Sequence[Instance]
 ) -> list[dict[str, str]]:
-    """The master of each pair (empty if it has none), and the package's verdict on it.
+    """Return a row for each pair, with its master and the verdict.
 
-    `instances` are the inventory's; results are those of a loop over `pair_name`.
+    `results` are those of tasks/ask_pairs.yml, in each of which `pair_name` names the pair.
     """
     return [pair_status(each, instances) for each in results]
 
 
 def pair_status(result: TaskResult, instances: Sequence[Instance]) -> dict[str, str]:
-    """Build one pair's row. `owner` is its master, and `word` the verdict's heading, such as ok."""
+    """Build one pair's row.
+
+    `owner` is its master or "", and `host` is the master's host. `word`, `text` and `next` are the
+    three parts of the verdict.
+    """
     row = {"pair": result["pair_name"], "owner": "", "host": "", "word": "", "next": ""}
     if not result.get("stdout"):
         return {**row, "text": why_not(result)}
     view = view_in(result, instances)
+    # `classic` has the slaves whose master is an Apache RocketMQ broker.
     if view.classic and not view.replicas:
         return {**row, "text": "it replicates an Apache RocketMQ master"}
     todo = verdict(view).instruction
@@ -82,7 +94,10 @@ def status_report(
     instances: list[Instance],
     silent: list[str],
 ) -> Row:
-    """The status for programs, from the registered responses."""
+    """Return the status for programs, from the task results of the three commands.
+
+    `silent` are the hosts that are unreachable, or have no release installed.
+    """
     return {
         "nameservers": rows_of(nameservers, "nameservers"),
         "brokers": rows_of(brokers, "brokers"),
@@ -140,6 +155,7 @@ def status_lines(
     """The status for people. `nameservers` are hosts by address, `instances` the inventory's."""
     known = {each["address"]: each for each in instances}
     shown = {row.get("address", "") for row in reported["brokers"]}
+    # A row without an address is the error of a failed command, so nothing is known of any broker.
     unseen = [a for a in known if a not in shown] if "" not in shown else []
     brokers = reported["brokers"] + [
         {"address": a, "error": "not registered at any nameserver"} for a in unseen

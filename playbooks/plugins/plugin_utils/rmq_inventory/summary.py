@@ -2,6 +2,14 @@
 
 Each thing that is lacking, such as a slave, a backup or an alert receiver, is a *gap*, and is
 printed with its remedy.
+
+site.yml calls `deployment_summary` after all its plays. The functions that list gaps yield (gap,
+remedy). They read the inventory, and results that earlier plays have left in the hosts' variables,
+such as `grafana_error`.
+
+A *pair* is a master broker and its slave, and a *monitor* is a host of Prometheus. A *canary* is a
+client that keeps sending test messages. A *drill* is a playbook that injects a fault on purpose,
+and checks the recovery.
 """
 
 import shlex
@@ -40,6 +48,7 @@ from .topics import topic_warnings
 from .variables import Variables, option
 from .zones import zone_warnings
 
+# The variables with Alertmanager's receivers, each with the gap if it is unset.
 WITHOUT_RECEIVER = {
     "alertmanager_page": "nobody is paged",
     "alertmanager_ticket": "nobody gets tickets",
@@ -65,7 +74,11 @@ def deployment_summary(hostvars: HostVars, groups: Groups, release: str) -> list
 
 
 def _list_paused_groups(hostvars: HostVars, groups: Groups) -> Iterator[str]:
-    """Yield a warning for each group that topics.yml has left paused."""
+    """Yield a warning for each consumer group that topics.yml has left paused.
+
+    `applied_groups` is its loop over the groups (`consumers`), and `paused_on` is set in the result
+    of a paused one.
+    """
     paused = {
         result["consumers"]["name"]
         for host in groups["nameservers"]
@@ -85,6 +98,7 @@ def _inventory_of(variables: Variables) -> str:
 
 
 def _list_addresses(hostvars: HostVars, groups: Groups, release: str) -> Iterator[tuple[str, str]]:
+    """Yield (label, address) for everything that clients and operators connect to."""
     variables = hostvars[groups["nameservers"][0]]
     yield "clients", ";".join(nameservers_of(hostvars, groups["nameservers"]))
     if has_console_and_proxy(release) and proxy_hosts(groups):
@@ -152,7 +166,10 @@ def _list_monitoring_gaps(hostvars: HostVars, groups: Groups) -> Iterator[tuple[
 
 
 def _list_pair_gaps(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, str]]:
-    """Where brokers are not the pairs that the guarantees assume, also by broker_settings."""
+    """Yield the brokers that lack a slave, automatic failover, synchronous replication or fsync.
+
+    It judges the brokers' final settings, so overrides in broker_settings count.
+    """
     pairs = pairs_of(hostvars, groups)
     single = {each["name"] for each in all_instances(hostvars, groups["brokers"])} - set(pairs)
     if single:

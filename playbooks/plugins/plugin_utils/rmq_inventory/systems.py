@@ -1,11 +1,23 @@
 """Describes a host's operating system by its facts and vars/systems.yml, and says what it lacks.
 
-runtime_python is set ──────────────▶ that interpreter runs the servers
-Ansible's Python is 3.11 or newer ──▶ that one
-else ───────────────────────────────▶ the distribution's package of a newer one
+preflight.yml uses it to refuse hosts that cannot be deployed, and the roles use it to choose
+packages and a Python. The Python that runs the servers is chosen like this:
+
+    runtime_python is set ──────────────▶ that interpreter runs the servers
+    Ansible's Python is 3.11 or newer ──▶ that one
+    else ───────────────────────────────▶ the distribution's package of a newer one
 
 A *bundle* is the tar file of wheels from which hosts install a release. It *serves* the Pythons and
 CPUs for which it has wheels.
+
+The facts are those of the module rmq_host, in the variable `host_now`. Among them, `python` and
+`interpreter` are the version and path of Ansible's Python, `pythons` has the versions of other
+interpreters by path, and `lacks` lists which of nft, tar and semanage are missing.
+
+A *family* is a group of distributions, debian or redhat. Its data has the package manager
+(`packages`), the package of each program (`package_of`), the directories for the link to our
+command (`commands`), and whether Prometheus and its companions come from `packages` or from release
+`archives` (`monitoring`).
 """
 
 import functools
@@ -36,6 +48,7 @@ UNREAD: Facts = {
     "lacks": [], "selinux": "", "firewall": {},
 }  # fmt: skip
 """Stands in for the facts of a host that has not been read."""
+# Stands in for the family of an unknown distribution.
 NO_FAMILY = {
     "packages": "", "monitoring": "archives", "commands": ["/usr/local/bin"], "package_of": {},
 }  # fmt: skip
@@ -129,7 +142,10 @@ def monitoring_ports(variables: Variables, groups: Groups) -> dict[str, int]:
 
 
 def protected_files(variables: Variables, groups: Groups) -> dict[str, list[str]]:
-    """The files outside our directories that a run would replace on a host, by package."""
+    """Return the files outside our directories that a run would replace on a host, by package.
+
+    The key "" has the links to our command. rmq_host reports those that somebody else wrote.
+    """
     found = {name: [f"/etc/default/{name}"] for name in monitoring_ports(variables, groups)}
     for name in found.keys() - {"prometheus-node-exporter"}:
         found[name].append(f"/etc/prometheus/{name.removeprefix('prometheus-')}.yml")
@@ -149,7 +165,11 @@ def mount_units(directory: str) -> str:
 
 
 def python_problems(variables: Variables, serves: Facts, name: str) -> Iterator[str]:
-    """Why a host cannot run a bundle that `serves` some Pythons and CPUs; "" as `name`: the run's."""
+    """Yield why a host's Python is too old, or why a bundle does not serve the host.
+
+    `serves` has the bundle's `pythons` and `cpus`; with {}, only the Python's version is checked.
+    `name` is the bundle's release, or "" for the bundle of this run.
+    """
     system = system_of(variables)
     python = system["python"]
     version = system["python_version"]
@@ -178,7 +198,7 @@ def _is_served(system: Facts, serves: Facts) -> bool:
 
 
 def bundle_options(hostvars: HostVars, groups: Groups) -> list[str]:
-    """The options of `broker-trio bundle` for all hosts that were read, and their next system."""
+    """Return the options of `broker-trio bundle` that serve all hosts whose facts were read."""
     hosts = [host for host in hosts_with_release(groups) if facts_of(hostvars, host)]
     systems = [system_of(hostvars[host]) for host in hosts]
     versions = {each["python_version"] for each in systems} - {""}
@@ -187,7 +207,11 @@ def bundle_options(hostvars: HostVars, groups: Groups) -> list[str]:
 
 
 def extension_options(variables: Variables, release: str) -> list[str]:
-    """The options of `bundle --extend` if a host's Python has outgrown its bundle, else none."""
+    """Return the options of `broker-trio bundle --extend`, which adds wheels for a newer Python.
+
+    There are some only if the host's Python is newer than all that its bundle of `release` serves,
+    as after an upgrade of the operating system.
+    """
     system = system_of(variables)
     serves = variables["host_now"]["facts"].get("serves", {}).get(release)
     if not serves or not has_bundle_for_many_pythons(release):
@@ -198,6 +222,7 @@ def extension_options(variables: Variables, release: str) -> list[str]:
 
 
 def _options(pythons: Sequence[str], cpus: Sequence[str]) -> list[str]:
+    """Return the options for these sorted Pythons and CPUs. `--up-to` is given only above 3.13."""
     words = [f"--python={each}" for each in pythons[:1]]
     words += [f"--up-to={each}" for each in pythons[-1:] if numbers_of(each) > (3, 13)]
     return words + [
@@ -221,7 +246,11 @@ def unsupported(variables: Variables) -> Iterator[str]:
 
 
 def package_problems(variables: Variables, groups: Groups) -> Iterator[str]:
-    """What a host lacks, and the playbooks cannot install."""
+    """Yield what a host lacks, and the playbooks cannot install.
+
+    In `host_offers`, preflight has registered whether the package manager finds each missing
+    package.
+    """
     system = system_of(variables)
     instead = {"nftables": ", or set base_firewall: false"}
     instead[system["python_package"]] = ", or name a Python 3.11 or newer as runtime_python"

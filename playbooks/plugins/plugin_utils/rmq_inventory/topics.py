@@ -1,6 +1,11 @@
 """Reads the inventory's topics and consumer groups, and finds the keys that have no effect.
 
 An unknown key is only a warning, because inventories carry notes such as `owner` there.
+
+The variables `topics` and `groups_of_consumers` are lists of entries, such as `{name: orders,
+queues: 8}`. topics.yml applies `normalized_entries` to the cluster, and preflight.yml and the
+summary of site.yml print `topic_warnings`. An entry may also spell a key as the option of
+`broker-trio topic` or `group` does, such as `read-queues` for `queues`. That is an *alias*.
 """
 
 import difflib
@@ -30,6 +35,7 @@ def _negate(value: object) -> bool:
 
 
 COMMON = ("name", "state", "even_with_messages")
+# The keys that an entry may have, by variable. Those with `lite` are for RocketMQ's lite topics.
 KEYS = {
     "topics": (
         *COMMON,
@@ -128,7 +134,10 @@ def unknown_key_warnings(value: Any, variable: str) -> list[str]:
 
 
 def topic_warnings(variables: Variables) -> Iterator[str]:
-    """Unknown keys and unreadable entries. Neither may prevent a restart or a repair."""
+    """Yield warnings of unknown keys and unreadable entries.
+
+    They are not errors, because a mistake in a topic must not prevent a restart or a repair.
+    """
     for variable in KEYS:
         try:
             yield from unknown_key_warnings(variables.get(variable), variable)

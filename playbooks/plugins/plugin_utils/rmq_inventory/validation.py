@@ -1,4 +1,15 @@
-"""Finds for preflight the unknown variables, unreadable values and refused settings of hosts."""
+"""Finds the unknown variables, unreadable values and refused settings in an Ansible inventory.
+
+preflight.yml reports them before a playbook changes any host. The check has three steps.
+`unreadable` finds the values that cannot be converted to their variable's type. `sound` replaces
+those with harmless ones. `mistakes` then finds misspelt names, and settings with which a server
+would not start.
+
+A *role* is an Ansible role, and `specs` has the variables that the roles declare. *Settings* are
+variables such as `broker_settings`, whose nested keys go into a server's TOML file. `OF_NO_ROLE`
+are the variables of every host, `OF_SECURITY` those of accounts and TLS, and `OF_INSTANCES` those
+that an entry of `broker_instances` may set for one of a host's brokers.
+"""
 
 import difflib
 import functools
@@ -41,8 +52,9 @@ from .variables import (
 Unread = tuple[str, str, str]
 """A host, a variable, and why its value cannot be read."""
 Known = Mapping[str, Any]
-"""Keys that a server reads, by section; a key without others is a value."""
+"""The keys that a server reads, as nested dicts: a section has its keys, and a value has {}."""
 
+# A variable with one of these prefixes is taken for ours, so it is a mistake if no role has it.
 PREFIXES = (
     "base_", "runtime_", "nameserver_", "broker_", "brokers_",
     "node_exporter_", "prometheus_", "alertmanager_", "grafana_", "grpc_proxy_",
@@ -57,14 +69,18 @@ OF_EXPORTS = (
     "prometheus_export_seen_as", "grafana_url", "grafana_token", "grafana_prometheus_url",
     "prometheus_alerts", "prometheus_rule_files", "prometheus_scrape_interval",
 )  # fmt: skip
-"""Variables of monitoring roles that are read without monitors too."""
+"""Variables for exporting our monitoring to an operator's own Prometheus and Grafana.
+
+They belong to the monitoring roles, but are read on the servers' hosts too.
+"""
+# Names that are accepted although they have a prefix of ours and no role has them.
 OF_PLAYS = {"broker_trio_cluster", "broker_trio_lock"}
 
 
 def unreadable(hostvars: HostVars, groups: Groups) -> list[Unread]:
-    """Values that cannot be read, of variables for roles that run on the host.
+    """Return the unreadable values among the variables of the roles that run on each host.
 
-    Nothing can be computed from them, so no host is asked.
+    Nothing can be computed from such a value, so preflight stops before it connects to any host.
     """
     found = []
     for host in hosts_of(groups):
@@ -120,6 +136,7 @@ def _list_refused_values(variables: Variables, names: Iterable[str]) -> Iterator
 
 
 def _problem(name: str, read: Callable[[], Any]) -> Iterator[tuple[str, str]]:
+    """Call `read`, and yield (the variable's name, the error) if it fails."""
     try:
         read()
     except UndefinedError as error:
@@ -220,6 +237,8 @@ def mistakes(hostvars: HostVars, groups: Groups, known: Known) -> list[Found]:
         for name in _list_settings_variables(host, groups):
             if name.removesuffix("_settings") not in known:  # The servers' code checks the rest.
                 texts += list_unreadable(option(variables, name), name)
+        # The servers' own check is skipped on a host without servers, and where it would only
+        # repeat an error: an unknown key, or insecure modes without allow_insecure_listen.
         is_reported = (
             keys or host not in hosts_of(groups, SERVER_GROUPS) or not may_listen(variables)
         )

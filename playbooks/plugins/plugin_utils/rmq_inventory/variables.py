@@ -1,10 +1,15 @@
 """Reads the variables of an inventory as the types in the roles' argument specs.
 
+Filters run before Ansible has applied a role's types and defaults. So they read every variable
+through `option`, which applies both. An *option* is a variable that has a *spec* (its type and
+default), in a role's meta/argument_specs.yml or in this file. One value can arrive in several
+forms:
+
     broker_port: 10911              YAML has numbers, booleans, lists
     broker_port="10911"             INI files have Python's literals, or text: false is text there
     -e broker_port=10911            and this is always text
 
-A value that has another type raises `ValueError` with the variable, its value and an example.
+A value that cannot be converted raises `ValueError` with the variable, its value and an example.
 """
 
 import ast
@@ -26,6 +31,7 @@ Variables = Mapping[str, Any]
 Specs = Mapping[str, Mapping[str, Any]]
 
 ROLES = Path(__file__).resolve().parents[3] / "roles"
+# The values of auth_mode and tls_mode. With "", allow_insecure_listen decides.
 MODES = ["", "enforcing", "permissive", "disabled"]
 OF_NO_ROLE: Specs = {
     "allow_insecure_listen": {"type": "bool", "default": False},
@@ -46,6 +52,7 @@ CHOICES = {
     "node_exporter_mode": ["auto", "install", "existing"],
 }
 """Allowed values. They are not in the argument specs, where Ansible would be case-sensitive."""
+# The secret with which servers authenticate to each other, and those of two built-in accounts.
 VAULTED = ("vault_inner_secret", "vault_admin_secret", "vault_prometheus_secret")
 OF_SECURITY: Specs = {
     "accounts": {"type": "list", "elements": "dict", "default": []},
@@ -59,12 +66,14 @@ OF_SECURITY: Specs = {
     "tls_plaintext_from": {"type": "list", "elements": "str", "default": []},
     **{name: {"type": "str", "default": ""} for name in VAULTED},
 }
-"""Variables of a secured cluster. The inventory of an open one may use these names otherwise."""
+"""Variables of accounts and TLS. An inventory with neither may use these names for other things."""
+# Variables that are converted to Prometheus' notation, such as `30 days` to `30d`.
 FOR_PROMETHEUS = {
     "prometheus_retention": write_prometheus_duration,
     "prometheus_scrape_interval": write_prometheus_duration,
     "prometheus_retention_size": write_prometheus_size,
 }
+# Variables whose nested keys go into a server's settings file. Values with units become numbers.
 SETTINGS = (
     "broker_settings", "nameserver_settings", "grpc_proxy_settings", "console_settings",
     "canary_settings",
@@ -125,6 +134,7 @@ def option_value(value: Any, name: str) -> Any:
     try:
         if spec.get("elements") == "dict":
             return read_trees(value)
+        # These are numbers of hours or days, which may be written with a unit.
         if name in OF_ROLES:
             refuse_ambiguity(value)
             return OF_ROLES[name].read_whole(value)
@@ -152,7 +162,7 @@ def read_choice(value: Any, name: str, choices: list[str]) -> str:
 
 
 def read_text(value: Any) -> str:
-    """Text, also of a date or a number, of which unquoted.py warns. A boolean is refused."""
+    """Convert a value to text. Dates and numbers are accepted, but booleans and lists are not."""
     is_one = isinstance(value, str) or not isinstance(value, Iterable)
     if value is None or isinstance(value, bool) or not is_one:
         raise ValueError(f"{value!r} is not a string; write it in quotes")
@@ -160,7 +170,10 @@ def read_text(value: Any) -> str:
 
 
 def read_items(value: Any) -> list[Any]:
-    """A list, also of a single entry. Text that begins with `-` is one argument, with its commas."""
+    """Convert a value to a list: a list, a single entry, or a list that is written as text.
+
+    Text that begins with `-` is a command-line argument, so it is not split at its commas.
+    """
     if isinstance(value, Mapping):
         raise ValueError(f"{value!r} is not a list; write it in brackets")  # noqa: TRY004
     if not isinstance(value, str):

@@ -1,14 +1,23 @@
 """Refuses changes of a running cluster's modes and secrets that would lock somebody out.
 
-`auth_mode` and `tls_mode` each move one step a run: disabled ◀──▶ permissive ◀──▶ enforcing. With
-`permissive`, servers still admit clients without an account or without TLS. They record each
-request that `enforcing` would refuse, as a *would-be denial* (`account gaps`).
+preflight.yml calls these filters before a playbook changes anything. `security_change_problems`
+compares the inventory with the hosts' files. Preflight also runs the commands of `lockout_commands`
+on a host, and passes their results to `lockouts`.
 
-to enforcing ──────▶ needs no would-be denials, no plaintext clients, and a day of such records
-TLS to disabled ───▶ needs no TLS clients
+`auth_mode` and `tls_mode` (the two *kinds*) each move one step a run: disabled ◀──▶ permissive ◀──▶
+enforcing. With `permissive`, servers still admit clients without an account or without TLS. They
+record each request that `enforcing` would refuse, as a *would-be denial*, which `broker-trio
+account gaps` lists. The steps away from `permissive` have conditions:
+
+    to enforcing ──────▶ no would-be denials or plaintext clients, after a day of observation
+    TLS to disabled ───▶ no TLS clients
 
 A secret may change only through rotate.yml. `inner` is the cluster secret, with which servers
-authenticate to each other, and `pair` is the key of a pair's replicas.
+authenticate to each other (they *sign* their requests). `pair` is the key that a master broker and
+its slave share. Hosts report a secret only as a short digest, which `known_as` computes.
+
+The variable `host_now` has the facts that preflight has read of a host, and `on_host` returns those
+on security. The fact `late` lists the brokers whose files have changed since they started.
 """
 
 import json
@@ -41,15 +50,20 @@ from ..variables import Variables, option
 from .files import on_host
 from .modes import KINDS, is_closed, is_secured, security_mode
 
+# How long each server must have recorded would-be denials.
 NOTED_HOURS_MIN = 24
 PROXIES_LATER_MS = 3_600_000  # proxies restart last, and do not sign until then
 NAMED_MAX = 20
+# The inventory's variable for each secret.
 ROTATED = {"inner": "vault_inner_secret", "pair": "broker_pair_key"}
 OVERRULE = "-e enforce_anyway=true changes the mode anyway"
 
 
 def running(variables: Variables) -> dict[str, Facts]:
-    """The modes and keys of a host's servers that run, by instance."""
+    """Return a host's running servers, by instance name ("nameserver", or such as broker-a-1).
+
+    Each has the `auth` and `tls` modes of its settings file, and in `pair` the digests of its keys.
+    """
     units = variables.get("host_now", {}).get("facts", {}).get("units", {})
     return {
         name: each
@@ -63,7 +77,10 @@ def _unit(name: str) -> str:
 
 
 def security_mode_steps(hostvars: HostVars, hosts: Sequence[str]) -> dict[str, str]:
-    """The steps away from `permissive` in this run, as `tls enforcing`, each with one of its hosts."""
+    """Return the new modes of servers that are `permissive` now, each with one host of theirs.
+
+    A key is the kind and the inventory's mode, such as "tls enforcing".
+    """
     found: dict[str, str] = {}
     for host in hosts:
         variables = hostvars[host]
@@ -125,7 +142,12 @@ def unrotated(variables: Variables) -> Iterator[str]:
 def lockout_commands(
     hostvars: HostVars, groups: Groups, hosts: Sequence[str]
 ) -> list[dict[str, Any]]:
-    """The commands that show who would be locked out by this run, each with a host to run it."""
+    """Return the commands that show who would be locked out by this run.
+
+    Each has its `step` (such as "tls enforcing"), the `host` to run it on, and `words`, the
+    arguments of `broker-trio`. `ours` and `proxies` are addresses of the cluster's own processes,
+    which `lockouts` must not take for clients.
+    """
     steps = security_mode_steps(hostvars, hosts)
     brokers = all_instances(hostvars, groups["brokers"]) if steps else []
     also = [
@@ -170,7 +192,10 @@ def _addresses(hostvars: HostVars, groups: Groups, host: str, others: Sequence[s
 def lockouts(
     results: Sequence[Mapping[str, Any]], variables: Variables, now: float | None = None
 ) -> list[str]:
-    """Who would be locked out, by the responses to `lockout_commands`."""
+    """Return a line for each client that would be locked out, and for each doubt about that.
+
+    `results` are those of running `lockout_commands`, and each has its command in `question`.
+    """
     found: list[str] = []
     for result in results:
         query = result["question"]
@@ -187,6 +212,11 @@ def lockouts(
 
 
 def _list_lockouts(query: Facts, data: Facts, variables: Variables, now: float) -> Iterator[str]:
+    """Yield the obstacles in `data`, the JSON output of one command.
+
+    `account gaps` gives the would-be denials as `gaps`, and the servers as `programs`, each with
+    the time since which it has recorded denials. `client list` gives `connections`.
+    """
     step = query["step"]
     denials = data.get("gaps", []) if step == "auth enforcing" else []
     # Until the last server had restarted, our own servers left would-be denials too. Servers forget
@@ -231,6 +261,7 @@ def scrape_labels(variables: Variables) -> dict[str, str]:
     """The scheme and the certificate's name for Prometheus; `http` until site.yml has brought TLS."""
     if security_mode(variables, "tls") == "disabled":
         return {}
+    # The roles `broker` and `nameserver` set these variables, so this run has deployed the host.
     is_deployed = "broker_stale" in variables or "nameserver_stale" in variables
     lacks = any(each["tls"] == "disabled" for each in running(variables).values())
     scheme = "http" if lacks and not is_deployed else "https"

@@ -5,6 +5,12 @@ operator brings one (`tls_certificate`, `tls_key`). `trust` is the file of the C
 trust.
 
 Ansible reads the files of `tls_sources`, because they may be encrypted, and passes them as `texts`.
+
+preflight.yml reports `tls_problems` before anything is changed, and the role `common` writes
+`secret_files` to the host. The *cluster secret* (`inner`) is the one with which servers
+authenticate to each other. The *served* PEM is the file with a host's private key and certificate.
+A certificate also names the addresses by which clients find the master of a broker: a *floating* IP
+address, or that of a load *balancer*.
 """
 
 import os
@@ -37,7 +43,11 @@ NOTHING: Facts = {"programs": {}, "inner": [], "ca": [], "certificate": []}
 
 
 def on_host(variables: Variables) -> Facts:
-    """What preflight read of a host's modes, secrets and certificates."""
+    """Return what preflight has read of a host's security files.
+
+    `programs` has each server's modes (`auth`, `tls`) and its `floating` and `balancer` addresses.
+    `inner` has digests of the cluster secret. `ca` and `certificate` are lists of PEM certificates.
+    """
     found: Facts = variables.get("host_now", {}).get("facts", {}).get("security", NOTHING)
     return found
 
@@ -51,7 +61,11 @@ def _path(variables: Variables, written: str) -> str:
 
 
 def tls_paths(variables: Variables) -> dict[str, str]:
-    """The controller's files from which a host's TLS files are made."""
+    """Return the controller's files from which a host's TLS files are made.
+
+    The keys are those of `Texts`. `key` is the CA's key, or the host's if it brings a
+    `certificate`.
+    """
     if security_mode(variables, "tls") == "disabled":
         return {}
     found = {
@@ -68,7 +82,10 @@ def tls_sources(variables: Variables) -> dict[str, str]:
 
 
 def removed_pair_addresses(variables: Variables) -> list[str]:
-    """Pairs' addresses that the inventory no longer has; clients use them until the restart."""
+    """Return the floating and balancer addresses that a host has, and the inventory has dropped.
+
+    Clients use them until the brokers restart, so they stay in the certificate until then.
+    """
     servers = on_host(variables)["programs"].values()
     held = {each.get(kind, "") for each in servers for kind in ("floating", "balancer")}
     return sorted(held - {"", *addresses_of(variables)})
@@ -109,6 +126,7 @@ def secret_files(
 
 
 def _choose_served_pem(variables: Variables, texts: Texts, is_restarted: bool) -> str:
+    """Return the key and certificate to write, or "" if the host's certificate needs no renewal."""
     if "certificate" in texts:
         return _join_own_pem(texts)
     authority = Authority(texts["trust"], texts["key"])
@@ -169,6 +187,10 @@ def _advise_on_missing_files(variables: Variables, texts: Texts) -> str:
 def _certificate_problems(
     variables: Variables, texts: Texts, checked: Mapping[str, str]
 ) -> Iterator[str]:
+    """Yield what is wrong with a host's next certificate.
+
+    `checked` gives, by address, the name that other servers verify in place of that address.
+    """
     if "certificate" in texts:
         pem = texts["certificate"]
         served = _join_own_pem(texts)
@@ -182,6 +204,7 @@ def _certificate_problems(
     there = on_host(variables)
     is_running = "active" in variables["host_now"].get("facts", {}).get("units", {}).values()
     if is_running and any(each["tls"] != "disabled" for each in there["programs"].values()):
+        # Running servers must trust the new certificate, and the new CAs must accept the old one.
         both_ways = [(pem, "".join(there["ca"])), ("".join(there["certificate"]), texts["trust"])]
         if not all(leads_to(chain, trust) for chain, trust in both_ways if chain and trust):
             yield (

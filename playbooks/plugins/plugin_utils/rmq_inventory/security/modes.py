@@ -4,6 +4,12 @@
 `enforcing`. A host is *secured* if either is not disabled, *closed* if both are enforcing, and
 *open* if both are disabled. `inner` is the cluster secret, with which servers authenticate to each
 other.
+
+`[auth]` and `[tls]` are sections of the servers' settings files. The playbooks call these functions
+when they write those files and create accounts, and preflight.yml reports `mode_problems` and
+`refused_accounts` beforehand. `VAULTED` are the variables with the cluster secret and with the
+secrets of the accounts `admin` and `prometheus`. The command `broker-trio secure` creates them, and
+a CA, in an inventory.
 """
 
 import hmac
@@ -40,7 +46,10 @@ SECRET_CHARS_MIN = 16
 
 
 def security_mode(variables: Variables, kind: str) -> str:
-    """The `auth` or `tls` mode of a host."""
+    """Return a host's `auth` or `tls` mode.
+
+    An unset mode is `enforcing`, or `disabled` if the inventory has `allow_insecure_listen`.
+    """
     written: str = option(variables, f"{kind}_mode")
     return written or ("disabled" if option(variables, "allow_insecure_listen") else "enforcing")
 
@@ -56,11 +65,15 @@ def is_closed(variables: Variables) -> bool:
 
 
 def may_listen(variables: Variables) -> bool:
+    """Whether servers may listen: the host is closed, or the operator allows an insecure one."""
     return is_closed(variables) or bool(option(variables, "allow_insecure_listen"))
 
 
 def pair_key_path(variables: Variables, instance: str) -> str:
-    """The file of a pair's key. An open cluster keeps it where releases without TLS expect it."""
+    """Return the file of the key that the broker `instance` shares with its master or slave.
+
+    An open cluster keeps it where releases without TLS expect it.
+    """
     return f"{SECRETS if is_secured(variables) else CREDENTIALS}/{instance}{PAIR_KEY}"
 
 
@@ -82,8 +95,9 @@ def advise_on_missing(variables: Variables, kind: str) -> str:
 
 
 def sections(hostvars: HostVars, groups: Groups, host: str) -> dict[str, Any]:
-    """`[auth]` and `[tls]` of a host's servers; none for `disabled`, which older
-    releases refuse.
+    """Return `[auth]` and `[tls]` for a host's servers.
+
+    A disabled section is left out, because older releases refuse these sections.
     """
     variables = hostvars[host]
     found = dict[str, Any]()
@@ -105,7 +119,10 @@ def sections(hostvars: HostVars, groups: Groups, host: str) -> dict[str, Any]:
 
 
 def addresses_of(variables: Variables) -> list[str]:
-    """A host's own address, the floating addresses that it may hold, and its load balancers."""
+    """Return the addresses at which clients reach a host, which its certificate must cover.
+
+    They are its own, the *floating* ones that move with a master, and those of load balancers.
+    """
     if "brokers" not in variables.get("group_names", ()):
         return [address_of(variables)]
     floating = [each["floating"] for each in instances_of(variables)]
@@ -116,7 +133,11 @@ def addresses_of(variables: Variables) -> list[str]:
 
 
 def checked_names(hostvars: HostVars, groups: Groups) -> dict[str, str]:
-    """`tls_certificate_name` by address; of a floating address only if both hosts have the same."""
+    """Return by address the name to verify in its certificate, where that is not the address.
+
+    The name is the host's `tls_certificate_name`. An address that two hosts share, such as a
+    floating one, has a name only if both have the same.
+    """
     names: dict[str, set[str]] = {}
     for host in hosts_of(groups, SERVER_GROUPS):
         variables = hostvars[host]
@@ -139,7 +160,10 @@ def accounts_of(variables: Variables) -> list[dict[str, Any]]:
 
 
 def _describe_canary_account(variables: Variables) -> dict[str, Any]:
-    """Build the canary's account. Its secret is derived, so existing vaults need no new entry."""
+    """Build the account of the canary, the monitoring client that sends test messages.
+
+    Its secret is derived from Prometheus' secret, so that existing vaults need no new entry.
+    """
     key = option(variables, "vault_prometheus_secret").encode()
     return {
         "secret": hmac.digest(key, CANARY_ACCOUNT.encode(), "sha256").hex(),

@@ -1,4 +1,10 @@
-"""Works out which of an inventory's lost secrets the hosts still have, for recover_secrets.yml."""
+"""Works out which of an inventory's lost secrets the hosts still have, for recover_secrets.yml.
+
+An operator runs that playbook after losing the inventory's *vault* (its file of secret variables,
+all called `vault_…`) or its CA certificate. The module rmq_secrets has read each host, and
+`secret_recovery_plan` says which files to write on the controller. A variable is recovered only if
+all hosts that have it agree on its value. The CA's private key is on no host.
+"""
 
 import json
 import os
@@ -33,7 +39,11 @@ class Recovery(TypedDict):
 
 
 def secret_recovery_plan(hostvars: HostVars, hosts: Sequence[str]) -> Recovery:
-    """Compare the inventory with `secrets_read`, the responses of rmq_secrets."""
+    """Compare the inventory with the hosts' secrets, and plan the files that restore it.
+
+    Each host's `secrets_read` has the cluster secret (`inner`), the keys shared by masters and
+    slaves (`pair_keys`), the trusted CAs (`ca`), Grafana's password, and the `accounts`' secrets.
+    """
     variables = hostvars[hosts[0]]
     directory = Path(variables["inventory_dir"])
     results = [hostvars[host]["secrets_read"] for host in hosts]
@@ -42,6 +52,8 @@ def secret_recovery_plan(hostvars: HostVars, hosts: Sequence[str]) -> Recovery:
     if not any("ca" in result for result in results):
         recovery["problems"].append("no host could be read: check ssh and sudo with preflight")
         return recovery
+    # A variable is lost if it is undefined, although the inventory refers to it (`used`), or
+    # although it is a standard secret that the hosts have (`always`).
     used = set(VAULT_VARIABLE.findall(COMMENT.sub("", read_variables(directory))))
     always = found.keys() & {*VAULTED, "vault_broker_pair_key"}
     lost = sorted(name for name in used | always if name not in variables)
@@ -66,7 +78,7 @@ def secret_recovery_plan(hostvars: HostVars, hosts: Sequence[str]) -> Recovery:
 
 
 def _collect_values(results: Sequence[Variables]) -> dict[str, set[str]]:
-    """The values that the hosts have, by the variables that `init` and `secure` use for them."""
+    """Return the hosts' values, by the variable that `broker-trio init` or `secure` uses."""
     found: dict[str, set[str]] = {}
     for result in results:
         values = [("vault_inner_secret", result.get("inner"))]

@@ -6,6 +6,12 @@ then drop the old one. `what` names it:
     inner   the cluster secret, with which servers authenticate to each other
     pair    the key with which a pair's replicas do
     ca      the certificate authority, and with it every certificate
+
+A *pair* is a master broker and its slave. Before the run, the operator puts the new secret into the
+inventory, or the new CA into next/ of the CA's directory. Hosts and servers report a secret only as
+a short digest (`known_as`), and have two digests in the middle of a rotation. `on_host` gives what
+was read of a host's files. `running` gives its running servers by instance name ("nameserver", or
+such as broker-a-1), each with its modes, and with its keys' digests in `pair`.
 """
 
 import hashlib
@@ -56,13 +62,22 @@ def rotated_secrets(variables: Variables, what: str) -> dict[str, str]:
 
 
 def stateless_hosts_to_rotate(groups: Groups, what: str) -> list[str]:
-    """The hosts of consoles, canaries and proxies that have what a rotation changes."""
+    """Return the hosts of the servers without data that have the secret which is rotated.
+
+    gRPC proxies have the cluster secret and the CA. Web consoles and canaries (monitoring clients)
+    have only the CA.
+    """
     clients = [*groups.get("consoles", []), *canary_hosts(groups)] if what == "ca" else []
     return list(dict.fromkeys([*clients, *(proxy_hosts(groups) if what != "pair" else [])]))
 
 
 def reload_seconds(hostvars: HostVars, groups: Groups, what: str) -> int:
-    """Return how long to wait for consoles, proxies and floating addresses to reload files."""
+    """Return how long to wait for the processes that cannot be asked which secrets they have.
+
+    They are consoles, proxies, canaries, and the services that move a floating IP address to a
+    master. Processes reload a secret every 5 s and TLS files every 10 s, so the wait is two such
+    periods and a margin.
+    """
     hosts = stateless_hosts_to_rotate(groups, what)
     if any(facts_of(hostvars, host).get("stateless") for host in hosts):
         return 22 if what == "ca" else 12
@@ -123,7 +138,10 @@ def _is_encrypted(variables: Variables, name: str) -> bool:
 
 
 def rotation_plan(hostvars: HostVars, hosts: Sequence[str], what: str, waits: bool) -> str:
-    """The plan of rotate.yml. It says so if the inventory's secret is the one in use."""
+    """Return the plan of rotate.yml. It says so if the inventory's secret is the one in use.
+
+    With `waits`, a rotation of the CA stops after its first step, until clients trust the new CA.
+    """
     if what == "ca":
         then = "until clients have it" if waits else "renew all certificates, drop the old CA"
         return f"plan: trust the next CA beside the old one, {then}; no restart"
@@ -134,7 +152,10 @@ def rotation_plan(hostvars: HostVars, hosts: Sequence[str], what: str, waits: bo
 
 
 def combined_ca_pem(present: str, coming: str, coming_key: str) -> str:
-    """A `ca.pem` with the next CA in it. Raises `ValueError` if that could issue nothing."""
+    """Return a `ca.pem` with both the present CAs and the coming one.
+
+    Raises `ValueError` if the coming CA cannot issue a certificate with its key.
+    """
     Authority(coming, coming_key).issue(["localhost"])
     return "".join(dict.fromkeys(certificates_in(present + coming)))
 
