@@ -1,5 +1,10 @@
 """`broker-trio drill`: breaks a cluster on purpose, and proves its recovery without loss.
 
+A *drill* is one of the scripted faults in ops/drill/catalogue.py, such as killing a master. While
+it runs, a test client (the *ledger*) sends numbered messages, and reads them back at the end. This
+file declares the subcommands, which ops/drill carries out. Operators run the first four, and
+playbooks run `plan` and `observe`:
+
 drill list           the drills, and how long each takes
 drill plan NAME      prints the steps of a drill and runs its checks; changes nothing
 drill run NAME       on a cluster of `up`; exit code 0 pass, 1 fail, 3 refused, 5 inconclusive
@@ -245,7 +250,10 @@ def playable() -> list[Drill]:
 
 
 def show_result(made: dict[str, Any]) -> None:
-    """The summary, the reasons, the verdict, and the path of the report."""
+    """The summary, the reasons, the verdict, and the path of the report.
+
+    `made` is the content of the drill's report.json, with its directory as `folder`.
+    """
     for line in made["summary"]:
         click.echo(line)
     for reason in made["reasons"]:

@@ -1,18 +1,25 @@
 """Lists all drills as data: the steps of each, and the requirements that it must meet.
 
-A drill injects a fault into a running cluster and measures the recovery. Meanwhile a test client,
-the *ledger*, sends numbered messages to prove that none is lost. conductor/sequence.py takes the
-steps, on a local cluster and on hosts (a *fleet*). A step is an action and its target, such as
-`Step("kill", "master")`.
+An operator runs a drill, with `broker-trio drill run` or a playbook, to inject a fault into a
+running *pair* (a master and its slave) or the servers around it, and to measure the recovery.
+Meanwhile a test client, the *ledger*, sends numbered messages to prove that none is lost.
+conductor/sequence.py takes the steps, on a local cluster and on hosts (a *fleet*). A step is an
+action and its target, such as `Step("kill", "master")`.
 
-The actions in `BREAKS` inject a fault, and `heal` reverts all faults. `block` closes the master's
-client ports to all but its slave, and `shut` closes all its ports to everyone. `flood` lasts for
-its seconds (run/overload.py). `verify` and `repair` come before and after `corrupt`
-(run/repair.py).
+The actions in `BREAKS` inject a fault, and `heal` reverts all faults. The less obvious actions:
 
-`promote` and `switchover` are an operator's commands, and `refused` is a promotion that a safety
-check must refuse. The steps below are those for manual failover. For automatic failover, modes.py
-drops the commands, and adds `await` where the drill must wait for a replica to act.
+    cut, isolate   cut a replica off from the other one; cut its host off from the network
+    block, shut    close the master's client ports to all but its slave; close all ports to everyone
+    stall, start   freeze a process with SIGSTOP; resume it before `heal`
+    hang, slow     freeze a disk; throttle it
+    forget, key    restart a nameserver without its data; restart a replica with a wrong pair key
+    corrupt        flip a bit of a stored message; `verify` and `repair` come before and after it
+    flood, hold    overload the master with sends, or just wait, for the step's seconds
+
+`promote`, `switchover` and `degrade` (acknowledge with one copy) are an operator's commands, and
+`refused` is a promotion that a safety check must refuse. The steps below are those for manual
+failover. For automatic failover, modes.py drops the commands, and adds `await` where the drill must
+wait for a replica to act.
 
 `whole` waits until the slave is in sync again and every nameserver shows the pair. `page` waits
 until the alert of the canary, a monitoring client that keeps sending test messages, fires.
@@ -26,6 +33,7 @@ Do = Literal[
     "heal", "hold", "promote", "refused", "switchover", "degrade", "restart", "start", "whole",
     "verify", "corrupt", "repair", "block", "readonly", "page", "flood", "shut",
 ]  # fmt: skip
+# The target of a step. `Step` explains the values.
 Whom = Literal["", "master", "slave", "last", "others", "all", "proxy"]
 
 TOPIC: Final = "broker-trio-drill"
@@ -76,6 +84,10 @@ class Drill:
     `automatic` is the action that a pair with automatic failover must take by itself: "takeover"
     is a failover, and "handover" a switchover before the master stops. `by_hand` pauses automatic
     failover, to prove what happens without it. A drill with `needs_root` runs only on a fleet.
+
+    `proves`, `harm` (what clients suffer) and `revert` (how the fault is undone) are texts for the
+    printed plan. `attempts` is how often the ledger's client may try each send. `hints` are given
+    one by one in a practice drill, in which an operator must find the hidden fault.
     """
 
     name: str

@@ -1,4 +1,16 @@
-"""Compares a drill with the last run of the same drill: which figures are better or worse."""
+"""Compares a drill with the last run of the same drill: which figures are better or worse.
+
+A drill injects a fault into a running cluster and measures the recovery. When its reports are
+written, run/directories.py passes the report.json of both runs to `compare`, and the Markdown and
+HTML reports show the result as a table. These keys of report.json are read:
+
+    rto_s, after_heal_s   seconds until sends recovered: from the fault, and from its revert
+    gap_s                 the longest time without an acknowledged send
+    person_s              in a practice drill, the seconds until the operator acted
+    failed, unknown       sends that were certainly not stored, and those with an unknown outcome
+    verdict, checks       the overall result, and the requirements that were checked
+    run                   the settings; its `config` has a hash of each replica's configuration
+"""
 
 from typing import Any, Final, NamedTuple
 
@@ -18,11 +30,13 @@ class FigureChange(NamedTuple):
     trend: str
 
 
+# Keys of report.json that count messages, with their titles. Any difference is a change.
 COUNTS: Final = {
     "lost": CHECK_TEXTS["lost"].title,
     "duplicated": CHECK_TEXTS["duplicated"].title,
     "out_of_order": CHECK_TEXTS["out of order"].title,
 }
+# Keys of its `run`, with their titles. They are shown only if they differ.
 SETTINGS: Final = {
     "mode": "Replication",
     "flush": "Flush to disk",
@@ -77,6 +91,7 @@ def _judge_trend(before: float, after: float, tolerance: float) -> str:
 
 
 def _verdicts(last: dict[str, Any], now: dict[str, Any]) -> str:
+    """Return "better", "worse" or "" for this run's verdict against the last one's."""
     order = {"pass": 0, "inconclusive": 1, "fail": 2}
     apart = order[now["verdict"]] - order[last["verdict"]]
     return "" if not apart else "worse" if apart > 0 else "better"

@@ -3,9 +3,11 @@
     python -m broker_trio.ops.drill.corruption NOTE STORE POSITION    flips it
     python -m broker_trio.ops.drill.corruption NOTE                   reverts that
 
-This is the fault of the drill `corrupt_disk`. STORE is a broker's data directory, and POSITION the
-message's offset in the commit log. The file NOTE records which bit is flipped. It is durable before
-the bit changes, so a revert works after a reboot too.
+This is the fault of the drill `corrupt_disk`, which proves that a master repairs a damaged message
+from its slave. On real hosts playbooks/drills/files/fault.sh runs the commands above; for a local
+cluster, run/local_cluster.py calls the functions. STORE is a broker's data directory, and POSITION
+the message's offset in the commit log. The file NOTE records which bit is flipped. It is durable
+before the bit changes, so a revert works after a reboot too.
 """
 
 import os  # noqa: TID251 - it changes a store behind its broker's back

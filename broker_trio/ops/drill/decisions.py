@@ -1,6 +1,9 @@
 """Lists the failover actions taken during a drill, with who took each, when and why. No I/O.
 
-The drill's report shows them. They are recorded as *marks*, the timestamped events of a drill:
+A drill injects a fault into a running master/slave pair, and its report shows who reacted: a
+replica by itself, the drill in place of an operator, or the person in a practice drill. While the
+drill runs, each action is recorded as a *mark*, a named and timestamped event. `decisions_in` reads
+them afterwards:
 
 statuses of replicas ─▶ ActionWatch ─▶ marks `automatic` ┐
 the drill's own actions, a person's ─▶ marks `decided`   ┴─▶ decisions_in
@@ -12,6 +15,7 @@ from typing import Final, NamedTuple, final
 from broker_trio.model.pair import CAUSES, AutomaticAction
 from broker_trio.ops.drill.records import AUTOMATIC, DrillMark, DrillRun
 
+# By the cause of an automatic action, such as "master_dead": the reason in words.
 REASONS: Final[dict[str, str]] = {cause: words for cause, (_, words) in CAUSES.items()}
 ACTION_WORDS: Final = {"takeover": "failover", "handover": "switchover", "degrade": "degraded mode"}
 

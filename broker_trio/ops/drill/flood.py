@@ -1,5 +1,8 @@
 """Sends more than a master can store, for the drill `overload`.
 
+That drill proves on a running cluster that load alone causes no failover. run/overload.py starts a
+`SendFlood`, and watches the master and its slave meanwhile.
+
 A block of sends is encoded and signed once. Each connection writes it, reads its responses, and
 writes it again. So a send costs this process far less than it costs the master. The drill's test
 client (the *ledger*) runs in the same process, and its sends must succeed throughout the flood.
@@ -27,6 +30,7 @@ QUEUES: Final = 4
 MESSAGE_BYTES: Final = 384  # an upper bound on disk use, with queue and index entries
 READ_BYTES: Final = 16 << 10  # Longer reads would delay the ledger, which shares the event loop.
 REFUSED_PAUSE_S: Final = 0.2
+# After both timeouts the message is in the master's log too, and so takes disk space.
 STORED: Final = frozenset(
     {ResponseCode.SUCCESS, ResponseCode.FLUSH_DISK_TIMEOUT, ResponseCode.FLUSH_SLAVE_TIMEOUT}
 )
@@ -35,6 +39,8 @@ BROKEN: Final = (OSError, anyio.EndOfStream, anyio.BrokenResourceError, ClientEr
 
 def build_send(topic: str, queue_id: int, properties: str, body: bytes) -> Command:
     """Return a send as Java's producer makes it, from a group that is named after the topic."""
+    # The one-letter fields of SEND_MESSAGE_V2: a producer group, b topic, c default topic, d its
+    # queue count, e queue id, f sysFlag, g born timestamp, h flag, i properties.
     header: Ext = {
         "a": topic,
         "b": topic,

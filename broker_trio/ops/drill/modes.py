@@ -1,11 +1,18 @@
 """Adapts a drill's steps and requirements to its pair's kind of failover. No I/O.
 
-The catalogue has the steps for manual failover. A run has one of three modes, which is stored as
-`DrillRun.takeover`:
+A drill injects a fault into a running *pair*, a master and its slave, and measures the recovery.
+catalogue.py has each drill's steps for manual failover. `mode_of` is called before a drill begins,
+and `drill_of` wherever its steps or requirements are needed. A run has one of three modes, which is
+stored as `DrillRun.takeover`:
 
 manual   the pair does not act by itself, so the drill runs an operator's commands
 auto     the drill only breaks and heals, and demands the action that the pair must take by itself
 paused   the pair is automatic, but is paused for the drill, which then runs as a manual one
+
+In mode `auto`, `Drill.automatic` names the action that is demanded: "takeover" (the slave promotes
+itself), "handover" (a switchover before the master stops) or "degrade" (the master acknowledges
+with one copy). The step `await` waits for a replica to act. Unless `run.goes_on_alone`, no replica
+may run degraded by itself, so sends recover only after the fault is reverted (*healed*).
 """
 
 from dataclasses import replace
@@ -15,8 +22,8 @@ from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.ops.drill.catalogue import BY_NAME, Drill, Step
 from broker_trio.ops.drill.records import DrillMode, DrillRun
 
-RTO_MAX_S: Final = 15.0
-AFTER_HEAL_MAX_S: Final = 60.0
+RTO_MAX_S: Final = 15.0  # limit from the fault until sends recover
+AFTER_HEAL_MAX_S: Final = 60.0  # limit from the revert until sends recover
 IN_WORDS: Final[dict[DrillMode, str]] = {
     "manual": "manual failover",
     "auto": "automatic failover",
@@ -27,7 +34,9 @@ IN_WORDS: Final[dict[DrillMode, str]] = {
 def mode_of(drill: Drill, view: PairView, *, human: bool) -> DrillMode:
     """Return the drill's mode, which decides whether the pair or a command fails over.
 
-    An asynchronous pair is paused, because its status does not say whether it would take over.
+    Automatic failover is paused for a practice drill, in which an operator must act (`human`), and
+    for a drill that tests what happens without it (`by_hand`). An asynchronous pair is paused too,
+    because its status does not say whether it would take over.
     """
     if not view.is_automatic:
         return "manual"

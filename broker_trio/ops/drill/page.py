@@ -1,7 +1,10 @@
 """Renders the report of a drill as one HTML page without other files, to mail and to keep.
 
-It begins with what a manager asks: what was tested, what happened, and whether it passed. The plot,
-the timeline and the checks follow, and last the details with which an engineer can repeat it.
+A drill injects a fault into a running cluster and measures the recovery. When it has been judged,
+run/directories.py saves this page, from templates/report.html, in the drill's directory.
+
+The page begins with what a manager asks: what was tested, what happened, and whether it passed. The
+plot, the timeline and the checks follow, and last the details with which an engineer can repeat it.
 """
 
 from collections.abc import Sequence
@@ -23,7 +26,11 @@ from broker_trio.ops.drill.wording import replica_text, seconds_text, since_faul
 def page(
     run: DrillRun, outcome: DrillOutcome, series: Series | None, changes: Sequence[FigureChange]
 ) -> str:
-    """The whole page. `series` None: there was no fault, and so there is no plot."""
+    """Render the page from the drill's plan (`run`) and its verdict and figures (`outcome`).
+
+    `series` is the plot's data, and None if no fault was injected. `changes` compares this run with
+    the last one.
+    """
     return _load_template().render(
         run=run,
         drill=drill_of(run),
@@ -65,5 +72,7 @@ def _describe_alerts(run: DrillRun, outcome: DrillOutcome) -> str:
         return "Prometheus was not always reachable, so it is unknown which alerts fired."
     if outcome.alerts:
         return ""
+    # `guards` are the safety checks before the drill. `CALM` is the one about firing alerts, and
+    # its fact is `UNASKED` if no Prometheus was given.
     asked = any(check.name == CALM and check.fact != UNASKED for check in run.guards)
     return "No alert fired." if asked else "Alerts were not watched: no Prometheus was given."

@@ -1,5 +1,12 @@
 """Draws the plot of a drill as SVG, without scripts and other files.
 
+A drill injects a fault into a running master/slave pair while a test client sends messages. page.py
+puts this plot into the HTML report, and series.py prepares its data.
+
+The plot is a stack of *strips*, small charts that share one time axis. Their bars are one *bucket*
+of time wide. A *band* is a row that shows a server's state over time, and a *moment* is a milestone
+such as the fault. The sketch shows them from top to bottom:
+
   │fault    │sends recovered   │in sync  moments, marked through all strips
   │▇▇▇▇▇▇▇▇▇│                  │         the flood, in the drill `overload`
 ▇▇│         │▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇▇│▇▇       acknowledged sends a second
@@ -17,13 +24,14 @@ from broker_trio.ops.drill.records import READ, SILENT
 from broker_trio.ops.drill.series import ALERT, FORGOT, NO_MASTER, Band, Series
 from broker_trio.ops.drill.timeline import Moment, MomentNumber
 
+# Sizes in pixels. LEFT and RIGHT are the margins beside the strips.
 WIDTH: Final = 1120
 LEFT: Final = 190
 RIGHT: Final = 16
-ROW: Final = 14
-GAP: Final = 14
+ROW: Final = 14  # height of a row of the moments' labels
+GAP: Final = 14  # between two strips
 HEADING: Final = 20
-TALL: Final = 100
+TALL: Final = 100  # this and the next are the two heights of a strip
 LOW: Final = 56
 BAND: Final = 22
 CHAR: Final = 7.0  # the width of a character at most
@@ -39,6 +47,7 @@ STATE_LABELS: Final[dict[str, str]] = {
     PairState.LEARNER: state_name(PairState.CATCHING_UP),
     READ: "succeed",
 }
+# By a band's state: its class in templates/report.css, without the prefix "r-".
 COLOURS: Final[dict[str, str]] = {
     **dict.fromkeys(MASTER_STATES, "owner"),
     PairState.SLAVE: "slave",
@@ -119,6 +128,7 @@ class Plot:
         self._parts.append(text)
 
     def _text(self, x: float, y: float, text: str, anchor: str = "start", kind: str = "t") -> None:
+        """Draw a text. Here and below, `kind` is a class of templates/report.css."""
         self._add(
             f'<text x="{x:.1f}" y="{y:.1f}" text-anchor="{anchor}" class="{kind}">{escape(text)}</text>'  # noqa: E501
         )
@@ -227,6 +237,7 @@ class Plot:
         return x, x + width
 
     def _lines(self, bottom: float) -> None:
+        """Draw each moment as a labelled vertical line through all strips."""
         for row, moment in zip(self._rows, self._moments, strict=True):
             when = self._seconds(moment)
             kind = {MomentNumber.FAULT: "m0", MomentNumber.RECOVERED: "m5"}.get(moment.number, "m")

@@ -1,14 +1,17 @@
 """Defines the records in a drill's directory, from which its reports are made.
 
-A drill injects a fault into a running cluster. Meanwhile one process sends numbered messages, and
-reads them back at the end. Its record of both is the *ledger*.
+In a drill, an operator has a fault injected into a running *pair* (a master and its slave) or the
+servers around it, to measure the recovery. Meanwhile one process sends numbered messages, and reads
+them back at the end. Its record of both is the *ledger*. These files are written while the drill
+runs:
 
     run.json        DrillRun      plan, options, and the state before
     marks.jsonl     DrillMark     the drill's steps and the pair's own actions, with their times
     samples.jsonl   StatusSample  the state of each replica and nameserver, and each read of the
                                   drill's topic
     alerts.jsonl    Alert         firing alerts, where a Prometheus was given
-    flood.jsonl     FloodSample   the progress of the flood of `overload`; not before 0.12.0
+    flood.jsonl     FloodSample   only in the drill `overload`: the progress of its flood of sends;
+                                  runs of releases before 0.12.0 lack the file
     written.cbor, read.cbor       the ledger: what was sent, and what was read back
 
 Times are `at_ms`, milliseconds since 1970 on the clock of the host that sends the messages, so that
@@ -23,12 +26,15 @@ import msgspec
 from broker_trio.ops.drill.catalogue import Step
 
 DrillMode = Literal["manual", "auto", "paused"]
+"""Who fails over: an operator's command, the pair by itself, or a command while the pair's
+automatic failover is paused for the drill.
+"""
 
 LINES_MAX: Final = 2_000_000
-SILENT: Final = "silent"
+SILENT: Final = "silent"  # the `state` in a sample of a server that did not respond
 AUTOMATIC: Final = "automatic"  # the mark of an action that a replica took by itself
-READER: Final = "reads"  # `who` in samples of the reader
-READ: Final = "read"  # its `state` after a success; else the cause
+READER: Final = "reads"  # the `who` in a sample that records a test read of the drill's topic
+READ: Final = "read"  # the `state` of such a sample if the read succeeded; else it is the cause
 
 
 class DrillSafetyCheck(msgspec.Struct, frozen=True):
@@ -46,11 +52,11 @@ class DrillSafetyCheck(msgspec.Struct, frozen=True):
 class DrillRun(msgspec.Struct, frozen=True, kw_only=True):
     """Plan and settings of a drill, and the roles before it."""
 
-    drill: str
-    run: str
+    drill: str  # its name in the catalogue
+    run: str  # the name of this run's directory
     cluster: str
-    pair: str
-    where: str  # laptop or fleet
+    pair: str  # the broker name
+    where: str  # "laptop" for a local cluster of `broker-trio up`, "fleet" for real hosts
     begun_ms: int
     topic: str
     nameservers: list[str]
@@ -59,30 +65,32 @@ class DrillRun(msgspec.Struct, frozen=True, kw_only=True):
     slave: str
     proxies: list[str] = []  # addresses, if the drill sends through them
     pair_address: str = ""  # the floating or balancer address, if the drill sends through it
-    mode: str = ""  # sync or async
-    flush: str = ""
+    mode: str = ""  # the pair's replication: sync or async
+    flush: str = ""  # the replicas' flushDiskType
     versions: dict[str, str] = {}
     config: dict[str, str] = {}  # a fingerprint of each replica's settings
-    rate: float = 0.0
-    timeout_s: float = 0.0
-    attempts: int = 1
-    steady_s: float = 0.0
-    human: bool = False
+    rate: float = 0.0  # test messages a second
+    timeout_s: float = 0.0  # of one send
+    attempts: int = 1  # how often the client may try each send
+    steady_s: float = 0.0  # how long sends must succeed before the fault is injected
+    human: bool = False  # a practice drill: an operator must find the fault and recover the pair
     beside: list[str] = []  # replicas of other pairs on the same hosts, which the fault hits too
     revert_s: float = 0.0  # seconds until the fault is reverted even if the drill dies
-    lost_max: int = 0
-    guards: list[DrillSafetyCheck] = []
-    takeover: DrillMode = "manual"
-    goes_on_alone: bool = False  # whether each replica may run degraded by itself
-    steps: tuple[Step, ...] = ()  # as they fit the pair's kind of failover
+    lost_max: int = 0  # acknowledged messages that may be lost without failing the drill
+    guards: list[DrillSafetyCheck] = []  # the safety checks before the drill
+    takeover: DrillMode = "manual"  # the kind of failover
+    goes_on_alone: bool = False  # each replica, as master, may decide to acknowledge with one copy
+    steps: tuple[Step, ...] = ()  # the catalogue's steps, adapted to `takeover`
 
 
 class DrillMark(msgspec.Struct, frozen=True, kw_only=True):
-    """A named event of a drill, such as `ready`, `fault`, `promoted` or `healed`.
+    """A *mark*: a named event of a drill, such as `fault`, `promoted` or `healed` (reverted).
 
-    A step that failed has the prefix `not_`, as in `not_promoted`. In a `hit`, `by_host_ms` is the
-    time of the fault by the clock of the affected host. In an `automatic`, the replica `who` took
-    the action `text` because of `cause`; `not_decided` means that it did not act in time.
+    The mark of a step that failed has the prefix `not_`, as in `not_promoted`. Two marks use
+    further fields. The mark `hit` says that a fault has taken effect on another host, at
+    `by_host_ms` by that host's clock. The mark `automatic` says that the replica `who` took the
+    failover action `text` by itself, because of `cause`. If it did not act in time, the mark is
+    `not_decided`.
     """
 
     at_ms: int
@@ -94,23 +102,26 @@ class DrillMark(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StatusSample(msgspec.Struct, frozen=True, kw_only=True):
-    """The state of one replica or nameserver; `state` is "silent" where it did not respond.
+    """The state of one replica or nameserver at one poll, or the result of one test read.
 
-    Of a replica: its state of failover, epoch and log ends. Of a nameserver: the master that it
-    shows.
+    `state` is a replica's `PairState`, "up" for a nameserver, or "silent" without a response. The
+    fields from `epoch` to `obstacle` are set only for a replica. An *epoch* is a number that grows
+    with each change of the pair's master or in-sync replicas.
     """
 
     at_ms: int
     who: str  # NAME/ID, or a nameserver's address
     state: str
-    epoch: int = 0
-    end: int = 0
-    durable: int = 0
-    members: int = 0
-    min: int = 0
-    lease_ms: int = 0
-    epochs: list[tuple[int, int]] = []  # of a replica: (counter, start), when it last changed
-    obstacle: str = ""  # what keeps an automatic replica from its next action
+    epoch: int = 0  # the highest that the replica has accepted
+    end: int = 0  # of its commit log
+    durable: int = 0  # the end of the flushed part of that log
+    members: int = 0  # the number of replicas that count as in sync
+    min: int = 0  # the copies that an acknowledgement needs
+    lease_ms: int = 0  # time left of a master's permission to accept sends
+    # Each epoch's number and first offset in the log. Empty unless this list has changed since the
+    # replica's previous sample.
+    epochs: list[tuple[int, int]] = []
+    obstacle: str = ""  # with automatic failover: what keeps the replica from its next action
     shows: str = ""  # of a nameserver: the master's address
     forgot: bool = False  # of a nameserver: it has lost its records of who is each pair's master
 

@@ -1,5 +1,11 @@
 """Writes a drill's outcome as JSON for programs, as Markdown for tickets, and as metrics.
 
+A drill injects a fault into a running master/slave pair, while a test client sends numbered
+messages and reads them back (the *ledger*). `DrillRun` is its plan, and `DrillOutcome` the verdict
+with its figures. RTO is the time from the fault until sends recovered, and RPO the number of
+acknowledged messages that were lost. run/directories.py calls this module after each drill and for
+`drill report`, and saves these files:
+
 outcome_of ─▶ document ─┬─▶ report.json      compared with the last run's
                         ├─▶ report.md
                         ├─▶ report.html      page.py
@@ -30,7 +36,14 @@ from broker_trio.ops.drill.wording import seconds_text
 
 
 def document(run: DrillRun, outcome: DrillOutcome) -> dict[str, Any]:
-    """The outcome as a tree for JSON."""
+    """Return the content of report.json.
+
+    `after_heal_s` is the time from the fault's revert until sends recovered, and `gap_s` the
+    longest time without an acknowledgement. `person_s` and `hints` are for a practice drill: the
+    time until the operator acted, and the number of hints. `moments` are the milestones from the
+    fault on. `decisions` are all failover actions, and `decided` is the one that dealt with the
+    fault.
+    """
     ledger = outcome.ledger
     zero = outcome.fault_ms
     return {

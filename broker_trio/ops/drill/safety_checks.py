@@ -1,8 +1,13 @@
 """Decides from the cluster's state whether it is safe to run a drill. No I/O.
 
+A drill injects a fault into a running *pair*, a master and its slave, so the cluster must be able
+to survive that fault. run/preconditions.py collects the `StateBefore` and calls `safety_checks_of`,
+both for `drill plan` and at the start of a drill.
+
 Each safety check has a name, a result, and the fact that was found. One that fails refuses the
-drill (exit code 3) before anything is changed. The *ledger* is the drill's test client, and a
-*freeze* is a time window in which the operator allows no drills.
+drill (exit code 3) before anything is changed. The *ledger* is the drill's test client, a replica
+is named NAME/ID, as in `broker-a/1`, and a *freeze* is a time window in which the operator allows
+no drills.
 """
 
 from collections.abc import Sequence
@@ -16,6 +21,7 @@ from broker_trio.model.pair import MemberStatus, PairState
 from broker_trio.ops.drill.catalogue import CUT_OFF, Drill
 from broker_trio.ops.drill.records import DrillSafetyCheck
 
+# The names of checks, which plans print and other modules look for.
 NAMED: Final = "the cluster is named"
 CALM: Final = "no alert fires"
 LEDGER: Final = "the ledger outlives the fault"
@@ -23,7 +29,7 @@ PROXIES: Final = "another proxy stays"
 PAIR_ADDRESS: Final = "the pair's address is in use"
 UNPAUSED: Final = "the pair is not paused"
 WATCHED: Final = "the page can be seen"
-UNASKED: Final = "not asked: no Prometheus was named"
+UNASKED: Final = "not asked: no Prometheus was named"  # the fact of `CALM` if alerts were not read
 
 
 class StateBefore(NamedTuple):
@@ -32,6 +38,7 @@ class StateBefore(NamedTuple):
     cluster: str
     replicas: dict[str, MemberStatus]  # by NAME/ID
     nameservers: dict[str, str]  # by address: the master that it shows, "" for none or no response
+    # nameservers that have lost their records of who is each pair's master
     forgot: Sequence[str] = ()
     alerts: Sequence[str] | None = None  # names that fire now
     running: str = ""  # another drill
@@ -39,7 +46,7 @@ class StateBefore(NamedTuple):
     now_ms: int = 0
     ledger_host: str = ""  # empty: that of the first nameserver
     proxies: Sequence[str] = ()  # addresses of those that send heartbeats
-    pair_address: bool = False  # the ledger is to send through it
+    pair_address: bool = False  # the ledger is to use the pair's floating or load balancer address
 
 
 def safety_checks_of(drill: Drill, seen: StateBefore, confirm: str) -> list[DrillSafetyCheck]:
@@ -72,6 +79,7 @@ def roles(replicas: dict[str, MemberStatus]) -> tuple[str, str]:
 
 
 def _check_confirmation(seen: StateBefore, confirm: str) -> DrillSafetyCheck:
+    """Check that the operator has typed this cluster's name with `--confirm`."""
     if not confirm:
         fact = f"the drill is not confirmed with the cluster's name, {seen.cluster}"
         return DrillSafetyCheck(NAMED, ok=False, fact=fact)
@@ -84,6 +92,7 @@ def _check_confirmation(seen: StateBefore, confirm: str) -> DrillSafetyCheck:
 def _pair(seen: StateBefore) -> DrillSafetyCheck:
     """Check that the slave is in sync, so that it could take over."""
     pair = next(iter(seen.replicas), "").rpartition("/")[0]
+    # The judgement of `pair status`: `whole` means healthy, and `owner` is the master's name.
     found = verdict(PairView.of(pair, seen.replicas.values()))
     if found.whole:
         fact = f"{found.owner} is the master, its slave is in sync"
@@ -158,6 +167,8 @@ def _ledger(drill: Drill, seen: StateBefore) -> DrillSafetyCheck:
     master, slave = roles(seen.replicas)
     hit = set[str]()
     for step in drill.steps:
+        # On a replica's host, the ledger would lose the other replica (`cut`), or would not be
+        # blocked like other clients (`block`).
         if step.do in {"cut", "block"}:
             hit |= {master, slave}
         elif step.do in CUT_OFF:
@@ -181,6 +192,7 @@ def _alerts(seen: StateBefore) -> DrillSafetyCheck:
 
 
 def _check_prometheus(drill: Drill, seen: StateBefore) -> list[DrillSafetyCheck]:
+    """Check that a drill which waits for an alert has a Prometheus to see it in."""
     if not drill.must_page:
         return []
     if seen.alerts is None:

@@ -1,8 +1,13 @@
 """Prepares the data of a drill's plot: sends by time and outcome, and the states of the pair.
 
-The drill's time is cut into buckets of equal width, and times are seconds since the fault. The
-inputs are the servers' polled states (*samples*) and the test client's sends (`Evidence`). plot.py
-draws the resulting `Series`.
+A drill injects a fault into a running master/slave pair while a test client sends messages.
+`series_of` is called afterwards, for the HTML report. The drill's time is cut into buckets of equal
+width, and times are seconds since the fault. The inputs are the servers' polled states (*samples*)
+and the test client's sends (`Evidence`). plot.py draws the resulting `Series`.
+
+In `Evidence`, a *writer* is one run of the test client, and an outcome's `how` is "ok" for an
+acknowledged send. The *flood* is the extra load of the drill `overload`, and the *reader* makes
+test reads of the drill's topic.
 """
 
 from collections import Counter
@@ -17,6 +22,7 @@ from broker_trio.ops.drill.wording import replica_text
 from broker_trio.ops.ledger.evidence import Evidence
 
 BUCKETS_MAX: Final = 240
+# possible widths of a bucket, in seconds
 WIDTHS: Final = (0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0)
 CAUSES_MAX: Final = 4  # the others are drawn together
 ALERTS_MAX: Final = 12
@@ -34,7 +40,7 @@ class Band:
 
     who: str
     title: str
-    spans: list[tuple[float, float, str]] = field(default_factory=list)
+    spans: list[tuple[float, float, str]] = field(default_factory=list)  # from, to, state
     colour: str = "other"  # for states that have no colour of their own
 
 

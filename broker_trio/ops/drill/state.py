@@ -1,7 +1,14 @@
 """Judges a running drill by the newest samples of its replicas and nameservers.
 
-A *sample* is the state that a server reported at one poll. The functions here do no I/O. They say
-whether the pair is healthy, an operator has acted, or the fault has spread to other servers.
+A drill injects a fault into a running master/slave pair and measures the recovery. The tasks that
+watch it (run/observer.py, run/watchers.py, run/human.py) call these functions again and again. A
+*sample* is the state that a server reported at one poll, and is keyed by a replica's name or a
+nameserver's address. The functions here do no I/O. They say whether the pair is healthy, an
+operator has acted, or the fault has spread to other servers.
+
+An *epoch record* says who is the pair's master and who is in sync. Each change of that makes a
+record with a higher *epoch*. Nameservers keep these records too, and one that `forgot` has lost
+them.
 """
 
 from collections.abc import Mapping
@@ -31,6 +38,7 @@ def why_not_healthy(
             return f"no status from {who} yet"
         if now[who].state == SILENT:
             return f"{who} does not respond"
+    # The judgement of `pair status`, in which `owner` is the master's name.
     found = verdict(PairView.of(run.pair, statuses.values()))
     if not found.owner:
         states = (f"{who} is {state_text(now[who].state)}" for who in run.replicas)

@@ -1,6 +1,18 @@
 """Describes a drill's outcome in plain words, for the terminal and the Markdown and HTML reports.
 
-Every time counts from T0, the moment of the first fault. What did not happen is left out.
+A drill injects a fault into a running master/slave pair while a test client sends numbered
+messages. report.py and page.py call this module once verdict.py has judged the run. Its input is
+the plan (`DrillRun`) and a `DrillOutcome`, with these parts:
+
+    checks      the requirements, by their names in checks.py; "whole again" is a healthy pair
+    ledger      the counts of the test client's messages: acknowledged, failed, lost and so on
+    marks       the drill's named events, such as `aborted`
+    moments     milestones, such as the first failed send or the fault's revert
+    decisions   the failover actions; `decided` is the one that dealt with the fault
+    outages     the periods in which sends failed
+
+Every time counts from the first fault. What did not happen is left out. RTO is the time until sends
+recovered, and RPO the number of acknowledged messages that were lost.
 """
 
 from collections.abc import Iterator
@@ -134,6 +146,7 @@ def _describe_result(outcome: DrillOutcome) -> str:
 
 
 def describe_decision(decision: Decision, run: DrillRun) -> str:
+    """Say who took a failover action, which `order` names. Only an automatic one has a `cause`."""
     if decision.cause:
         return automatic_action_text(decision.who, decision.order, decision.why, run)
     if run.human:

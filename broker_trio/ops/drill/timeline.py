@@ -1,7 +1,9 @@
 """Finds the nine moments of a drill in its recorded events, server states and sends. Pure.
 
-The verdict and the report compute the recovery times from these moments. The inputs are *marks*
-(the drill's timestamped events), *samples* (the servers' polled states) and `Evidence` (the test
+A drill injects a fault into a running master/slave pair, reverts it later (the mark `healed`), and
+waits for a healthy pair (the mark `whole`). Its milestones are the *moments* T0 to T8 below. The
+verdict and the report compute the recovery times from these moments. The inputs are *marks* (the
+drill's timestamped events), *samples* (the servers' polled states) and `Evidence` (the test
 client's sends).
 
     T0 fault            something was broken        T5 sends recovered  they succeed for good
@@ -13,6 +15,10 @@ client's sends).
 T5 is the first acknowledgement after T1 that five seconds without a failure follow. If no send
 failed, T5 equals T0. Not every drill has every moment: the loss of a nameserver needs no action and
 so has no T2, and T3 and T4 exist only if the other replica became the master.
+
+The last three functions check that the pair never had two masters. They use *epochs*, numbers that
+grow with each change of the pair's master or in-sync replicas, and the *lease*, a master's
+time-limited permission to accept sends. A *writer* is one run of the test client.
 """
 
 from collections.abc import Iterable, Sequence
@@ -39,7 +45,7 @@ HEALING_MS: Final = 10_000  # the longest that reverting a fault is assumed to t
 NAMES: Final = (
     "fault", "noticed", "decided", "owned", "routed", "served", "healed", "back", "caught up",
 )  # fmt: skip
-"""The released names in report.json."""
+"""The names of T0 to T8 in report.json."""
 
 
 class MomentNumber(IntEnum):
@@ -129,9 +135,10 @@ def find_outages(evidence: Evidence, fault: int) -> list[Outage]:
 
 
 def served_ms(evidence: Evidence, since_ms: int) -> int | None:
-    """The first acknowledgement with five seconds without failure after it, for the slowest writer.
+    """Return when sends had recovered after `since_ms`, or None if they never did.
 
-    None: sends did not succeed again, or there were none.
+    That is the first acknowledgement that five seconds without a failure follow. Of several
+    writers, the last one to recover counts.
     """
     times = []
     for writer in evidence.writers.values():

@@ -1,5 +1,11 @@
 """Judges a drill by the files in its directory: pass, fail or inconclusive, with the reasons. Pure.
 
+A drill injects a fault into a running master/slave pair and measures the recovery. `outcome_of` is
+called at its end, and again for `drill report`. It makes a `Check` for each requirement, whose `ok`
+is True, False, or None for "not proved". The checks' names, such as "whole again", are explained in
+checks.py by their titles. RTO is the time until sends recovered, and RPO the number of acknowledged
+messages that were lost. The outcome has three sources:
+
     ledger ─▶ lost, doubled, out of order  ┐
     marks, samples ─▶ T0 … T8              ├─▶ DrillOutcome: verdict, reasons, RTO, RPO, moments
     drill ─▶ its demands                   ┘
@@ -79,7 +85,7 @@ class DrillOutcome:
     moments: list[Moment]
     ledger: Report
     rto_s: float | None = None  # from the fault until sends succeed again
-    after_heal_s: float | None = None
+    after_heal_s: float | None = None  # from the fault's revert until sends succeed again
     gap_s: float = 0.0  # the longest time without an acknowledgement since the fault
     person_s: float | None = None  # in a practice drill: from the fault to the first action
     hints: int = 0  # that the person got
@@ -179,6 +185,7 @@ def _doubt_what_was_cut_short(
     aborted = first_mark(directory.marks, "aborted")
     if aborted is None:
         return
+    # A mark `not_…` says that its step failed by itself, not by the abort, so that failure stands.
     names = {mark.name for mark in directory.marks}
     goals = {"recovery after the healing", "longest gap", "sends not acknowledged"}
     if "not_promoted" not in names:
@@ -215,7 +222,7 @@ def _format_limit(count: int) -> str:
 
 
 def _state(directory: Directory, drill: Drill, fault: int | None) -> list[Check]:
-    """Checks that the marks and samples decide."""
+    """Check what the marks and samples show: steadiness, recovery, roles and special steps."""
     run = directory.run
     marks = directory.marks
     samples = directory.samples
@@ -224,6 +231,7 @@ def _state(directory: Directory, drill: Drill, fault: int | None) -> list[Check]
     if aborted:
         found.append(Check("carried out", "all steps are taken", f"aborted: {aborted}", ok=None))
     found.append(_check_recovery(marks, fault))
+    # `moved`: the drill must end with the former slave as the master.
     if drill.moved and fault is not None:
         masters = [s.who for s in samples if s.state == PairState.MASTER and s.who in run.replicas]
         now = masters[-1] if masters else "nobody"
@@ -311,7 +319,11 @@ def _check_repair(marks: Sequence[DrillMark]) -> Check:
 
 
 def _check_automatic_action(made: DrillOutcome, directory: Directory, drill: Drill) -> list[Check]:
-    """Check that the pair took the action that the fault needs, and no further failover."""
+    """Check that the pair took the action that the fault needs, and no further failover.
+
+    A decision's `order` is its action: "takeover" is an automatic failover, and "degrade" means
+    that the master acknowledges with one copy.
+    """
     most = int(drill.automatic == "takeover")
     run = directory.run
     taken = [one.why for one in made.decisions if one.order == "takeover"]
@@ -399,7 +411,11 @@ def _format_tally(succeeded: int, failures: Counter[str]) -> str:
 
 
 def _writers(directory: Directory) -> list[Check]:
-    """Check that at most one replica acknowledged at any time."""
+    """Check that at most one replica acknowledged at any time.
+
+    The three checks use the polled roles, the replicas' lists of which master wrote which part of
+    the log, and the receipts of the sends.
+    """
     both = two_masters(directory.run, directory.samples)
     differ = epochs_overlap(directory.run, directory.samples)
     late = acknowledged_late(directory.evidence)
@@ -429,7 +445,7 @@ def _check_steady_state(directory: Directory, fault: int | None) -> Check:
 
 
 def stood_still_s(marks: Sequence[DrillMark], since_ms: int) -> float:
-    """How long the observer's own machine stalled since then, in sum."""
+    """Sum the seconds for which the process that records the drill has stalled since then."""
     return sum(float(m.text) for m in marks if m.name == "stood_still" and m.at_ms >= since_ms)
 
 

@@ -1,6 +1,10 @@
 """Puts the servers, steps, actions and times of a drill into words. Pure.
 
-The plan, the lines of progress and the reports all use these, so that they agree.
+A drill injects a fault into a running master/slave pair and measures the recovery. Its printed
+plan, its lines of progress and its reports all use these texts, so that they agree. A `Step` is an
+action (`do`) with a target (`whom`), such as "kill" and "master". `DrillRun` says which servers
+these are in this run, and whether they are on real hosts (a *fleet*) or in a local cluster of
+`broker-trio up`.
 """
 
 from typing import Final
@@ -8,6 +12,7 @@ from typing import Final
 from broker_trio.ops.drill.catalogue import CANARY_ALERT, Do, Step
 from broker_trio.ops.drill.records import DrillRun, whom
 
+# By a step's action. {} stands for its targets.
 STEP_TEXTS: Final[dict[Do, str]] = {
     "kill": "kill {}",
     "poweroff": "power off the host of {}",
@@ -38,6 +43,7 @@ STEP_TEXTS: Final[dict[Do, str]] = {
     "repair": "let {} repair the message",
     "page": f"wait for the alert {CANARY_ALERT}",
 }
+# By an action that a replica took by itself. An epoch record says who is master and in sync.
 AUTOMATIC_TEXTS: Final = {
     "takeover": "started an automatic failover",
     "handover": "started an automatic switchover",
@@ -60,7 +66,7 @@ def replica_text(who: str, run: DrillRun) -> str:
     """Return a replica's name with its host, as in `broker-a/1 on mq-2`. Other names stay."""
     if who not in run.replicas:
         return who
-    # The conductor's archive has this module, but not model/names.py with `replica_on_host`.
+    # conductor/archive.py packs this module for hosts, but not model/names.py (`replica_on_host`).
     return f"{who} on {run.replicas[who].rpartition(':')[0]}"
 
 

@@ -1,6 +1,9 @@
 """Packs the code that takes a drill's steps (the *conductor*) as a zip application.
 
-A playbook copies it to the host that sends the drill's messages.
+A drill injects a fault into a running cluster and measures the recovery. For a drill on real hosts,
+a playbook calls `pack_conductor` on the Ansible controller (through
+playbooks/plugins/plugin_utils/rmq_inventory/drills.py). It then runs the archive on the host that
+sends the drill's test messages.
 
 The hosts may run an older release than the controller. The archive takes the place of their package
 `broker_trio`, and uses only their Python, Trio and msgspec.
@@ -32,7 +35,11 @@ MODULES: Final = (
 
 
 def pack_conductor(steps: Sequence[Mapping[str, Any]]) -> bytes:
-    """The archive that takes these steps. Its packages are empty, so they import nothing more."""
+    """Return the bytes of a zip application that takes these steps.
+
+    Each step has the fields of a catalogue's `Step`: `do`, `whom` and `seconds`. The archive's
+    `__init__.py` files are empty, so that they import nothing beyond `MODULES`.
+    """
     main = f"from {MAIN} import main\n\nmain({json.dumps(steps)!r}, {REASONS!r})\n"
     sources = {"__main__.py": main.encode()}
     for module in MODULES:

@@ -1,7 +1,9 @@
 """Appends to and reads a drill's marks.jsonl, which several processes share.
 
-A *mark* is a named, timestamped event, such as `fault` or `healed`. The code that takes the drill's
-steps and the code that watches the cluster signal each other with marks.
+A drill injects a fault into a running cluster and measures the recovery. A *mark* is a named,
+timestamped event in it, such as `fault` or `healed` (the fault was reverted). The code that takes
+the drill's steps and the code that watches the cluster signal each other with marks, and the report
+takes its times from them.
 """
 
 from pathlib import Path
@@ -20,7 +22,10 @@ class MarkFile:
         self._path.touch()
 
     def add(self, name: str, text: str = "", *, by_host_ms: int = 0) -> int:
-        """Record an event that happens now, and return its time."""
+        """Record an event that happens now, and return its time.
+
+        `by_host_ms` is for a fault on another host: its time by that host's clock.
+        """
         mark = DrillMark(at_ms=wall_ms(), name=name, text=text, by_host_ms=by_host_ms)
         self.append(mark)
         return mark.at_ms

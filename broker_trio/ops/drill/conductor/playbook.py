@@ -1,7 +1,9 @@
 """Takes the steps of a drill on a fleet, and has the playbook inject and undo its faults.
 
-A *fleet* is a cluster on real hosts. This process is the *conductor*. It runs on the same host as
-the *ledger*, which sends the drill's numbered messages. It talks to the playbook through two files:
+A drill injects a fault into a running cluster and measures the recovery, and a *fleet* is a cluster
+on real hosts. The drill's playbook starts this process, the *conductor*, from the zip that
+archive.py packs. It runs on the same host as the *ledger*, which sends the drill's numbered
+messages. It talks to the playbook through two files:
 
     conductor ─▶ DIRECTORY/.request ─▶ playbooks/drills/tasks/serve.yml ─▶ fault.sh on the hosts
               ◀─ DIRECTORY/.reply   ◀─
@@ -26,7 +28,11 @@ from broker_trio.ops.drill.run.polling import until
 from broker_trio.ops.errors import Failure
 
 PlaybookAction = Literal["arm", "inject", "heal", "disarm", "end"]
-"""All but the last one name a file in playbooks/drills/tasks."""
+"""What the playbook can be asked for. All but `end` name a file in playbooks/drills/tasks.
+
+`arm` starts timers on the hosts that undo the faults even if the drill dies, and `disarm` cancels
+them. `inject` causes one step's fault, and `heal` undoes all faults.
+"""
 
 
 class PlaybookRequest(msgspec.Struct, frozen=True):
@@ -115,6 +121,11 @@ class PlaybookFaults:
 
 
 async def conduct(directory: Path, run: DrillRun, program: str, reasons: Mapping[str, str]) -> None:
+    """Take the run's steps, and then tell the playbook that they are over.
+
+    `program` is the path of `broker-trio`, and `reasons` has the words for each cause of an
+    automatic failover action.
+    """
     faults = PlaybookFaults(directory, run)
     marks = MarkFile(directory)
     try:

@@ -1,11 +1,19 @@
 """Takes the steps of a drill: waits for steady sends, injects the faults, and undoes them.
 
-To *heal* is to undo the faults. The *revert* is a timer that does so even if the drill is killed.
+A drill injects a fault into a running master/slave pair and measures the recovery. This module is
+used by `drill run` on a local cluster, and by playbook.py on real hosts. catalogue.py lists each
+drill's steps. To *heal* is to undo the faults. The *revert* is a timer that does so even if the
+drill is killed.
 
 The `Conductor` does not poll the cluster itself. The *watchers* (ops/drill/run/watchers.py) do,
 beside the *ledger*, a test client that sends numbered messages. Conductor and watchers signal each
 other with *marks*: named, timestamped events in a shared file, such as `fault`, `ready` (sends are
 steady), `whole` (the pair is healthy) and `beyond` (a server is down that the drill did not break).
+
+In a practice drill (`run.human`) the fault is kept secret, and the steps `promote` and `page`
+instead wait until an operator has recovered the pair.
+
+The top line of the sketch is a normal run. Below it are the two ways to abort, with their verdicts:
 
     steady? ─▶ arm the revert ─▶ faults … heal ─▶ healthy? ─▶ disarm ─▶ sends succeed?
        │ no: nothing is broken        │ any error: heal all the same, aborted
@@ -35,7 +43,7 @@ RETRY_PAUSE_S: Final = 0.3
 HEALTHY_S: Final = 180.0  # after which the watchers mark `not_whole`
 WATCHERS_LATE_S: Final = 20.0  # a mark that is this much overdue will not come
 REPLY_S: Final = 120.0  # limit for the watchers to verify a message or to run a flood
-QUIET_MAX_S: Final = 40.0
+QUIET_MAX_S: Final = 40.0  # limit for the mark `quiet`: sends succeed again at the end
 REFUSED: Final = 3  # the exit code of a command that a safety check refused
 TIMED_FROM_THE_HIT: Final = frozenset(
     {"await", "page", "promote", "refused", "switchover", "degrade"}
@@ -144,6 +152,7 @@ class Conductor:
         await self._faults.disarm()
 
     async def _take(self, step: Step) -> None:
+        """Carry out one step, by the name of its action in the catalogue."""
         match step.do:
             case do if do in BREAKS:
                 await self._break(step)
@@ -207,10 +216,12 @@ class Conductor:
         degraded = ""
         for action in (mark for mark in self._marks.read() if mark.name == AUTOMATIC):
             match action.text:
+                # An automatic failover or switchover.
                 case "takeover" | "handover":
                     raise Failure("the master changed before the fault, so it was not injected")
                 case "degrade":
                     degraded = action.who
+                # The slave counts as in sync again.
                 case "restore":
                     degraded = ""
         if degraded:
@@ -236,9 +247,11 @@ class Conductor:
                 self._marks.add("hit", by_host_ms=hit_ms)
 
     def _is_timed_from_the_hit(self) -> bool:
+        """Whether the fault's time on its host, the mark `hit`, is to be recorded."""
         return not self._run.human and any(s.do in TIMED_FROM_THE_HIT for s in self._run.steps)
 
     async def _verify_message(self, step: Step) -> None:
+        """Have the watchers check the message of `corrupt`: before the damage, or its repair."""
         if step.do == "repair":
             self._tell(await self._ask_watchers("repair", "repaired"))
         else:

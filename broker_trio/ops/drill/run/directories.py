@@ -1,5 +1,10 @@
 """Keeps the directories of drills, and writes the reports of each.
 
+A drill injects a fault into a running cluster and measures the recovery. Each run gets a directory,
+with the records that it writes meanwhile. `write_report` judges these and adds the reports, at the
+end of the run and again for `drill report`. In this module, `keep` is the directory of all runs
+(DRILLS below), and `textfile` a node exporter's directory:
+
 DRILLS/                       $XDG_DATA_HOME/broker-trio/drills, or --keep
   20261123T131502-kill_master/  run.json marks.jsonl samples.jsonl alerts.jsonl flood.jsonl
                                 *.cbor report.json report.md report.html
@@ -120,7 +125,10 @@ def last_before(directory: Path, run: DrillRun) -> dict[str, Any]:
 def write_metrics(
     keep: Path, textfile: Path | None, cluster: str, active: tuple[str, str] | None = None
 ) -> None:
-    """Write the metrics here, and to the directory of a node exporter. Raises `Failure`."""
+    """Write the metrics here, and to the directory of a node exporter. Raises `Failure`.
+
+    `active` is the name and the phase of a drill that is running.
+    """
     text = exposition(kept(keep), cluster, active)
     for directory in (keep, *([textfile] if textfile else [])):
         try:
@@ -139,7 +147,10 @@ def replace(path: Path, text: str) -> None:
 
 @contextmanager
 def alone(path: Path) -> Iterator[str]:
-    """Try to take the drill lock. Yields "" with the lock held, or else who has it."""
+    """Try to take the lock that allows only one drill at a time.
+
+    Yields "" with the lock held, or else a text that says who has it.
+    """
     path.parent.mkdir(parents=True, exist_ok=True)
     with path.open("a+") as lock:
         try:

@@ -1,9 +1,16 @@
 """Times an operator who recovers a pair from an unknown fault, in a practice drill.
 
+The practice drill goes like this:
+
     "something is wrong"  ─▶ the operator investigates and acts ─▶ sends succeed again
 
-A new epoch of the pair shows that the operator has run a failover command. Pressing Enter gives the
-next hint. Hints are counted, and the one that helps most is last.
+With `drill run --human` or playbooks/drills/human.yml, a fault is injected into a master/slave pair
+without saying which. watchers.py then runs a `Game`, beside the `Observer` that sends test messages
+and records events (*marks*) for the report.
+
+An *epoch* is a number that grows with each change of the pair's master or in-sync replicas. So a
+new epoch shows that the operator has run a failover command. Pressing Enter gives the next hint.
+Hints are counted, and the one that helps most is last.
 """
 
 import sys
@@ -19,7 +26,7 @@ from broker_trio.ops.drill.run.observer import Observer
 from broker_trio.ops.drill.run.polling import until
 from broker_trio.ops.drill.state import acted
 
-QUIET_S: Final = 5.0
+QUIET_S: Final = 5.0  # how long all sends must succeed before the pair counts as recovered
 POLL_S: Final = 0.2
 HINT_S: Final = 60.0
 

@@ -1,6 +1,9 @@
 """Injects a drill's faults into a local cluster of `broker-trio up`, without root.
 
-It finds the cluster's processes by their command lines. These are the faults:
+A drill breaks a running cluster on purpose, to measure its recovery. `drill run` has its steps
+carried out by a `LocalCluster`. `up` runs the servers as its child processes, each with a directory
+below the cluster's (`home`), and this module finds them by their command lines. These are the
+faults:
 
     kill        SIGKILL; `up` starts a replica again after --restart-after
     stall       SIGSTOP, later SIGCONT
@@ -39,9 +42,9 @@ from broker_trio.ops.errors import Failure
 
 POLL_S: Final = 0.1
 BACK_S: Final = 180.0  # `up` may wait long before a restart
-KEY: Final = "pair.key"
-FLIPPED: Final = "flipped.drill"
-BESIDE: Final = ".drill"
+KEY: Final = "pair.key"  # the secret that the two replicas of a pair share
+FLIPPED: Final = "flipped.drill"  # records which bit the step `corrupt` has flipped
+BESIDE: Final = ".drill"  # suffix of a key or data directory that is moved aside during the fault
 CHILD: Final = re.compile(r"broker_trio$")
 
 

@@ -1,7 +1,11 @@
 """Asks Prometheus for firing alerts, and draws a drill into Grafana's dashboards.
 
-Both are optional. If Prometheus does not respond, that is neither an alert nor its absence: a
-safety check says so.
+A drill injects a fault into a running cluster and measures the recovery. `firing` is called before
+it, because a firing alert forbids the drill, and during it, to record alerts for the report. `drill
+run` calls `annotate` at the end.
+
+Both servers are optional. If Prometheus does not respond, `firing` returns None, so that callers do
+not mistake that for "no alerts".
 """
 
 import json

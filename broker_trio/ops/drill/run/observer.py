@@ -1,5 +1,9 @@
 """Records a drill: sends numbered messages, and samples the state of replicas and nameservers.
 
+A drill injects a fault into a running master/slave pair and measures the recovery. session.py keeps
+one `Observer` running from before the fault until after it is reverted (*healed*). Each of its
+tasks, on the left, writes a file:
+
     writer ────────────▶ written.cbor     numbered sends, from before the fault to after the healing
     each replica ────┬─▶ samples.jsonl    state, epoch and log ends, four times a second
                      └─▶ marks.jsonl      the actions that it takes by itself
@@ -55,10 +59,10 @@ from broker_trio.runtime.clock import RealClock
 from broker_trio.wire.bodies.route import decode_cluster_info
 
 POLL_S: Final = 0.25
-ASK_S: Final = 1.0
-STOOD_STILL_S: Final = 0.5
+ASK_S: Final = 1.0  # timeout of a poll
+STOOD_STILL_S: Final = 0.5  # a poll that is this late shows that this process itself has stalled
 ALERTS_S: Final = 2.0
-PATIENCE_S: Final = 30.0
+PATIENCE_S: Final = 30.0  # how long the final read waits for a silent broker
 
 
 def plan_of(run: DrillRun) -> WritingPlan:
@@ -133,7 +137,7 @@ class Observer:
         return 0 if self._writer is None else self._writer.tally.fail + self._writer.tally.unknown
 
     def is_barred(self) -> bool:
-        """Whether a recent failover, such as that of the last drill, still bars the next one."""
+        """Whether the cooldown after an automatic failover, as in the last drill, still runs."""
         return any(one.takeover and one.takeover.barred_ms for one in self._statuses.values())
 
     def quiet_s(self) -> float:
@@ -217,6 +221,7 @@ class Observer:
         self._samples.add(sample)
 
     async def _watch_failures(self) -> None:
+        """Note when a send last failed, and mark `stood_still` when this process stalls."""
         assert self._writer is not None, "it was made before"
         seen = 0
         polled = self.clock.monotonic()
@@ -238,6 +243,7 @@ class Observer:
             if isinstance(status, MemberStatus):
                 self._statuses[who] = status
                 self._note(self._sample_of(who, status))
+                # `takeover` is the state of automatic failover, and `orders` its latest actions.
                 actions = status.takeover.orders if status.takeover else ()
                 for mark in watch.marks(actions, asked, self.clock.wall_ms()):
                     self.marks.append(mark)

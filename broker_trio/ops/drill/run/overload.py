@@ -1,4 +1,8 @@
-"""Floods the master with sends for the drill `overload`, and records these events (*marks*).
+"""Floods the master with sends for the drill `overload`, and watches what that does to its pair.
+
+That drill proves on a running cluster that load alone causes no failover, lost route or failed
+health check. watchers.py runs `flood_on_request` throughout every drill. The results are recorded
+as *marks*, named events in the drill's directory, from which the drill is judged:
 
     overloaded, not_overloaded   whether the master reported for long enough that it was saturated
     disturbed                    the pair was not healthy, or a nameserver did not show its master
@@ -31,7 +35,7 @@ from broker_trio.runtime.ambient import wall_ms
 from broker_trio.wire.bodies.facts import HostFacts
 
 FLOOD_BYTES_MIN: Final = 32 << 20
-DRAIN_S: Final = 15.0
+DRAIN_S: Final = 15.0  # how long to wait for the last responses after the flood
 POLL_S: Final = 0.5
 SAMPLE_S: Final = 1.0
 
@@ -152,6 +156,7 @@ class WatchedFlood:
         """Stop early if the drill is interrupted, or as soon as the flood does harm."""
         marks = self._observer.marks
         with trio.move_on_after(seconds):
+            # The mark `beyond` says that a server is down which the drill does not break.
             await until(lambda: marks.latest("aborted", "beyond", "disturbed", "not_ready"))
         flood.stop()
 

@@ -1,4 +1,10 @@
-"""Pauses a pair's automatic failover during a drill that tests manual recovery."""
+"""Pauses a pair's automatic failover during a drill that tests manual recovery.
+
+A drill injects a fault into a running master/slave pair and measures the recovery. If an operator
+or the drill's own commands are to recover the pair, it must not fail over by itself first. Such a
+run has `takeover == "paused"`. session.py wraps every drill in `paused`, which does nothing for the
+other runs.
+"""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -27,6 +33,7 @@ async def paused(
     if run.takeover != "paused":
         yield
         return
+    # Long enough for the wait for steady sends, and then until a timer reverts the fault.
     seconds = min(STEADY_TRIES * run.steady_s + run.revert_s + SPARE_S, SUSPEND_S_MAX)
     pairs = cluster.admin.pairs
     view = await pairs.look(run.pair, within_s=cluster.calls.timeout_s)

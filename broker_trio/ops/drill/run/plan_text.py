@@ -1,4 +1,10 @@
-"""Prints the plan and safety checks of a drill, and refuses it where a safety check fails."""
+"""Prints the plan and safety checks of a drill, and refuses it where a safety check fails.
+
+A drill injects a fault into a running master/slave pair and measures the recovery. `drill plan`
+prints this text and stops, while `drill run` and `drill observe` print it before they break
+anything. `what` is the drill as the catalogue defines it, and `run` has this run's servers and
+options. A *fleet* is a cluster on real hosts; any other is a local one of `broker-trio up`.
+"""
 
 from collections.abc import Callable
 
@@ -60,7 +66,7 @@ def _waits_for_up(what: Drill, run: DrillRun) -> bool:
 
 
 def by_itself(what: Drill, run: DrillRun) -> str:
-    """What happens if the fault is not healed in time."""
+    """Say whether and when the fault is undone if the drill itself does not get to that."""
     if any(step.do == "poweroff" for step in what.steps):
         return "not automatic: a host that is off cannot run a timer"
     if what.floods:
@@ -69,7 +75,7 @@ def by_itself(what: Drill, run: DrillRun) -> str:
 
 
 def refuse(run: DrillRun, checks: list[DrillSafetyCheck]) -> None:
-    """Raises `SafetyRefusal` where a safety check fails."""
+    """Raise `SafetyRefusal` if a safety check has failed, with advice for the first such check."""
     refused = refused_by(checks)
     if refused:
         text = "; ".join(check.fact for check in refused)

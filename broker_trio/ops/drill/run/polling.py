@@ -1,4 +1,8 @@
-"""Polls until a condition holds."""
+"""Polls until a condition is true.
+
+A drill (a fault injected on purpose) is run by tasks and processes that signal each other through a
+file, so they wait for each other by polling.
+"""
 
 from collections.abc import Callable
 

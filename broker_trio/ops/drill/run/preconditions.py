@@ -1,5 +1,9 @@
 """Reads the cluster's state before a drill, for the drill's safety checks and for its report.
 
+A drill injects a fault into a running master/slave pair and measures the recovery. session.py calls
+`before` for `drill plan`, and again at the start of a drill. It returns two things: the safety
+checks, any of which may refuse the drill, and the `DrillRun`, which is saved as run.json.
+
 before ─▶ StateBefore ─▶ checks   status of both replicas, the master at each nameserver, alerts
        └▶ DrillRun                roles, versions, settings, durability
 """
@@ -43,28 +47,32 @@ OWN: Final = frozenset(
         "SendsStopped",
     }
 )
-"""These alerts do not prevent a drill: they always fire, or report a past event."""
+"""The firing alerts that do not prevent a drill.
+
+Watchdog always fires, and DrillProofOld asks for a drill. The others report a past event, and an
+earlier drill may have left them firing.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DrillOptions:
     """The options of the command. An empty `pair` means the cluster's only pair."""
 
-    confirm: str
+    confirm: str  # the cluster's name, as the operator has typed it
     pair: str = ""
     where: str = "laptop"  # "laptop" for a local cluster, "fleet" for a cluster on hosts
-    rate: float = 100.0
-    timeout_s: float = 2.0
-    steady_s: float = 10.0
-    lost_max: int = 0
+    rate: float = 100.0  # test messages a second
+    timeout_s: float = 2.0  # of one send
+    steady_s: float = 10.0  # how long sends must succeed before the fault
+    lost_max: int = 0  # acknowledged messages that may be lost
     prometheus: str = ""
-    freeze: tuple[str, ...] = ()
-    revert_s: float = 0.0  # 0: as the drill has it
+    freeze: tuple[str, ...] = ()  # time windows, as START/END, in which no drill may run
+    revert_s: float = 0.0  # until a timer undoes the fault; 0 for the drill's default
     human: bool = False  # a practice drill, in which an operator must recover the pair
     running: str = ""  # describes another drill that holds the lock
     nameservers: tuple[str, ...] = ()
     ledger_host: str = ""  # where the drill's test client runs
-    pair_address: bool = False
+    pair_address: bool = False  # send through the pair's floating or load balancer address
 
 
 async def before(
@@ -73,6 +81,7 @@ async def before(
     """Read the cluster's state and run the safety checks, changing nothing. Raises `Failure`."""
     pair = asked.pair or await only_pair(cluster)
     # Unlike a failover, a drill has the time to wait for a slow replica.
+    # The view has the statuses of the replicas, and of the nameservers (`witnesses`).
     view = await cluster.admin.pairs.look(pair, within_s=cluster.calls.timeout_s)
     if not view.replicas:
         raise NobodyReached(f"no replica of {pair} responds", "broker-trio pair status " + pair)

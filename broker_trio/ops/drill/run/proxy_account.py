@@ -1,6 +1,13 @@
 """Gives a drill a temporary account for its sends through gRPC proxies.
 
-A drill on a host of the cluster signs with the servers' cluster secret, which proxies refuse.
+A drill is an operator's test of a running cluster: it injects a fault while a test client sends
+numbered messages, and checks that none is lost. In the drill `kill_proxy` these messages go through
+the proxies. session.py enters `proxy_account` before the first send of every drill; for one without
+proxies it does nothing.
+
+On a host of the cluster, the drill's command signs its requests with the cluster secret, by which
+servers authenticate to each other. Proxies refuse that secret. So wherever the command runs, the
+sends get an account of their own, which may only publish to the drill's topic.
 """
 
 from collections.abc import AsyncIterator
@@ -19,14 +26,18 @@ from broker_trio.ops.errors import Failure
 from broker_trio.ops.ledger.through_client import proxy_sender
 
 ACCOUNT: Final = "broker-trio-drill"
-AGAIN_S: Final = 2.0
+AGAIN_S: Final = 2.0  # between two requests for a route at a proxy
 
 
 @asynccontextmanager
 async def proxy_account(
     mq: Client, admin: Admin, run: DrillRun
 ) -> AsyncIterator[Credentials | None]:
-    """An account for sends to the drill's topic only, if the run needs one. Raises `Failure`."""
+    """Yield the account once every proxy accepts it, and delete it after the block.
+
+    Yields None if the run sends through no proxy, or if accounts are disabled. Raises `Failure` if
+    a proxy has no route to the drill's topic in time.
+    """
     if not run.proxies or (await admin.accounts.whoami()).mode == "disabled":
         await _wait_until_known(mq, run, None)
         yield None
@@ -39,8 +50,10 @@ async def proxy_account(
 
 async def _wait_until_known(mq: Client, run: DrillRun, account: Credentials | None) -> None:
     """Wait until each proxy gives this account a route, so that no early send fails the drill."""
+    # SPREAD_S is the time that a new account may take to reach every server.
     end = trio.current_time() + SPREAD_S
     for address in run.proxies:
+        # The same kind of gRPC sender as the test client's. `how` is the outcome of its call.
         async with aclosing(proxy_sender(mq, plan_of(run), account)) as sender:
             while (found := await sender.find_route(address)).how != "ok":
                 if trio.current_time() > end:

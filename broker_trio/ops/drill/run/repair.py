@@ -1,5 +1,9 @@
 """Watches the drill `corrupt_disk`: chooses its message, verifies both copies, proves the repair.
 
+That drill flips a bit of one stored message on the disk of a running master, which must then repair
+it from its slave. `prove_repair` runs in the process that observes the drill. POSITION below is the
+message's offset in the commit log.
+
 The *conductor*, which takes the drill's steps and damages the message, requests this work with
 *marks*: named events in a shared file. The replies are marks too.
 
@@ -24,6 +28,7 @@ BYTES_PER_S: Final = 64 << 20
 
 
 async def prove_repair(admin: Admin, run: DrillRun, marks: MarkFile) -> None:
+    """Reply to the request `verify` before the damage, and to `repair` after it."""
     await until(lambda: marks.latest("verify"))
     try:
         record = await _choose_message(admin, run)
@@ -62,6 +67,7 @@ async def _verify_copy(admin: Admin, run: DrillRun, who: str, record: range) -> 
     """
     request = VerifyRequest(bytes_per_s=BYTES_PER_S, from_offset=record.start)
     report = await admin.stores.verify(run.replicas[who], request)
+    # The figures of the verification that was just requested.
     last = report.last
     assert last is not None
     if problem := describe_remaining_damage(report):

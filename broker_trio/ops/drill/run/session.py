@@ -1,10 +1,18 @@
 """Runs one drill from its safety checks to its report, for `drill run` and `drill observe`.
 
+A drill injects a fault into a running master/slave pair, while a test client sends numbered
+messages to a topic of its own. They are read back at the end, to prove that none was lost. These
+are the stages of a `DrillSession`:
+
 lock ─▶ state, checks ─▶ directory ─▶ topic ─▶ conduct │ wait for SIGTERM ─▶ read back ─▶ report
 
 To *conduct* is to take the drill's steps, which inject and revert its faults. `drill run` does that
 itself, on a local cluster of `broker-trio up`. On a cluster of hosts (a *fleet*) a playbook's
 process conducts, and `drill observe` only sends messages and records until it is signalled.
+
+In the arguments, `what` is the drill from the catalogue, and `asked` the command's options. `keep`
+is the directory for the results of all drills, and `textfile` a node exporter's directory. With
+`human` it is a practice drill, in which an operator must find the fault and recover the pair.
 """
 
 import functools
@@ -83,6 +91,7 @@ def found_here(
 
     Raises `Failure` where none runs, `SafetyRefusal` for a fault that needs root.
     """
+    # `laptop` is the reason why the drill cannot run on a local cluster, or "".
     if what.laptop:
         raise SafetyRefusal(f"{what.title}: {what.laptop}", "broker-trio drill list")
     home = local_cluster.find_home(directory, target.nameservers)
@@ -233,6 +242,7 @@ async def end_alone(most_s: float, observer: Observer) -> None:
         f"the drill was not finished within {most_s:g} s; the hosts revert the fault by their "
         "timers",
     )
+    # A mark is a named event in the drill's records. This one says that a healthy pair is awaited.
     await observer.note_healthy(observer.mark("awaited"), HEALTHY_S)
 
 

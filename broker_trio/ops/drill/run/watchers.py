@@ -1,6 +1,9 @@
 """Tells the code that takes a drill's steps what state the cluster has reached.
 
-It does so with these *marks*, which are named events in a shared file:
+A drill injects a fault into a running master/slave pair and measures the recovery. session.py runs
+the tasks of `watched` from before the fault to the end. They read the `Observer`, which sends test
+messages and polls the servers. The steps may be taken in another process, so the tasks report with
+these *marks*, which are named events in a shared file:
 
     ready, unsteady      sends have been steady; one has failed since
     beyond               a server is down that the drill does not break
@@ -34,7 +37,10 @@ QUIET_S: Final = 5.5  # time without failures that the verdict needs at the end
 
 @asynccontextmanager
 async def watched(observer: Observer, game: Game | None) -> AsyncIterator[None]:
-    """Send, sample and mark while the block runs. `game` is that of a practice drill."""
+    """Send test messages, poll the servers and write marks while the block runs.
+
+    `game` is given for a practice drill: it times the operator who must find the fault.
+    """
     async with observer.watching(), trio.open_nursery() as nursery:
         for watcher in (note_steady, note_harm, note_health, note_quiet, flood_on_request):
             nursery.start_soon(watcher, observer)
@@ -48,7 +54,8 @@ async def watched(observer: Observer, game: Game | None) -> AsyncIterator[None]:
 async def note_steady(observer: Observer) -> None:
     """Until the fault, mark `ready` when sends have been steady, and `unsteady` when one fails.
 
-    Arming the reverts may take seconds, and the fault is injected only after a last `ready`.
+    It may take seconds to start the timers that undo the fault if the drill dies. The fault is
+    injected only if `ready` is still the newer of the two marks by then.
     `steady` marks the beginning of each period that is judged.
     """
 
@@ -64,6 +71,7 @@ async def note_steady(observer: Observer) -> None:
         failed = observer.failed
         observer.mark("steady")
         await trio.sleep(seconds)
+        # The cooldown after an earlier automatic failover would delay the one under test.
         await until(lambda: not observer.is_barred(), POLL_S)
         is_quiet = observer.quiet_s() >= STEADY_SHARE * seconds
         if has_failures() or not is_quiet or observer.acknowledged < STEADY_MIN:
