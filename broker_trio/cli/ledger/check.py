@@ -1,7 +1,9 @@
 """`broker-trio ledger check`: judges ledgers without a cluster; the exit code is the verdict.
 
 A *ledger* is a file in which `ledger write` or `ledger read` has recorded the numbered messages
-that it sent or read back. Comparing them shows lost, duplicated and reordered messages.
+that it sent or read back. Comparing them shows lost, duplicated and reordered messages. An operator
+runs this after a fault test. ops/ledger/judge.py does the comparison, and this file prints its
+`Report`. The exit codes are:
 
     0 pass    1 fail: a guarantee was broken    5 inconclusive: the evidence does not prove it
 

@@ -1,5 +1,8 @@
 """Checks a cluster's guarantees by sending numbered messages and reading them back.
 
+A *ledger* is the file in which a run records what it sent or read. Operators make ledgers with
+`broker-trio ledger` while they break a cluster, and so does each drill (a scripted fault).
+
 `write.py` sends them and `read.py` reads them back, each recording to a file of `file.py`. From
 these files `evidence.py` collects the records, and `judge.py` finds lost, doubled and reordered
 messages.

@@ -1,6 +1,9 @@
 """Collects the records from which `ledger check` and drills find lost or duplicated messages.
 
-Each file (a *ledger*) lists the numbered messages that a process has sent or read back.
+Each file (a *ledger*) lists the numbered messages that a process has sent or read back, typically
+while a drill injects a fault into the cluster. A *writer* is one run that sent, and a *reading* one
+that read the topic back. Each run's records begin with a *heading*, `WritingBegun` or `Reading`.
+file.py passes the records to `Evidence`, which sorts them by run for judge.py:
 
     file 1 ─ WritingBegun w1 … Ended ┐          writers   w1, w2: attempts with their outcomes
     file 2 ─ WritingBegun w2 …       ├─ add ─▶  readings  r1: queues, and the messages in them
@@ -55,6 +58,7 @@ class Writer:
     """The records of one run of `ledger write`."""
 
     heading: WritingBegun
+    # by the message's number, as are the outcomes
     attempts: dict[int, Attempt] = field(default_factory=dict)
     outcomes: dict[int, SendOutcome] = field(default_factory=dict)
     ended: Ended | None = None
@@ -89,6 +93,7 @@ class ReadingRun:
     heading: Reading
     found: list[FoundMessage] = field(default_factory=list)
     damaged: list[Damaged] = field(default_factory=list)
+    # by broker name and queue id
     queues: dict[tuple[str, int], QueueRead] = field(default_factory=dict)
     ended: Ended | None = None
 
@@ -131,6 +136,7 @@ class Evidence:
     def _add_below(
         self, record: Attempt | SendOutcome | Ended | FoundMessage | Damaged | QueueRead
     ) -> None:
+        """Add a record to the run whose heading came last in this file."""
         match self._now, record:
             case Writer() as writer, Attempt():
                 writer.attempts[record.n] = record

@@ -1,12 +1,19 @@
 """Writes a ledger's records to a file as they happen, and reads them back.
 
 A *ledger* lists the numbered messages that were sent or read back, to prove that none was lost.
+`ledger write`, `ledger read` and drills (scripted faults) append to a `LedgerFile`. To judge them,
+`load_paths` later collects the records of several files as `Evidence`. A record becomes durable in
+two stages:
 
     add(record)    writes to the page cache at once, so the record survives a kill -9
     keep_flushed   calls fdatasync once a second, so a power cut loses at most that second
 
 The file is only ever appended to, with one exception: a half-written record of a killed writer is
 cut off before the next writer appends.
+
+`Frames` splits a file into its checksummed records. Afterwards `good` is the length of the valid
+ones, and `rest` the number of bytes behind them. These are `torn` if a kill or a power cut explains
+them; otherwise the file is damaged.
 """
 
 from collections.abc import Iterable, Iterator

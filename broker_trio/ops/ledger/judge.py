@@ -1,5 +1,10 @@
 """Compares the numbered messages that were sent with those read back, for `ledger check`. Pure.
 
+`ledger write` and `ledger read` record these messages in files called *ledgers*, to prove that a
+fault lost none. Drills are judged here too. `judge` takes the ledgers' records (`Evidence`) and the
+user's limits (`Demands`), and classifies each message by its send's outcome ("ok", "fail" or
+"unknown") and by whether it was found:
+
                         read back                   not read back
     acknowledged        fine                        lost
     refused             stored though refused       fine
@@ -43,16 +48,16 @@ class _Case:
 
     def __init__(self, evidence: Evidence, demands: Demands) -> None:
         self.report = Report(writers=len(evidence.writers), notes=list(evidence.notes))
-        self._doubts = list(evidence.flaws)
+        self._doubts = list(evidence.flaws)  # reasons for the verdict "inconclusive"
         self._demands = demands
         self._writers = evidence.writers
         self._readers = sorted(
             evidence.readers.values(), key=lambda r: (r.heading.wall_ms, r.heading.reader)
         )
         self._queues: dict[Queue, tuple[QueueRead, ReadingRun]] = {}
-        self._positions: dict[Name, list[StoredPosition]] = {}
-        self._lost_at: list[int] = []
-        self._why_open: Counter[str] = Counter()
+        self._positions: dict[Name, list[StoredPosition]] = {}  # where each message was found
+        self._lost_at: list[int] = []  # when each lost message was acknowledged
+        self._why_open: Counter[str] = Counter()  # messages that cannot be judged, by reason
 
     def judged(self) -> Report:
         self._choose_queues()
@@ -139,6 +144,7 @@ class _Case:
             )
 
     def _judge_writer(self, writer: Writer) -> None:
+        """Judge each send of a writer. A message that it may have resent may be stored twice."""
         for n in sorted(writer.outcomes):
             outcome = writer.outcomes[n]
             name = Name(writer.heading.writer, n)
@@ -206,10 +212,12 @@ class _Case:
         return ""
 
     def _open(self, what: str, why: str) -> None:
+        """Record a message that cannot be judged, with the reason."""
         self._why_open[why] += 1
         self.report.not_judged.add(f"{what}: {why}")
 
     def _judge_time(self, writer: Writer) -> None:
+        """Measure the times in which no send was acknowledged, and the recovery from the fault."""
         report = self.report
         demands = self._demands
         if not writer.attempts:
@@ -258,6 +266,7 @@ class _Case:
             self._judge_line(self._writers[by], queue, sorted(line))
 
     def _judge_line(self, writer: Writer, queue: Queue, line: list[tuple[int, int]]) -> None:
+        """Check the order of one writer's (offset, message number) pairs in one queue."""
         latest = float("-inf")
         ahead = 0
         for offset, n in line:
@@ -329,6 +338,7 @@ class _Case:
         return broken
 
     def _doubt(self) -> None:
+        """Add the reasons why the evidence as a whole cannot prove a pass."""
         report = self.report
         doubts = self._doubts
         if not self._writers:

@@ -2,8 +2,10 @@
 
     queue ─ bounds ─▶ pull, pull, … ─▶ FoundMessage │ Damaged │ foreign │ hole ─▶ QueueRead
 
-This is `ledger read`, and the end of a drill. It records the numbered messages that it finds in a
-file (a *ledger*), which judge.py compares with what was sent. Other messages are *foreign*.
+As sketched, each offset of a queue turns out to be one of four things, and a `QueueRead` record
+sums the queue up. This is `ledger read`, and the end of a drill (a scripted fault). `ledger write`
+or the drill has sent numbered messages before. `LedgerReader` records those that it finds in a file
+(a *ledger*), which judge.py compares with what was sent. Other messages are *foreign*.
 
 No offset is committed: the result depends on the store alone, and reading twice does no harm. A
 queue's end is taken when its reading begins. If a broker is silent for `patience_s`, the queue is
@@ -185,7 +187,7 @@ class _Queue:
         self.is_complete = True
 
     async def _pull(self) -> bool:
-        """Pull once; returns whether that was a success."""
+        """Pull once, and return whether the reading has advanced."""
         before = self._at
         count = 1 if self._idle else COUNT
         try:

@@ -1,6 +1,9 @@
 """Defines the records in a ledger's file, of programs that wrote messages or read them back.
 
-`ledger check` and drills compare these files to prove that no acknowledged message was lost.
+A *writer* (`ledger write`, or the test client of a drill that injects a fault) sends numbered
+messages to a topic, and a *reader* reads the topic back. Each logs what it does in a file, its
+*ledger*. `ledger check` and drills compare these files to prove that no acknowledged message was
+lost. A writer's and a reader's records follow each other like this:
 
     WritingBegun ─ Attempt 1 ─ Attempt 2 ─ SendOutcome 2 ─ SendOutcome 1 ─ … ─ Ended
     Reading ─ FoundMessage ─ Damaged ─ QueueRead ─ FoundMessage ─ … ─ QueueRead ─ Ended
@@ -71,8 +74,8 @@ class SendOutcome(Base, frozen=True, kw_only=True, tag="o"):
     broker: str = ""
     queue: int = -1
     offset: int = -1
-    durability: str = ""
-    epoch: int = 0
+    durability: str = ""  # as the receipt reports it, such as "replicated_disk"; "" if it does not
+    epoch: int = 0  # of the master that stored it, which grows at each failover; 0 if unknown
     tries: int = 1  # how often the client sent it; 0: unknown
     cause: str = ""  # a word or two, by which errors are counted
     why: str = ""  # the error's text

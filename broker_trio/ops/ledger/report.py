@@ -1,5 +1,8 @@
 """Defines the limits and the report of `ledger check`, which looks for lost messages.
 
+A *writer* sends numbered messages and records each outcome in a file (a *ledger*), and the topic is
+read back later. judge.py compares the two, within the `Demands`, and fills a `Report`.
+
     Demands   the user's limits: how many messages may be lost, the longest gap between acks, …
     Report    counts, examples as text, gaps, and the verdict
 
@@ -21,11 +24,11 @@ Verdict = Literal["pass", "fail", "inconclusive"]
 class Demands:
     """Limits that the judge checks besides the guarantees, and the time of the drill's fault."""
 
-    lost_max: int = 0
-    rto_max_s: float | None = None
-    gap_s: float = 1.0
-    fault_wall_ms: int | None = None
-    quiet_s: float = QUIET_S
+    lost_max: int = 0  # acknowledged messages that may be lost
+    rto_max_s: float | None = None  # the longest allowed time without an acknowledgement (a *gap*)
+    gap_s: float = 1.0  # shorter gaps are not listed
+    fault_wall_ms: int | None = None  # when a fault was injected; the recovery counts from then
+    quiet_s: float = QUIET_S  # how long no send may fail for the cluster to count as recovered
 
 
 @dataclass(slots=True)
@@ -50,11 +53,11 @@ class Report:
     writers: int = 0
     attempts: int = 0
     acknowledged: int = 0
-    failed: int = 0
-    unknown: int = 0
-    unknown_stored: int = 0
+    failed: int = 0  # sends that were certainly not stored
+    unknown: int = 0  # sends that may or may not have been stored
+    unknown_stored: int = 0  # of those, the ones that were read back
     read_back: int = 0
-    foreign: int = 0
+    foreign: int = 0  # messages in the topic that are not numbered ones
     other_writers: int = 0  # messages of writers whose ledgers are missing
     repeated: int = 0  # stored twice because the client sent them twice: allowed
     lost: Count = field(default_factory=Count)
@@ -65,13 +68,14 @@ class Report:
     refused_but_stored: Count = field(default_factory=Count)
     misplaced: Count = field(default_factory=Count)
     conflicts: Count = field(default_factory=Count)
-    not_judged: Count = field(default_factory=Count)
-    rpo_messages: int = 0
+    not_judged: Count = field(default_factory=Count)  # the evidence is too incomplete for these
+    rpo_messages: int = 0  # the number of lost messages
     rpo_s: float = 0.0  # between the first and the last acknowledgement that was lost
     rto_s: float | None = None  # the longest gap that any writer saw; None: nothing was sent
     rto_by_broker: dict[str, float] = field(default_factory=dict)
     gaps: list[Gap] = field(default_factory=list)
     recoveries: list[RecoveryTimes] = field(default_factory=list)
+    # acknowledged sends, by the durability in their receipts
     durability: dict[str, int] = field(default_factory=dict)
     causes: dict[str, int] = field(default_factory=dict)  # of sends that were not acknowledged
     notes: list[str] = field(default_factory=list)

@@ -1,5 +1,9 @@
 """Frames the records in the files of `ledger`, as a CBOR sequence that may be cut off anywhere.
 
+`broker-trio ledger` logs each test message that it sends or reads back, and may be killed at any
+time. file.py writes each record with `framed`, and reads a file with `Frames`. Here are two items,
+in hex, with a short and a long record:
+
     82 1a <crc32: 4> 58 <length> <record> │ 82 1a <crc32: 4> 59 <length: 2> <record> │ …
     [      checksum,       'record'       ]
 

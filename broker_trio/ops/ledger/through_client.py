@@ -1,7 +1,11 @@
 """Sends and reads the numbered messages of `ledger` and of drills, by the ordinary client.
 
+`broker-trio ledger` and drills (scripted faults) send such messages and read them back, to prove
+that none was lost. write.py and read.py do that without knowing a client; `open_writer` and
+`open_reader` connect them to the Python client.
+
 Each send is recorded with one of three outcomes. `ok` must be read back later, `fail` must not, and
-`unknown` may be.
+`unknown` may be. The response decides which:
 
     SEND_OK                                    ok
     stored, less durably than configured       unknown    FLUSH_DISK_TIMEOUT, SLAVE_NOT_AVAILABLE, …
@@ -168,7 +172,7 @@ class LedgerTopicSource:
 
 
 def body_of(record: MessageExt) -> bytes:
-    """The body; as it is stored where it cannot be unpacked, which is no ledger's message."""
+    """Return the body, or its stored bytes if it cannot be decompressed."""
     try:
         return record.body
     except BodyUnreadable:

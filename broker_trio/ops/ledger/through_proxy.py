@@ -1,5 +1,9 @@
 """Sends the numbered messages of `ledger` and of drills by gRPC, rotating through the proxies.
 
+Such messages are read back later, to prove that a fault lost none. through_client.py uses a
+`ProxySender` in place of the Python client for `ledger write --proxy`, and for the drill that kills
+a proxy.
+
 It calls the proxies as the official clients do. Each send is recorded with one of three outcomes:
 `ok` must be read back later, `fail` must not, and `unknown` may be.
 
@@ -29,7 +33,7 @@ AVOIDED_S: Final = 1.0
 
 @final
 class ProxySender:
-    """Its `send` is a ledger's `Send`. It keeps a connection for each send in flight."""
+    """Sends through the plan's proxies. It keeps a connection for each send in flight."""
 
     def __init__(
         self, plan: WritingPlan, connect: Connect, account: Credentials | None, timeout_s: float
@@ -38,11 +42,13 @@ class ProxySender:
         self._connect = connect
         self._account = account
         self._timeout_s = timeout_s
+        # the proxies, in the order in which the next send tries them
         self._turns = deque(plan.proxies)
         self._idle: dict[str, list[ProxyConnection]] = {address: [] for address in plan.proxies}
         self._avoided_until = dict.fromkeys(plan.proxies, 0.0)
 
     async def send(self, body: bytes, key: str) -> SendResult:
+        """Send one message, through the next proxy that accepts a connection."""
         request = pb.SendMessageRequest()
         system = request.messages.add(topic=self._topic, body=body).system_properties
         system.message_id = key
@@ -67,6 +73,7 @@ class ProxySender:
             await self._drop(address)
 
     async def _call(self, address: str, method: str, request: Proto) -> SendResult:
+        """Make one call. The result's `tries` is 0 if no connection could be made."""
         idle = self._idle[address]
         connection = None
         try:

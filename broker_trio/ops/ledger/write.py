@@ -2,12 +2,16 @@
 
     N tasks:   wait until a send is due ─▶ record Attempt n ─▶ send ─▶ record SendOutcome n ─▶ …
 
-This is `ledger write`, and the test client of a drill. The records go to a file (a *ledger*), which
-judge.py compares with what was read back, to prove that no acknowledged message was lost.
+Each of N concurrent tasks runs the loop above. This is `ledger write`, and the test client of a
+drill (a scripted fault). A *writer* is one such run, and has a random id. The records go to a file
+(a *ledger*), which judge.py compares with what was read back, to prove that no acknowledged message
+was lost.
 
 The numbers of one run rise in the order of the attempts. A task sends one message at a time, so
-that at most N are in flight. `Send` returns how a send ended, and raises for no fault of a cluster.
-A send that is cancelled leaves an attempt without an outcome, which is the truth: it is unknown.
+that at most N are in flight. `Send` returns how a send ended, even if the cluster fails: "ok"
+(acknowledged), "fail" (certainly not stored) or "unknown". A *gap* is a time without any
+acknowledgement. A send that is cancelled leaves an attempt without an outcome, which is the truth:
+it is unknown.
 """
 
 from collections import Counter
@@ -52,13 +56,13 @@ class WritingPlan:
     """The messages of a run. It ends after `count` or `seconds`, if given."""
 
     topic: str
-    rate: float = 100.0
+    rate: float = 100.0  # messages a second; 0 for no limit
     tasks: int = 8
     size: int = 256
     count: int | None = None
     seconds: float | None = None
-    attempts: int = 1
-    resend: bool = False
+    attempts: int = 1  # how often the client may try each message
+    resend: bool = False  # retry even after a try that may have been stored
     proxies: tuple[str, ...] = ()  # send by gRPC through these, in rotation
     pair_addresses: bool = False  # send to each pair's floating or balancer address
 
@@ -78,7 +82,7 @@ class WritingTally:
     causes: Counter[str] = field(default_factory=Counter)
     last_ok: float | None = None
     longest_gap_s: float = 0.0
-    last_gap_s: float = 0.0  # the last one of more than some milliseconds
+    last_gap_s: float = 0.0  # the last gap of at least `GAP_S`
     last_why: str = ""
     first: float | None = None  # when the first attempt began
     seconds: float = 0.0  # from then to the end of the run
