@@ -1,5 +1,9 @@
 """Injects faults into the test hosts of `broker-trio lab`, and undoes (*heals*) them.
 
+A *lab* is a set of Debian containers on this machine, joined by a network bridge, on which to try
+the playbooks and drills. The subcommands in cli/lab/harm.py call `Faults`. The table gives each
+fault's method, where it acts, and what it simulates:
+
     cut, lose, limit   on the bridge        a broken or slow network, both ways or one way
     stall              control group        a machine that is reachable and does nothing
     kill               in the host          a process that dies at once
@@ -7,6 +11,10 @@
     clock              in the host          a wrong clock, for programs that start from then on
 
 Power is in machines.py: a host that is off is not healed but switched on.
+
+`Lab.leader` is the pid of a host's process 1, and 0 while the host is off. `Lab.holder` is the pid
+of the process that has the bridge in its namespace. A *way* is one direction between two addresses,
+and a *unit* is a systemd unit in a host.
 """
 
 import os
@@ -148,6 +156,7 @@ class Faults:
         self.lab.execute(name, "systemctl", "kill", *whom, "--", unit)
 
     def _watch(self, name: str, *, on: bool) -> None:
+        """Switch the watchdogs of the host's systemd services on or off."""
         self.lab.execute(name, "systemctl", "service-watchdogs", "yes" if on else "no")
 
     def _require_running_host(self, name: str) -> Host:

@@ -1,4 +1,8 @@
-"""Writes the files of a test host of `lab` before it boots, and those for reaching it by ssh.
+"""Composes the files of a test host of `lab`, and those for reaching it by ssh and Ansible.
+
+`broker-trio lab` boots Debian containers on this machine (the *controller*), as hosts on which to
+try the playbooks. The functions here only return texts and commands. machines.py has them written
+or run when it boots a host.
 
 A host differs from the shared root file system only by its name, keys, address, mounts and limits,
 so Ansible finds a bare Debian.
@@ -68,7 +72,10 @@ def host_links() -> dict[str, str]:
 
 
 def nspawn_command(host: Host, root: str, volumes: Mapping[str, str], bridge: str) -> list[str]:
-    """The command that boots a host. `volumes`: paths outside, by path inside; mounts: read-only.
+    """Return the command that boots a host from the directory `root`.
+
+    `volumes` maps each volume's path in the host to its path outside. The host's `mounts` are bound
+    read-only.
 
     `--register=no`: this machine's init need not be systemd. `/proc/sys` outside the network stays
     read-only in hosts: they share the kernel, and vm.* of one would be that of all.

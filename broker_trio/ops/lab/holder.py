@@ -2,7 +2,8 @@
 
 A *lab* is the fleet of test hosts that `broker-trio lab` boots as containers on this machine.
 
-Run by file name with Python's own library alone, in new network, mount and process namespaces:
+`lab up` runs this file by its path, with only the standard library. It gets new network, mount and
+process namespaces, in which the hosts (ns1, ns2, …) then boot:
 
     unshare --net --mount --pid --fork --kill-child
       └─ holder.py            process 1 of the lab: bridge, rules, a /run of its own
@@ -14,7 +15,12 @@ mounts, loop devices, links and rules. So no kill can leave half a lab: only emp
 and files may remain, which the next `lab up` or `lab down` removes. A lab that is tied to a program
 (its stdin) removes them itself when that program has exited.
 
-    holder.py DIR SETUP      SETUP is JSON: commands, firewall, groups (paths), tied
+The command line is `holder.py DIR SETUP`. DIR is the lab's directory, and SETUP is JSON:
+
+    commands   the command lines that create the bridge
+    firewall   the nftables rules to load
+    groups     the paths of the lab's control groups, which are removed at the end
+    tied       whether the lab ends when stdin is closed
 """
 
 import contextlib

@@ -1,6 +1,8 @@
 """Boots one test host of `lab`: mounts its disks, writes its files, and runs systemd-nspawn.
 
-Run by file name with Python's own library alone, in a mount namespace of its own within the lab:
+`broker-trio lab` boots Debian containers on this machine, as hosts on which to try the playbooks.
+machines.py runs this file by its path for each boot, with only the standard library. It runs below
+holder.py, the process that keeps the lab's namespaces alive:
 
     holder.py
       └─ host.py                 a mount namespace with this host's disks alone
@@ -12,7 +14,16 @@ starts. In a shared namespace, a disk would stay mounted and cached until every 
 later is off too, so a simulated power cut would lose no page. Nothing needs unmounting either: a
 host's disks are free when its last process has exited.
 
-    host.py SPEC --machine=NAME      SPEC is JSON; the second argument is how `list` finds it
+The command line is `host.py SPEC --machine=NAME`. The second argument only lets `lab` find this
+process. SPEC is JSON:
+
+    place    the directory below which the host's disks and root are mounted
+    base     the read-only root file system that hosts share
+    images   disk images: first the system disk, which overlays `base`, then the volumes
+    files    for a new host, the text and mode of each file to write, by path
+    links    for a new host, the target of each symbolic link, by path
+    groups   the cgroup.procs files of the control groups that the host joins
+    spawn    the command line of systemd-nspawn
 """
 
 import json

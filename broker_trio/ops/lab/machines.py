@@ -1,17 +1,23 @@
 """Boots the hosts of a lab, switches them off and on, runs programs in them, and ends the lab.
 
-A *lab* is the fleet of test hosts that `broker-trio lab` boots as containers on this machine.
+A *lab* is the fleet of test hosts that `broker-trio lab` boots as containers on this machine (the
+*controller*), to try the playbooks and drills on. That command and the tests control it through
+`Lab`. Its hosts share a read-only root file system, the *base*. Each lab has a directory:
 
     $XDG_STATE_HOME/broker-trio/labs/NAME/
       plan.json              hosts and disks
       key, key.pub           the controller's ssh key
-      ssh_config known_hosts hosts.yml cp/
+      ssh_config known_hosts how ssh reaches the hosts
+      hosts.yml cp/          Ansible's inventory, and the sockets of its open ssh connections
       hosts/broker-a1/       disk.img (the host's changes to the base), volume0.img,
                              host_key, console.log
 
 Everything in the kernel (mounts, network, processes) is in the namespaces of process 1 (holder.py),
 and is reached through `nsenter`, or by path below /proc/PID/root. So only the directory and the
 control groups can be left behind, and `down` removes both, however far an `up` had come.
+
+That process is the *holder*, and a host's own process 1 is its *leader*. A host's *parts* are its
+system disk and its volumes.
 """
 
 import contextlib
@@ -458,6 +464,7 @@ class Lab:
         path = f"{MOUNTS}/{host.name}"
         parts = parts_of(host)
         volumes = {v.path: f"{path}/{p}" for v, p in zip(host.volumes, parts[1:], strict=True)}
+        # The docstring of host.py explains these keys.
         spec = {
             "groups": [str(group / "cgroup.procs") for group in groups],
             "place": path,

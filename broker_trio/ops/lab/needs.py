@@ -1,6 +1,10 @@
 """Lists what this machine lacks to boot the test hosts of `lab`, and the packages that have it.
 
-Nothing is installed here: that is up to the owner of the machine.
+`broker-trio lab` boots Debian containers on which to try the playbooks. `lab needs` shows this
+list, and `lab up` checks it first. Nothing is installed here: that is up to the machine's
+administrator.
+
+The module also locates the control groups (*groups*) in which hosts are measured and frozen.
 """
 
 import contextlib
@@ -14,6 +18,7 @@ from broker_trio.ops.lab.base import MACHINE_NEEDS
 from broker_trio.ops.lab.plan import LabError
 
 GROUP_ROOT: Final = Path("/sys/fs/cgroup")
+# With version 1 of control groups: the hierarchies in which each host gets a group.
 SHARED_HIERARCHIES: Final = ("unified", "systemd", "memory", "cpu")
 INOTIFY_LIMIT: Final = Path("/proc/sys/fs/inotify/max_user_instances")
 INOTIFY_A_HOST: Final = 9  # eight of systemd and one of logind, as root, which all hosts share

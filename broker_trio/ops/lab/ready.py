@@ -1,4 +1,8 @@
-"""Waits until sshd responds on all the test hosts that `broker-trio lab` is booting."""
+"""Waits until sshd responds on all the test hosts that `broker-trio lab` is booting.
+
+The hosts are containers on this machine. machines.py calls `wait_for_ssh` after it has started
+them, so that Ansible can log in as soon as `lab up` returns.
+"""
 
 import contextlib
 import socket
