@@ -3,7 +3,8 @@
 An *epoch record* names a pair's master and the replicas that are in sync. Replicas and nameservers
 both keep it, and each change of the pair makes a record with a higher epoch. A nameserver without
 its file of records (`forgot`) takes no part in failovers until it has adopted them
-(docs/internals/failover-rules.md, rule 15).
+(docs/internals/failover-rules.md, rule 15). Otherwise it might accept a master that one of the lost
+records rules out.
 
 A new cluster needs the command once, as does one in which no majority still has its file. For each
 broker name it takes the highest record that a nameserver keeps or that is in force at a replica
@@ -26,7 +27,11 @@ from broker_trio.ops.errors import NobodyReached, SafetyRefusal
 
 
 class KnownEpochRecords(NamedTuple):
-    """Holds the nameservers without epoch records, the known records, and the silent addresses."""
+    """What the servers have reported. With `--json` this is printed as the `plan`.
+
+    `forgot` lists the nameservers without records. `records` has the highest record of each broker
+    name, and `silent` says by address why a server gave no response.
+    """
 
     forgot: list[str]
     records: dict[str, EpochRecord]
@@ -40,7 +45,10 @@ class KnownEpochRecords(NamedTuple):
 
 
 def adopt_all(how: How, reason: str) -> None:
-    """Collect, print, confirm and send the records. Raises a `Failure` with the exit code."""
+    """Collect, print, confirm and send the records. Raises a `Failure` with the exit code.
+
+    `how` has the command's options, such as `--dry-run`, and prints its result.
+    """
     found = run(how.target, lambda cluster: _find(cluster, how))
     plan: dict[str, object] = found._asdict()
     if not how.as_json:
@@ -70,6 +78,7 @@ def _show(found: KnownEpochRecords) -> None:
     for address in found.forgot:
         click.echo(f"  forgot   {address}")
     for name, record in sorted(found.records.items()):
+        # The copies that an acknowledgement needs, of the replicas that are in sync.
         copies = f"{record.min} of {len(record.members)} copies"
         click.echo(f"  record   {name}: epoch {record.epoch.counter}, {copies}")
     for address, why in sorted(found.silent.items()):

@@ -1,5 +1,8 @@
 """Prints the plan of a command such as `promote`, asks for confirmation, and runs the plan.
 
+A *pair* is a master and its slave. An operator's commands that change one (`promote`, `switchover`,
+`degrade`, `fence` and so on, in command.py) all end in `carry_out`, which goes this way:
+
     poll ─▶ plan ─▶ print ─┬─ nothing left to do ─▶ 0      ├─ --dry-run ─▶ 0
                            ├─ a check refuses ─────▶ 3      └─ yes? ─▶ actions ─▶ watched ─▶ 0 or 5
 
@@ -36,11 +39,14 @@ class How:
     as_json: bool
     dry_run: bool
     yes: bool
-    wait_s: float
-    replicas: tuple[str, ...]
+    wait_s: float  # limit for a pair that is almost ready, and for each step
+    replicas: tuple[str, ...]  # addresses of replicas that the nameservers do not list
 
     def say(self, plan: object, verdict: str, text: str, **more: object) -> None:
-        """Print how the command ended: `text`, or with `--json` all the rest."""
+        """Print how the command ended: `text`, or with `--json` all the rest.
+
+        `verdict` is "already" (nothing to do), "planned" (a dry run) or "done".
+        """
         if self.as_json:
             print_json({"verdict": verdict, "plan": plan, **more})
         else:
@@ -65,6 +71,7 @@ def find(view: PairView, wanted: str) -> MemberStatus:
     status = view.find(wanted)
     if status is not None:
         return status
+    # The master runs, but the other servers cannot reach it. Advise as `pair status` would.
     if is_master_shut_off(view):
         todo = judge_pair(view).instruction
         advice = todo.command or f"broker-trio pair status {view.broker_name}"
@@ -105,6 +112,7 @@ def carry_out(
 ) -> None:
     """Plan, print, confirm and run a command. Raises a `Failure` with the exit code.
 
+    `build` makes the plan from the statuses of the pair with the broker name `name`.
     A command that `needs_both` replicas waits for a slow one. A failover waits only if the
     replica that it names is slow.
     """

@@ -1,7 +1,9 @@
 """Declares the failover commands `promote`, `switchover`, `degrade`, `undegrade`, `fence`, `pair`.
 
-A replica is called NAME/ID (`broker-a/2`) or by its address; with an address `--name` says the
-broker name. Every command prints its plan first and can be run again at any time.
+An operator runs these to change or inspect a pair. Most only choose a function that plans the
+change, and carry_out.py prints, confirms and runs the plan. A replica is called NAME/ID
+(`broker-a/2`) or by its address; with an address `--name` says the broker name. Every command
+prints its plan first and can be run again at any time.
 
 A *pair* is a master and its slave. It runs *degraded* when the master acknowledges sends with one
 copy. A *fenced* replica may not become master. A master's *lease* is its time-limited permission to
@@ -157,8 +159,10 @@ def promote(
     def build(view: PairView) -> commands.PairPlan:
         target = find(view, replica)
         risk = risk_of(operator, reason) if accept_loss or fenced else None
+        # It is the slave of an Apache RocketMQ master, during a migration.
         if target.classic is not None:
             return commands.plan_classic(view, target, risk, accept_settings=accept_settings)
+        # It is the only replica left, and most nameservers are lost too.
         if risk is not None and accept_loss and fenced:
             return commands.plan_recovery(view, target, risk, lost_host=fenced)
         if risk is not None:

@@ -1,4 +1,10 @@
-"""`pair pause` and `pair resume` suspend and resume the automatic failover of a pair."""
+"""`pair pause` and `pair resume` suspend and resume the automatic failover of a pair.
+
+A *pair* is a master and its slave. An operator pauses it to keep the replicas from changing their
+roles by themselves, as during maintenance. The pause expires after the given time. In the JSON,
+`replicas` are those that took the request, and `silent` the addresses of their peers that did not
+respond.
+"""
 
 from broker_trio.cli.common.output import print_result
 from broker_trio.client.admin.cluster import Cluster

@@ -1,15 +1,25 @@
 """`pair status` prints the statuses of a pair's replicas and nameservers, and what to do next.
 
-An *epoch record* names the master and the in-sync replicas, and says how many copies a send needs.
-A replica's `settled` record is the one in force for it. Its `promised` epoch is the highest that it
-has accepted, and is higher while a change is under way. `classic` describes a broker of ours that
-follows an Apache RocketMQ master during a migration.
+A *pair* is a master and its slave. Its *epoch* is a number that grows with each change of the
+master or of the in-sync replicas. Each epoch's *epoch record* names the master and the in-sync
+replicas, and says how many copies a send needs. A replica's `settled` record is the one in force
+for it. Its `promised` epoch is the highest that it has accepted, and is higher while a change is
+under way. Both are part of `kept`, the state on the replica's disk. A *lease* is a master's
+time-limited permission to accept sends.
+
+During a migration, a broker_trio broker can be the slave of an Apache RocketMQ master. Such a
+broker has no epoch records, and its status has `classic` instead.
 
 Some names in the JSON and in the statuses need a translation:
 
     owner      the master               takeover    automatic failover
     whole      healthy                  witnesses   the nameservers, which keep epoch records too
-    verb       what to do next          orders      the automatic actions that a replica has taken
+    silent     gave no status, and why  forgot      a nameserver has lost its epoch records
+
+`orders` are the automatic actions that a replica has taken, and an action's `verb` is its kind. The
+`verb` of the `instruction` is a word for what the operator should do next. `work` is the progress
+of long tasks, such as a recovery. `declared_lost` lists the replicas without which the pair was
+recovered after most hosts were lost; their stores must not be used again as they are.
 """
 
 from typing import Any, Final
@@ -29,6 +39,8 @@ from broker_trio.ops.errors import NobodyReached
 from broker_trio.ops.integrity.texts import describe_store
 from broker_trio.ops.text import one_line, time_text
 
+# In words, each action that a replica may report as the one that it `would` take next by itself.
+# "handover" is a switchover to the slave, and "degraded" means acknowledging with one copy.
 DEEDS: Final = {
     "takeover": "take over",
     "handover": "hand over because of its disk",
@@ -101,6 +113,7 @@ def print_status(
 
 def list_store_lines(view: PairView) -> list[str]:
     """Say when each store was verified, and what was found in it."""
+    # No replica responds, and no other server is in contact with the master either.
     if not view.replicas and not who_sees_master(view):
         return [
             "run broker-trio doctor --host on the host of each replica; "
@@ -137,7 +150,11 @@ def failover_lines(view: PairView, option: str) -> list[str]:
 
 
 def print_classic(target: ClusterTarget, view: PairView, *, as_json: bool) -> None:
-    """Print how far the slaves of an Apache master are, and what to do next."""
+    """Print how far the slaves of an Apache master have copied it, and what to do next.
+
+    For each slave, a promotion is planned but not run. The plan says whether the slave is the
+    master `already`, which safety checks (`guards`) forbid its promotion, and what that would lose.
+    """
     plans = {address: plan_classic(view, one, None) for address, one in view.classic.items()}
     if as_json:
         print_json(
@@ -164,6 +181,7 @@ def print_classic(target: ClusterTarget, view: PairView, *, as_json: bool) -> No
 
 
 def _classic_row(address: str, status: MemberStatus) -> tuple[Any, ...]:
+    """Return a slave's row. "tables" is the age of its copy of topics, groups and offsets."""
     following = status.classic
     assert following is not None, "only slaves of Apache masters have rows here"
     age = f"{following.tables_ms / 1_000:.1f} s ago" if following.tables_ms >= 0 else "never"
@@ -172,6 +190,7 @@ def _classic_row(address: str, status: MemberStatus) -> tuple[Any, ...]:
 
 
 def _row(address: str, status: MemberStatus) -> tuple[Any, ...]:
+    """Return a replica's row. "end" is that of its commit log, "on disk" of the flushed part."""
     kept = status.kept
     assert kept is not None, "only replicas have rows here"
     epoch = str(kept.settled.epoch.counter)

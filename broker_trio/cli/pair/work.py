@@ -1,5 +1,9 @@
 """Collects the progress of long-running work, such as a recovery, for `pair status`.
 
+`pair status` shows the state of a master and its slave. A replica that responds includes its
+running work, such as a slave's copying, in its status. For a silent one, `list_work` looks for a
+configuration file on this host, and asks the broker's /readyz.
+
 A broker that recovers its store responds only on its HTTP port. Its configuration has that address
 and the identity for it, so a recovery shows only on the broker's own host.
 """
@@ -39,6 +43,11 @@ def list_work(view: PairView, target: ClusterTarget) -> list[dict[str, Any]]:
 
 
 def _find_silent_local_replicas(view: PairView, target: ClusterTarget) -> list[Path]:
+    """Return this host's configuration files of the pair's replicas that gave no status.
+
+    A pair's replicas have the ids 1 and 2, and their files are named like `broker-a-1`. A file
+    counts only if it names one of this command's nameservers, and so is of the same cluster.
+    """
     silent_ids = {1, 2} - {status.replica_id for status in view.replicas.values()}
     if not silent_ids:
         return []
