@@ -1,5 +1,8 @@
 """Measures the rate that each pair carries within a latency limit, and finds what limits it.
 
+An operator runs this as `broker-trio bench capacity`, against a running cluster. A *pair* is a
+master and its slave. The modules work together like this:
+
 safety ─▶ run ─┬─▶ steps: the next rate ─▶ load, and readings of both replicas ─┐
                └────────────────────────────◀───────────────────────────────────┘
                    └─▶ verdict ─▶ report, plot

@@ -1,9 +1,11 @@
 """Sends to one master at a fixed rate, and consumes the messages: one step of `bench capacity`.
 
-A *step* holds one rate for a few seconds. The load is that of ordinary services: single sends on
-several connections, with a long-polling consumer. Sends are built and signed in advance, so that a
-message costs this process less than it costs the master. They leave when they are due, whether
-earlier ones have their responses or not, and their latency counts from that time.
+`bench capacity` searches a running cluster for the highest rate that each master carries within a
+latency limit. run.py calls `PacedLoad.run_step` for each rate that it tries; such a *step* lasts a
+few seconds. The load is that of ordinary services: single sends on several connections, with a
+long-polling consumer. Sends are built and signed in advance, so that a message costs this process
+less than it costs the master. They leave when they are due, whether earlier ones have their
+responses or not, and their latency counts from that time.
 """
 
 from collections.abc import AsyncGenerator
@@ -39,6 +41,8 @@ BACKLOG_S: Final = 1.0
 BACKLOG_BYTES_MAX: Final = 64 << 20
 CONNECT_S: Final = 10.0
 DRAIN_S: Final = 10.0
+# Responses that show overload: a flush or the slave timed out, or the broker is busy. They fail the
+# step. Any other error ends the run.
 TOO_SLOW: Final = (STORED - {ResponseCode.SUCCESS}) | {ResponseCode.SYSTEM_BUSY}
 PULL_RESULTS: Final = frozenset(
     {
@@ -116,7 +120,7 @@ class PacedLoad:
         self._sign: Sign = sign or (lambda command: command)
         self._size = size
         self._p99_ms_max = p99_ms_max
-        self._ends = [0] * QUEUES
+        self._ends = [0] * QUEUES  # By queue id: the offset behind the last acknowledged send.
         body = b"." * size
         self._sends = [
             self._sign(build_send(NAME, number % QUEUES, f"UNIQ_KEY\x01{number:032X}\x02", body))

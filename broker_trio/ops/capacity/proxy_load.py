@@ -1,5 +1,9 @@
 """Sends, receives and acknowledges through a gRPC proxy at a fixed rate, for `bench capacity`.
 
+`bench capacity` searches a running cluster for the highest rate within a latency limit, first at
+the masters and then through each proxy. run.py calls `ProxyLoad.run_step` for each rate. `NAME`
+names the temporary topic and group, and `StepMeter` counts a step's sends and latencies.
+
 It calls as the official clients do: each send and each ack is a call, and a client's calls share
 one connection. As in load.py, a send leaves when it is due, and its latency counts from that time.
 A *step* holds one rate for a few seconds.
@@ -42,6 +46,7 @@ AGAIN_S: Final = 2.0  # Slow enough that refused sign-ins raise no alert.
 JOURNAL_BYTES: Final = 640  # A pop and an ack add less than this to the commit log.
 RESOURCE: Final = pb.Resource(name=NAME)
 SERVED: Final = (StatusCode.OK, StatusCode.MESSAGE_NOT_FOUND)
+# Statuses that show overload, and fail the step. Any other error ends this proxy's measurement.
 TOO_SLOW: Final = frozenset(
     {
         StatusCode.TOO_MANY_REQUESTS,

@@ -1,8 +1,11 @@
 """Reports how many worker processes a gRPC proxy needs for a rate, for `bench capacity`.
 
-A *step* holds one rate for a few seconds, and passes if its latency is within the limit. The
-highest step that passed gives the CPU time of a message, and so the rate of a whole core. The load
-generator seldom saturates a proxy, so that rate is often extrapolated, and the report says so.
+`bench capacity` raises a load through each proxy to one master/slave pair, and this module
+evaluates that *search* afterwards. It is judged like a search on the pair alone, hence the type
+`PairCapacity`. A *step* of it holds one rate for a few seconds, and passes if its latency is within
+the limit. The highest step that passed gives the CPU time of a message, and so the rate of a whole
+core. The load generator seldom saturates a proxy, so that rate is often extrapolated, and the
+report says so.
 """
 
 import math
@@ -26,9 +29,9 @@ class WorkerSizing:
 
     workers: int  # The proxy's current workers.
     cpu_us_per_message: int
-    plan_with_per_worker: int
-    is_extrapolated: bool
-    rate: int
+    plan_with_per_worker: int  # Messages a second: 70 % of what one worker could carry.
+    is_extrapolated: bool  # The proxy was not what limited the search.
+    rate: int  # The messages a second for which the proxy is sized.
     workers_needed: int  # For `rate`.
 
 

@@ -1,6 +1,9 @@
 """Turns two metrics pages of a server, from before and after a step, into that step's figures.
 
-A *step* of `bench capacity` holds one rate of sends for a few seconds.
+`bench capacity` searches for the highest rate of sends that a cluster carries. Each *step* holds
+one rate for a few seconds, and run.py reads the Prometheus pages of the replicas or the proxy
+around it. The differences (CPU time, event loop lag, waits for the disk and the slave) let
+verdict.py name the bottleneck.
 """
 
 import math
@@ -22,6 +25,7 @@ REPLICATION_WAIT: Final = "brokertrio_replication_wait_seconds_bucket"
 REFUSED: Final = "brokertrio_store_refused_total"
 QUOTA: Final = "brokertrio_quota_refused_total"
 SLAVE_BEHIND: Final = "brokertrio_replication_lag_messages"
+# The metrics that are read, each with the label that tells its series apart, or "" for none.
 LABEL_OF: Final = {
     CPU: "",
     WORKER_CPU: "worker",
@@ -33,7 +37,7 @@ LABEL_OF: Final = {
     SLAVE_BEHIND: "replica",
 }
 NEEDED_LINE: Final = re.compile(rf"(?P<name>{'|'.join(LABEL_OF)})\b")
-TAIL_SHARE: Final = 0.01
+TAIL_SHARE: Final = 0.01  # The slowest 1 %, which gives the p99.
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +83,8 @@ def _read_sample(line: str, label_name: str) -> tuple[str, float]:
 
 
 def compare_readings(before: MetricsReading, after: MetricsReading) -> ReplicaFigures:
+    """Return what a server did between two readings."""
+
     def growth(name: str) -> dict[str, float]:
         earlier = before.samples[name]
         return {key: value - earlier.get(key, 0.0) for key, value in after.samples[name].items()}

@@ -1,7 +1,9 @@
 """Turns the plan and the measurements of `bench capacity` into lines for people and into JSON.
 
-A *step* holds one rate of sends for a few seconds. It passes if the p99 is within the limit, no
-send fails, and nothing falls behind. The *planned* rate is 70 % of the highest that passed.
+An operator runs that command to find the highest rate that each *pair* (a master and its slave)
+carries. It prints the plan before the load begins, a line for each step, and a summary. A *step*
+holds one rate of sends for a few seconds. It passes if the p99 is within the limit, no send fails,
+and nothing falls behind. The *planned* rate is 70 % of the highest that passed.
 """
 
 import math
@@ -37,6 +39,7 @@ ADVICE: Final = {
     Bottleneck.GENERATOR: "the pair may take more: measure from a faster host, or an idle one",
     Bottleneck.UNKNOWN: "the network to the master was not measured, so check that next",
 }
+# By a search's `ended_by`. Its other value, "limit", means that the search was completed.
 EARLY_ENDS: Final = {
     "time": "the time was used up",
     "bytes": "the next step would have written too many bytes",
@@ -46,7 +49,10 @@ EARLY_ENDS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class PairCapacity:
-    """The result for one pair. `capacity` is the highest rate that passed, or 0."""
+    """The result for one pair. `capacity` is the highest rate that passed, or 0.
+
+    `failed` is the step at the next higher rate that was tried, and `verdict` names its bottleneck.
+    """
 
     measurement: PairMeasurement
     capacity: int

@@ -1,5 +1,9 @@
 """Runs `bench capacity`: measures each pair and then each proxy, on a temporary topic.
 
+An operator runs the command against a live cluster, to learn how many messages a second each *pair*
+(a master and its slave) carries. It calls `make_plan`, which changes nothing, and after a
+confirmation `CapacityRun.run`. `NAME` names the temporary topic and group.
+
 A measurement is a search for the highest rate within the latency limit. It consists of *steps*,
 each of which holds one rate for a few seconds. A step begins only if it fits into the remaining
 time and bytes, and the disks are watched while it runs. Pairs are measured one at a time, because
@@ -46,9 +50,12 @@ PAUSE_S: Final = 0.5  # The slave and the disks come to rest between two steps.
 WORKERS_REPORT_S: Final = 0.6  # A proxy learns the CPU time of its workers twice a second.
 
 SearchEnd = Literal["limit", "time", "bytes", "stopped"]
+"""Why a search ended: it found the limit, ran out of time or bytes, or was interrupted."""
 
 
 class StepLoad(Protocol):
+    """A load generator, which sends either to a master or through a proxy."""
+
     sent: int  # Messages sent in all steps.
     message_bytes: int  # The most that one message takes of a disk.
 
@@ -279,6 +286,9 @@ class CapacityRun:
         """Raise `Failure` if a replica's disk has lost more than half of its room.
 
         The load itself takes at most half, so this happens only if others write too.
+
+        A disk's *room* is the space left until it nears the level at which unread messages are
+        deleted.
         """
         while True:
             for replica in pair.replicas:
@@ -298,6 +308,8 @@ async def check_roles(cluster: Cluster, pair: LoadedPair) -> None:
     if len(pair.replicas) == 1:
         return
     view = await cluster.admin.pairs.look(pair.name, within_s=cluster.calls.timeout_s)
+    # `above` is the highest epoch that any server knows. Each change of the master or of the
+    # in-sync replicas raises it.
     if view.above != pair.epoch:
         raise Failure(
             f"the load was stopped, because {pair.name} has failed over or lost its slave",

@@ -1,4 +1,11 @@
-"""Finds out whether `bench capacity` may run, how much it may write, and who would notice."""
+"""Finds out whether `bench capacity` may run, how much it may write, and who would notice.
+
+That command loads each *pair* (a master and its slave) of a live cluster until its latency exceeds
+a limit. run.py calls these checks when it plans the run, and repeats some during the load. They
+refuse an unhealthy pair, a broker that is too old to withstand an overload, and a disk without
+room. A disk's *limit* is the usage at which its broker deletes unread messages. `NAME` is the
+benchmark's temporary topic and group.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -44,8 +51,8 @@ class LoadedPair:
 
     name: str
     replicas: tuple[LoadedReplica, ...]
-    waits_for_flush: bool
-    epoch: int  # 0 for a single broker.
+    waits_for_flush: bool  # The master has SYNC_FLUSH.
+    epoch: int  # Grows with each change of master or in-sync replicas; 0 for a single broker.
 
 
 def compute_room(facts: HostFacts) -> int:
@@ -72,6 +79,7 @@ def choose_bytes_per_pair(rooms: Mapping[str, int], bytes_max: int) -> int:
 
 
 async def fetch_facts(cluster: Cluster, name: str, address: str) -> HostFacts:
+    """Return a broker's report on its disk and load. Raises `SafetyRefusal` without one."""
     response = await cluster.admin.hosts.facts(address, wall_ms)
     if response is None or response[0].load is None:
         raise SafetyRefusal(
@@ -102,7 +110,7 @@ async def find_replicas(cluster: Cluster, view: PairView) -> dict[str, str]:
     if not view.records:  # Only a single broker has no epoch record.
         return await cluster.admin.brokers.masters(broker=pair)
     problem = (await cluster.admin.pairs.verdict(pair)).problem
-    master = view.owner
+    master = view.owner  # The master's status.
     if problem or master is None:
         raise SafetyRefusal(
             f"{pair} is not healthy: {problem or 'it has no master'}",

@@ -1,8 +1,10 @@
 """Holds what `bench capacity` has measured at one rate (a *step*), and chooses the next. No I/O.
 
-The rate doubles until a step fails. Then the search bisects between the highest rate that passed
-and the lowest that failed. A failed rate gets a second try unless its sends piled up, because one
-hiccup of a host must not decide the result.
+`bench capacity` searches for the highest rate of sends that a master and its slave carry with a p99
+of at most `p99_ms_max`. run.py holds each rate for a few seconds, and then calls
+`choose_next_rate`. The rate doubles until a step fails. Then the search bisects between the highest
+rate that passed and the lowest that failed. A failed rate gets a second try unless its sends piled
+up, because one hiccup of a host must not decide the result.
 """
 
 import math
@@ -26,7 +28,7 @@ class ReplicaFigures:
     loop_lag_ms: float = 0.0
     flush_ms: float = 0.0
     replication_wait_ms: float = 0.0  # Includes the master's own flush.
-    refused_for_disk: int = 0
+    refused_for_disk: int = 0  # Sends that it refused because its disk was too slow.
     slave_behind: int = 0  # Messages that the slave lacked at the end.
 
 
@@ -52,7 +54,7 @@ class LoadFigures:
     was_cut_short: bool = False  # Too many sends were waiting for their responses.
     p50_ms: float = 0.0
     p99_ms: float = 0.0
-    generator_lag_ms: float = 0.0
+    generator_lag_ms: float = 0.0  # The p99 of how late the generator's own event loop ran.
     generator_cpu_ratio: float = 0.0
 
 
@@ -65,7 +67,7 @@ class LoadStep:
     slave: ReplicaFigures | None = None
     proxy: ProxyFigures | None = None  # Only for a load through a proxy.
     saturation: float = 0.0  # The master's own measure of its load; 1 at its limit.
-    waits_for_flush: bool = True
+    waits_for_flush: bool = True  # The master has SYNC_FLUSH.
 
     @property
     def is_slave_behind(self) -> bool:

@@ -1,7 +1,8 @@
 """Says why `bench capacity` could not hold a rate, from the figures of that step alone. No I/O.
 
-A *step* holds one rate for a few seconds. A send is delayed in four places, and each is measured on
-its own:
+`bench capacity` raises the rate of sends to a master and its slave until the latency exceeds a
+limit. Each *step* holds one rate for a few seconds, and report.py passes the lowest one that failed
+to `judge_step`. A send is delayed in four places, and each is measured on its own:
 
     load generator   its event loop is late when it sends, and again when it reads the response
     CPU              the master's event loop is late in the same two ways

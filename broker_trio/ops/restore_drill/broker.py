@@ -1,4 +1,9 @@
-"""Runs a private broker on a restored store, from which `backup drill` reads the backup back."""
+"""Runs a private broker on a restored store, from which `backup drill` reads the backup back.
+
+`backup drill` proves a backup by a trial restore beside the running cluster. After run.py has
+restored the store into a work directory, it enters `run_restored_broker`. The broker is a child
+process that listens on loopback and knows no nameserver, so no client of the cluster finds it.
+"""
 
 import json
 import secrets
@@ -23,7 +28,7 @@ from broker_trio.store.config import StoreConfig
 STORE: Final = "store"
 CALL_S: Final = 60.0  # A scheduled drill gets only the CPU time that the brokers leave.
 LAST_LOG_CHARS: Final = 1_000
-RECORD_OVERHEAD_MAX: Final = (1 << 16) + 8
+RECORD_OVERHEAD_MAX: Final = (1 << 16) + 8  # Room in a segment beyond the largest message.
 # Other users of the host can reach loopback, hence the secret. Retention must delete nothing.
 # Only a broker with an HTTP port watches its long work and logs the progress.
 SETTINGS: Final = """\

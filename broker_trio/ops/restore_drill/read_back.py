@@ -47,9 +47,10 @@ class QueueDigest:
 
 @final
 class ExpectedQueues:
-    """Computes from a whole log what each queue must serve.
+    """Computes what each queue must serve, from all records of a log, given in order to `add`.
 
     `left_out` counts the records that no consumer gets, by the keys of `LEFT_OUT_TEXTS`.
+    `deletions` has the log offsets before which a topic's or a queue's records are deleted.
     """
 
     def __init__(self, topics: Mapping[str, TopicConfig], deletions: Deletions) -> None:
@@ -64,6 +65,7 @@ class ExpectedQueues:
         return sum(queue.messages for queues in self.topics.values() for queue in queues.values())
 
     def add(self, message: MessageExt) -> None:
+        # Such a record marks the deletion of the topic that its body names.
         if message.topic == CANCELLED_TOPIC:
             deleted = message.stored_body.decode(errors="replace")
             for queue in self.topics.pop(deleted, {}).values():
@@ -81,9 +83,11 @@ class ExpectedQueues:
         self.newest_ms = max(self.newest_ms, message.store_timestamp_ms)
 
     def _find_hiding_cause(self, message: MessageExt) -> str:
+        """Return why no consumer gets this record, as a key of `LEFT_OUT_TEXTS`, or ""."""
         topic = message.topic
-        if message.queue_id < 0:
+        if message.queue_id < 0:  # A placeholder that a repair wrote over a damaged record.
             return "lost"
+        # HIDDEN is set in half messages and in rolled-back ones.
         if message.sys_flag & HIDDEN or is_system_topic(topic):
             return "internal"
         config = self._configs.get(topic)

@@ -1,4 +1,9 @@
-"""Holds the result of `backup drill`, a trial restore, and writes it as text and as metrics."""
+"""Holds the result of `backup drill`, a trial restore, and writes it as text and as metrics.
+
+The drill restores a broker's newest backup, starts a private broker on it, and reads every queue
+back. run.py fills a `RestoreReport` meanwhile. cli/backup/drill.py prints it, and writes the
+metrics, from which alerts see a drill that has failed or is overdue.
+"""
 
 from pathlib import Path
 from typing import Final
@@ -33,10 +38,10 @@ class RestoreReport(msgspec.Struct, kw_only=True):
     log_bytes: int = 0
     topics: int = 0
     messages: int = 0
-    left_out: dict[str, int] = {}
-    restore_s: float = 0.0
-    start_s: float = 0.0
-    read_s: float = 0.0
+    left_out: dict[str, int] = {}  # Records that no consumer would get, by cause.
+    restore_s: float = 0.0  # To write the store.
+    start_s: float = 0.0  # For the broker to start on it.
+    read_s: float = 0.0  # To read all queues back.
     total_s: float = 0.0
 
     def list_lines(self) -> list[str]:
@@ -63,7 +68,11 @@ class RestoreReport(msgspec.Struct, kw_only=True):
 def write_drill_metrics(
     path: Path, broker: str, *, max_age_s: int, report: RestoreReport | None = None
 ) -> None:
-    """Update a node exporter's file. A failed drill keeps the figures of the last passed one."""
+    """Update a node exporter's file. A failed drill keeps the figures of the last passed one.
+
+    `max_age_s` is how old the last success may be. Without a `report`, as before a drill begins, no
+    result changes.
+    """
     values = {"success_timestamp_seconds": 0.0, "failure_timestamp_seconds": 0.0}
     values |= _read_metrics(path, broker)
     values["max_age_seconds"] = max_age_s

@@ -1,4 +1,14 @@
-"""Runs `backup drill` for one broker: restores its backup, reads it back, and times the steps."""
+"""Runs `backup drill` for one broker: restores its backup, reads it back, and times the steps.
+
+`backup drill` is a trial restore, by which an operator or a schedule proves a backup without
+touching the cluster. `RestoreDrill` takes three steps, in a temporary directory (`WorkSpace`):
+
+    1  write a store from the newest backup
+    2  read the backup's commit log (`SavedLog`), and sum up what each queue must contain
+    3  start a private broker on the store, pull every queue, and compare
+
+`wait_for_backups` runs a blocking read of the backups in a thread.
+"""
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping

@@ -1,4 +1,9 @@
-"""Gives `backup drill` a directory to restore into, and keeps it from filling a broker's disk."""
+"""Gives `backup drill` a directory to restore into, and keeps it from filling a broker's disk.
+
+`backup drill` proves a backup by a trial restore, possibly on a disk that a live broker uses. The
+command wraps that in `open_work_space`, which deletes the restored data afterwards. run.py calls
+`require_room` before it restores, and runs `watch` meanwhile.
+"""
 
 import shutil
 from collections.abc import Iterator
