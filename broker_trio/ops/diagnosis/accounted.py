@@ -3,6 +3,11 @@
 A balance counts the messages of one topic by their state in the group, such as waiting, in flight,
 done, dead or skipped. Brokers report the balances, and they are part of `GroupFacts`. For `group
 why`, judge.py calls the checks here, each of which yields the causes that it finds.
+
+`group why` tells an operator why a consumer group gets no messages. A `GroupCause` has a kind, a
+level, a sentence, lines of evidence and the next command. `some` shortens the evidence, and
+`command` builds a `broker-trio` command line. `stuck_s` is how long a queue may go without
+progress.
 """
 
 from collections.abc import Iterator, Sequence
@@ -29,6 +34,7 @@ NOT_ABOUT_WAITING: Final = frozenset(
 
 
 def dead_letters(facts: GroupFacts) -> Iterator[GroupCause]:
+    """Report dead letters that wait: a failure if they are recent or many, else a warning."""
     dead = facts.dead
     if dead is None or not dead.waiting:
         return
@@ -66,6 +72,7 @@ def deleted_unread(facts: GroupFacts) -> Iterator[GroupCause]:
     for queue, progress in facts.offsets.items():
         first = facts.first_offset(queue)
         not_passed = max(first - max(progress.pull_offset, progress.consumer_offset), 0)
+        # Only our brokers since 0.9.0 report `lag`; for them `skipped` alone is used.
         count = max(not_passed, progress.skipped or 0) if progress.lag is None else progress.skipped
         if not count:
             continue
@@ -86,6 +93,7 @@ def deleted_unread(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def level_of_loss(facts: GroupFacts, at_ms: int) -> Literal["warn", "info"]:
+    """Return the level for messages that were lost at this time: a warning while it is recent."""
     return "warn" if facts.now_ms - at_ms < RECENT_MS else "info"
 
 
@@ -117,6 +125,7 @@ def report_blocking_damage(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def report_left_topics(facts: GroupFacts) -> Iterator[GroupCause]:
+    """Report topics in which the group has offsets, while its members read only other ones."""
     for topic, balance in facts.balances.items():
         if balance.has_left:
             text = f"the group has offsets in {topic}, to which no member subscribes"
@@ -126,6 +135,7 @@ def report_left_topics(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def report_unknown_queues(facts: GroupFacts) -> Iterator[GroupCause]:
+    """Report that no lag is known, because members choose their queues and have not committed."""
     if facts.assigns_queues and not facts.is_broadcast and not facts.topic_balances:
         text = "no queue of the group is known: its members name no topic, and have not committed"
         evidence = ("a job that assigns its own queues has a lag only after its first commit",)
@@ -144,6 +154,7 @@ def unreadable_queues(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def not_receiving(facts: GroupFacts) -> Iterator[GroupCause]:
+    """Report subscribed topics with messages that no member has ever pulled or popped."""
     for topic in facts.never_asked_for:
         waiting = counted(facts.balances[topic].waiting, "message")
         text = f"members subscribe to {topic}, and have never asked for its messages"

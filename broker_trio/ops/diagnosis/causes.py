@@ -1,4 +1,8 @@
-"""The result of `group why`: why a group gets no messages, with evidence and the next command."""
+"""The result of `group why`: why a group gets no messages, with evidence and the next command.
+
+An operator runs `group why` for one consumer group, and `doctor` does the same for lagging ones.
+The checks in judge.py and its neighbours each yield `GroupCause`s, which become a `Diagnosis`.
+"""
 
 import shlex
 from collections.abc import Iterable
@@ -22,6 +26,26 @@ CauseKind = Literal[
     "expired_unread", "no_lite_topic", "uncommitted", "left_topic", "no_queue_known",
     "unexplained",
 ]  # fmt: skip
+"""The `kind` of a cause in JSON. Causes of one level are shown in this order, root causes first.
+
+Most names explain themselves. The others mean:
+
+    blocking_damage   damaged messages ahead of the group wait for a repair
+    not_a_parent      the group is set up for lite topics, but its topic has none
+    plain_consumer    an ordinary consumer has joined a group for lite topics
+    not_receiving     members subscribe, but have never asked for messages
+    lease_limit       too many popped messages are not acknowledged
+    started_behind    the group began after the topic's older messages, and so skipped them
+    unordered_fifo    a group that is not ordered pops a FIFO topic
+    not_due           the topic has only delayed messages, timers or open transactions so far
+    no_subscriber     lite topics have messages, but no member subscribes to them
+    suspended         members have suspended lite topics for a while
+    expired_unread    lite topics expired with unread messages
+    no_lite_topic     messages were sent to a parent of lite topics without naming one
+    uncommitted       members have fetched messages, and may commit at their next checkpoint
+    left_topic        the group has offsets in a topic to which no member subscribes
+    no_queue_known    members choose their own queues, and have not committed yet
+"""
 
 
 class BlockingMessage(NamedTuple):
@@ -42,7 +66,7 @@ class GroupCause(NamedTuple):
     level: Literal["info", "warn", "fail"]
     text: str
     evidence: tuple[str, ...]
-    advice: str
+    advice: str  # the command to run next
     blocking: BlockingMessage | None = None
 
 

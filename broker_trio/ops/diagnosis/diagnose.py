@@ -1,6 +1,9 @@
 """Finds out why a consumer group gets no messages: gathers the facts, and has them judged.
 
 `group why` diagnoses one group, and `doctor` the groups of a cluster that are furthest behind.
+`Gathering` asks the servers, and `judge` turns their responses into a `Diagnosis`: a list of
+causes, each with a command to run next. `target` supplies the connection options that are added to
+these commands.
 """
 
 from collections.abc import Callable
@@ -42,6 +45,7 @@ async def diagnose(
     gathering = Gathering(cluster, facts, observe_s)
     await gathering.run()
     found = judge(facts)
+    # No master has the group. That is an error only if no other cause explains it.
     if gathering.unknown is not None and not found.problem_count:
         raise gathering.unknown
     causes = (one._replace(advice=next_command(one.advice, target)) for one in found.causes)
@@ -60,6 +64,7 @@ async def diagnose_worst(
     for name, problem in next((lag.problems for lag in lags.values()), {}).items():
         raise ClientError(f"no response from {name}: {problem}")
     behind = [lag for lag in lags.values() if lag.messages and not is_hidden(lag.group)]
+    # A group that pops a FIFO topic without being ordered has a problem even without lag.
     popped = {name: lag for name, lag in lags.items() if lag.is_popped and not lag.messages}
     fifo = (await ask_each(popped, partial(unordered_fifo_topics, cluster))).answers
     behind += [popped[name] for name, topics in fifo.items() if topics]  # no lag would show that

@@ -7,6 +7,10 @@ gather.py fills a `GroupFacts`, and judge.py reads it. Terms:
     report     a member's own description of its subscriptions and queues
     lease      a popped message that is not acknowledged yet
     stuck      a queue has messages for the group, and has not advanced for `stuck_s`
+
+In a queue's progress, `broker_offset` is the queue's end, `consumer_offset` the committed offset,
+and `pull_offset` how far the group has fetched. `lag` is None from Apache's brokers and ours before
+0.9.0, which report no balances either.
 """
 
 from collections import Counter
@@ -107,15 +111,16 @@ class GroupFacts:
 
     slaves_only: dict[str, list[str]] = field(default_factory=dict)
     """By broker name, the addresses of its slaves, where no master is registered."""
-    silent_masters: dict[str, str] = field(default_factory=dict)
+    silent_masters: dict[str, str] = field(default_factory=dict)  # by broker name, the error
+    # the group's settings, by broker name
     configs: dict[str, SubscriptionGroupConfig] = field(default_factory=dict)
     offsets: dict[MessageQueue, OffsetWrapper] = field(default_factory=dict)
-    balances: Mapping[str, Balance] = field(default_factory=dict)
+    balances: Mapping[str, Balance] = field(default_factory=dict)  # by topic
     consumed_per_s: float = 0.0
     topics: dict[str, TopicFacts] = field(default_factory=dict)
 
-    online: ConsumerGroup | None = None
-    reports: dict[str, RunningInfo] = field(default_factory=dict)
+    online: ConsumerGroup | None = None  # the connected members; None if there is none
+    reports: dict[str, RunningInfo] = field(default_factory=dict)  # by client id
     unreported: dict[str, str] = field(default_factory=dict)
     """By client id, why a member that was asked gave no report."""
     unseen: dict[str, list[str]] = field(default_factory=dict)
@@ -147,8 +152,8 @@ class GroupFacts:
 
     failures: Failures | None = None
     """Set only if at least `RETRIED_SHARE` of the deliveries failed."""
-    delayed_retries: int | None = None
-    last_failure: str = ""
+    delayed_retries: int | None = None  # retries that wait for their delay; None if unknown
+    last_failure: str = ""  # the cause that the newest retry carries
     dead: DeadSample | None = None
 
     @property
@@ -228,6 +233,7 @@ class GroupFacts:
             queue: client_id
             for client_id, report in self.reports.items()
             for queue, info in report.mq_table.items()
+            # A member lists its queues in `mq_table`. `droped` (sic) marks one that it gave up.
             if not info.droped
         }
 

@@ -1,6 +1,8 @@
 """Asks a cluster for the facts about one consumer group, for `group why`, and changes nothing.
 
-These are the steps, in order:
+`group why` tells an operator why a group gets no messages. diagnose.py runs one `Gathering`, and
+then has judge.py find the causes in the `GroupFacts`. These are the steps, in order; `│` separates
+those of one stage:
 
     1  brokers    masters, and the group's settings, members and offsets
     2  members    their reports       │  topics     routes, bounds, matches of the filter
@@ -14,6 +16,13 @@ ack, and a *balance* is a broker's count of a topic's messages by their state in
 
 Every step reads a limited amount. A request that fails becomes a line of `GroupFacts.unchecked`
 instead of an error, because a diagnosis is wanted most when something is broken.
+
+A queue's `progress` has its end (`broker_offset`), the committed `consumer_offset`, and how far the
+group has fetched (`pull_offset`). Only our brokers add `lag`, and `stalled_ms`, the time for which
+the next message has been the same. For a popped queue they add the leases that are `in_flight` or
+`waiting` for a retry. A queue is *stuck* after `stuck_s` without progress, and its *head* is the
+group's next message in it. `ask_each` runs requests concurrently, and returns `answers` and
+`problems` by key.
 """
 
 from collections import Counter
@@ -342,6 +351,7 @@ class Gathering:
             await gather_lite(self._cluster, self._facts.group, lite)
 
     async def _stalls(self) -> None:
+        """Read the next message of the queues with lag, and find out which queues are stuck."""
         facts = self._facts
         never_asked_for = facts.never_asked_for
         queues = {
@@ -451,6 +461,7 @@ class Gathering:
             facts.unordered_fifo = await unordered_fifo_topics(self._cluster, lag)
 
     async def _observe(self, queues: list[MessageQueue]) -> None:
+        """Read the offsets again after `observe_s`, and note the queues that have not moved."""
         facts = self._facts
         if not self._observe_s:
             facts.unchecked.append("stuck members: the broker does not report how long they stand")
@@ -465,6 +476,7 @@ class Gathering:
                     facts.seen_advancing.add(queue.topic)
 
     async def _retries(self) -> None:
+        """Note whether many deliveries fail, by the brokers' counters of send-backs and reads."""
         facts = self._facts
         retries = retry_topic(self._facts.group)
         with self._note_failed_check("retries"):
@@ -535,6 +547,7 @@ class Gathering:
     # -- refusals --------------------------------------------------------------------------------
 
     async def _refusals(self) -> None:
+        """Collect the recent requests to consume that were refused (`gaps` in a report)."""
         facts = self._facts
         resources = {f"Group:{facts.group}", *(f"Topic:{topic}" for topic in facts.topics)}
         asked = await self._admin.accounts.reports()

@@ -2,6 +2,19 @@
 
 `judge` runs all checks, those here and those of the neighbouring modules. Each check takes the
 `GroupFacts`, and yields a `GroupCause` for each problem that it finds.
+
+A `GroupCause` has a kind, a level, a sentence, lines of evidence and the next command. `some`
+shortens the evidence, and `command` builds a `broker-trio` command line. The checks here read these
+facts:
+
+    online     the members that are connected; None if there is none
+    reports    by client id, a member's own description of its subscriptions and queues
+    holders    by queue, the member that reports having it
+    offsets    by queue, the group's offsets and lag
+    configs    by broker name, the group's settings
+    balances   by topic, its messages counted by their state in the group, such as skipped
+    unseen     by address, consumers that have reached only a nameserver, and the unknown topics
+               that they asked for
 """
 
 import math
@@ -55,6 +68,7 @@ PENDING_NOUNS: Final = {
     "timer": "timer",
     "transaction": "open transaction",
 }
+# By the cause for which access control refused a request: the middle of a sentence about it.
 REFUSALS: Final = {
     "right": "lacks the right Sub on",
     "account": "is unknown or disabled, and asked for",
@@ -111,6 +125,7 @@ def no_master(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def refused_accounts(facts: GroupFacts) -> Iterator[GroupCause]:
+    """Report requests for the group or its topics that access control has refused lately."""
     gaps = sorted((g for g in facts.refusals if g.cause in REFUSALS), key=lambda g: -g.last_ms)
     if not gaps:
         return

@@ -4,6 +4,12 @@ A lite topic is a small ordered queue inside a *parent* topic, to which the grou
 lite topic can stall on its own, and there may be very many. So `gather_lite` fetches a sample of
 those most likely stuck, and `lite_topics` yields the causes that it shows. A *balance* is a
 broker's count of the parent's messages by their state in the group.
+
+`group why` tells an operator why a group gets no messages. gather.py calls `gather_lite`, and
+judge.py calls `lite_topics`. A `GroupCause` has a kind, a level, a sentence, lines of evidence and
+the next command. Members *pop* a lite topic, and the message that one holds without an ack is its
+*lease*. A sample's state is one of those in ops/views/lite.py, such as "ready" (a message could be
+popped) or "in_flight". *Recent* means within the time after which a queue counts as stuck.
 """
 
 from collections.abc import Iterator
@@ -177,6 +183,7 @@ def _explain_held_messages(facts: GroupFacts, lite: LiteFacts) -> Iterator[Group
 
 
 def _explain_resting_topics(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
+    """Report lite topics that wait for a retry, or that a member has suspended."""
     advice = _list_command(facts, lite)
     if failed := _select_samples(lite, "retrying"):
         text = "handlers have failed, and these lite topics give nothing until their retries"

@@ -1,4 +1,9 @@
-"""Makes `group why` report an operator's pause of a group, instead of the pause's symptoms."""
+"""Makes `group why` report an operator's pause of a group, instead of the pause's symptoms.
+
+`group why` lists the causes for which a consumer group gets no messages. While a group is paused,
+brokers deliver nothing to it, so its members look stuck. judge.py therefore passes the causes that
+it has found through `with_pause`. `facts.configs` has the group's settings by broker name.
+"""
 
 from typing import Final
 

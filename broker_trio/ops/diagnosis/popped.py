@@ -1,7 +1,12 @@
 """Finds out for `group why` what holds up the queues that a group pops.
 
-No member owns such a queue. So the evidence is its *leases*: the messages that are delivered and
-not yet acknowledged.
+`group why` tells an operator why a consumer group gets no messages. With pop, members share the
+messages of all queues, so no member can be blamed for a queue. The evidence is a queue's *leases*:
+the messages that are delivered and not yet acknowledged. A lease is either in flight, or *waiting*
+for its retry. `facts.leases` has the oldest one of some queues.
+
+judge.py calls `popped_queues` and `idle_poppers`. They yield `GroupCause`s, each with a kind, a
+level, a sentence, lines of evidence and the next command.
 """
 
 from collections.abc import Iterator
@@ -41,6 +46,7 @@ def unordered_cause(group: str, topics: list[str]) -> GroupCause:
 
 
 def popped_queues(facts: GroupFacts) -> Iterator[GroupCause]:
+    """Report lost FIFO order, reached limits on leases, old leases, and pending retries."""
     if facts.lite is not None:
         return
     if facts.unordered_fifo:
@@ -57,6 +63,7 @@ def popped_queues(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def idle_poppers(facts: GroupFacts) -> Iterator[GroupCause]:
+    """Report popped queues in which a message has long been ready, though members are online."""
     idle = [queue for queue in facts.stalled_s if facts.offsets[queue].is_popped]
     if idle:
         text = "members are online and pop nothing: their pops fail, or all their handlers hang"

@@ -1,8 +1,16 @@
 """Explains for `group why` the queues in which a group advances too slowly or not at all.
 
-It names the *holder* of each: the member to which the queue is assigned, according to the report
-that each member gives of its own queues. popped.py covers the queues that have no holder because
-they are popped.
+`group why` tells an operator why a consumer group gets no messages. judge.py calls `stuck_queues`,
+`report_uncommitted` and `too_slow`. They yield `GroupCause`s, each with a kind, a level, a
+sentence, lines of evidence and the next command.
+
+A cause names the *holder* of a queue: the member to which the queue is assigned, according to the
+report that each member gives of its own queues. popped.py covers the queues that have no holder
+because they are popped.
+
+In the facts, `stalled_s` has the stuck queues with the time for which they have stood, and `heads`
+the group's next message in some queues. A broker reports the committed `consumer_offset`, and how
+far the group has fetched (`pull_offset`). A member reports its own offset in its `mq_table`.
 """
 
 import re
@@ -18,6 +26,7 @@ from broker_trio.ops.text import counted, span_text
 
 LATE_S: Final = 300.0  # the limit of the alert ConsumerLagAge
 ORDERED: Final = "PROP_CONSUMEORDERLY"  # Java reports every queue as locked, ordered or not
+# The forms of a client id. Each captures the host and the pid.
 CLIENT_IDS: Final = (
     re.compile(r".*@([\w.-]+)#(\d+)#[0-9a-f]{12}"),  # ours
     re.compile(r"([\w.:-]+)@(\d{1,7})(?:#-?\d+)?(?:@.*)?"),  # Java's and Go's
@@ -135,6 +144,7 @@ def without_holder(
 
 
 def report_uncommitted(facts: GroupFacts) -> Iterator[GroupCause]:
+    """Report stalled queues whose consumer may only be waiting for its next checkpoint."""
     if facts.uncommitted:
         count = counted(len(facts.uncommitted), "queue")
         text = f"the members have fetched messages of {count}, and have not committed them yet"
@@ -145,6 +155,7 @@ def report_uncommitted(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def too_slow(facts: GroupFacts) -> Iterator[GroupCause]:
+    """Report queues that are not stuck, but whose next message is older than `LATE_S`."""
     late = [
         f"{queue_text(queue)} has {counted(facts.waiting(queue), 'message')}; the next was stored "
         f"{span_text(facts.age_s(head))} ago"

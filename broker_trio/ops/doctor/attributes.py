@@ -1,4 +1,10 @@
-"""Reports for `doctor` the attributes that are set on topics or groups, but that brokers ignore."""
+"""Reports for `doctor` the attributes that are set on topics or groups, but that brokers ignore.
+
+`broker-trio doctor` checks a running cluster, and prints a `Finding` for each result. Apache
+RocketMQ has attributes that have no effect here, and each broker lists those that are set
+(`facts.ignored`). In such an entry, `kind` is "topic" or "group", and `owner` is its name.
+`is_weaker` means that Apache's broker does act on the attribute, so the user misses its effect.
+"""
 
 from collections.abc import Iterator
 from typing import Final

@@ -1,4 +1,10 @@
-"""Reports for `doctor` the TLS certificates that expire soon, with the alerts' thresholds."""
+"""Reports for `doctor` the TLS certificates that expire soon, with the alerts' thresholds.
+
+`broker-trio doctor` checks a running cluster, and prints a `Finding` for each result: its level,
+the check's name, the server, a text and advice. Each server reports in `tls_expiries_s` when its
+own certificate ("server") and its issuer ("ca") expire. These times are compared with the servers'
+clocks, not with this host's.
+"""
 
 from collections.abc import Iterator, Mapping
 from typing import Final

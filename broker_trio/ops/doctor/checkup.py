@@ -1,4 +1,9 @@
-"""Runs all of `doctor`'s checks of a cluster."""
+"""Runs all of `doctor`'s checks of a cluster.
+
+`broker-trio doctor` and the console's cluster page call `check_cluster`. It asks every server
+(`ClusterSeen`), and returns a `Finding` for each check and subject: a level from ok to fail, a
+text, and the command to run next.
+"""
 
 from typing import Any, NamedTuple
 
@@ -55,6 +60,7 @@ async def check_cluster(cluster: Cluster, target: ClusterTarget, *, groups: bool
 
 def to_cluster(finding: Finding, target: ClusterTarget) -> Finding:
     """Add this cluster's connection options to the advised command, unless it has its own `-n`."""
+    # This check compares the nameservers, so its advice may address one of them.
     if finding.check == "agreement" and " -n " in finding.advice:
         return finding
     return finding._replace(advice=next_command(finding.advice, target))

@@ -1,7 +1,10 @@
 """Collects what `doctor` needs from every server of a cluster, and tries every port.
 
-`gather_facts` returns it all as a `ClusterSeen`, which judge.py turns into findings. A server's
-*facts* are its report on its host and process: clock, disk, open files, load and so on.
+`broker-trio doctor` checks a running cluster for problems, and calls `gather_facts` first. That
+returns it all as a `ClusterSeen`, which judge.py turns into findings. A server's *facts* are its
+report on its host and process: clock, disk, open files, load and so on. A *pair* is a master and
+its slave, and its *epoch record* says who is master and who is in sync. A *drained* broker is one
+that an operator has taken out of producers' routes. This is collected:
 
     nameservers   each one's brokers and topics, its facts, and its HTTP port
     brokers       each one's statistics, settings and facts; its VIP, HTTP and replication ports
@@ -167,7 +170,10 @@ async def _add_integrity(
 
 
 async def _try_balancers(cluster: Cluster, pairs: Iterable[PairView]) -> dict[str, str]:
-    """Ask each master for its status through its load balancer, as a new client would."""
+    """Ask each master for its status through its load balancer, as a new client would.
+
+    Returns the error by broker name, or "". `view.owner` is the master's status.
+    """
     calls = cluster.calls
     addresses = {
         view.broker_name: view.owner.balancer.address
@@ -250,6 +256,7 @@ async def _fetch_recorded_pairs(
 
 
 def _prints(nameservers: list[NameserverSeen]) -> set[int | None]:
+    """Return the distinct hashes of the nameservers' route tables: one if they all agree."""
     return {each.facts.route_fingerprint for each in nameservers if each.facts is not None}
 
 
@@ -280,6 +287,7 @@ async def _broker(
     *,
     ha: bool,
 ) -> BrokerSeen:
+    """Ask one replica, and try its ports. `ha`: it has slaves, so try its replication port."""
     name, broker_id, address = replica
     hosts = cluster.admin.hosts
     statistics = cluster.admin.statistics

@@ -1,4 +1,10 @@
-"""Reports the consumer groups with lag for `doctor`, by the diagnosis of `group why`."""
+"""Reports the consumer groups with lag for `doctor`, by the diagnosis of `group why`.
+
+`broker-trio doctor` checks a running cluster, and prints a `Finding` for each result: its level,
+the check's name, the subject, a text and the next command. checkup.py calls `group_findings`. A
+`Diagnosis` lists the causes for which one group gets no messages, the worst first. Only the groups
+that are stuck or furthest behind are diagnosed.
+"""
 
 from collections.abc import Iterator
 from typing import Final

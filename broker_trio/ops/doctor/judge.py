@@ -1,5 +1,11 @@
 """Finds the problems of a cluster in the responses of its servers, for `doctor`, without I/O.
 
+An operator runs `broker-trio doctor` to check a running cluster. checkup.py collects the responses
+as a `ClusterSeen`, and calls `judge`. For each server there is an `error` if it did not respond,
+and otherwise its `facts`: its report on its host and process, which is None from Apache's servers.
+A broker's `runtime` is its table of statistics, and a nameserver's `table` its brokers and topics.
+A `Finding` has a level, the check's name, the subject, a text and advice.
+
 Each function checks one thing and returns a finding for each subject, also for those without a
 problem, so that the report names every check. The limits are those at which brokers themselves act.
 """
@@ -30,7 +36,7 @@ DISK_WARN: Final = 0.75  # From here on, brokers delete expired segments at any 
 DISK_FAIL: Final = 0.90  # From here on, brokers refuse messages.
 FILES_WANTED: Final = 65_536
 FILES_USED_FAIL: Final = 0.8
-BEHIND_WARN: Final = 64 << 20
+BEHIND_WARN: Final = 64 << 20  # Bytes of the log that the consume queues do not index yet.
 
 
 def judge(seen: ClusterSeen) -> list[Finding]:
@@ -133,7 +139,7 @@ def masters(brokers: list[BrokerSeen]) -> Iterator[Finding]:
 
 
 def drained(seen: ClusterSeen) -> Iterator[Finding]:
-    """Is a broker drained? By a command, or by a decommission that was interrupted."""
+    """Is a broker out of producers' routes, by a command or an interrupted decommission?"""
     for name, addresses in sorted(seen.drained.items()):
         text = f"drained at {', '.join(addresses)}: producers are sent elsewhere"
         advice = f"broker-trio cluster undrain {name}, or continue the playbook decommission"
@@ -158,6 +164,7 @@ def agreement(seen: list[NameserverSeen]) -> Iterator[Finding]:
     tables = {each.address: each.table for each in seen if each.table is not None}
     replicas = frozenset[tuple[str, int, str]]().union(*(t.replicas for t in tables.values()))
     topics = frozenset[str]().union(*(table.topics for table in tables.values()))
+    # Hashes of the nameservers' route tables.
     prints = {each.facts.route_fingerprint for each in seen if each.facts is not None}
     for address, table in tables.items():
         lost = sorted(replicas - table.replicas)

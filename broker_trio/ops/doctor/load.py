@@ -1,4 +1,9 @@
-"""Reports for `doctor` how close each broker is to its limit, and who causes a high load."""
+"""Reports for `doctor` how close each broker is to its limit, and who causes a high load.
+
+`broker-trio doctor` checks a running cluster, and judge.py calls `judge_loads` with the brokers
+that responded. Each reports its load of about the last ten seconds. *Saturation* is its own measure
+of that load, which is 100 % at its limit. Only a busy broker names its heaviest clients and topics.
+"""
 
 from collections.abc import Iterator
 from typing import Final

@@ -1,11 +1,19 @@
 """Reports for `doctor` the health of each master-slave pair, and how well it would fail over.
 
+`broker-trio doctor` checks a running cluster, and judge.py calls `pairs`. A `Finding` has a level,
+the check's name, the subject, a text and advice. The advice names variables of the Ansible
+inventory (`broker_…`), and `site`, the playbook that applies them.
+
 The health is the *verdict* that `pair status` derives from a `PairView`, the statuses of the pair's
 replicas and nameservers. A healthy pair is `ok`. A problem that is not urgent, such as a replica
 that is forbidden to become master, is `warn`; any other is `fail`.
 
 Released names: `owner` is the master, `whole` means healthy, `witnesses` are the nameservers,
 `takeover` is automatic failover, and `alone` means degraded (acknowledging with one copy).
+
+A *lease* is a master's time-limited permission to accept sends, and an *epoch record* says who is
+master and who is in sync. A *pair address* is a floating IP address or a load balancer that always
+leads to the master. With one, Java clients need no new route after a failover.
 """
 
 from collections.abc import Iterator
@@ -113,6 +121,7 @@ def failover_of(view: PairView) -> Iterator[Finding]:
         yield Finding("info", "takeover", name, text)
         return
     hosts = [split_address(one)[0] for one in (first.address, first.peer, *first.witnesses)]
+    # Which faults the pair survives, given the hosts of its replicas and nameservers.
     found = survival(hosts[:2], hosts[2:])
     if found.does_not:
         yield Finding("info", "takeover", name, found.text, ADVICE)
@@ -145,6 +154,7 @@ def balancer_of(view: PairView, error: str) -> Iterator[Finding]:
         yield Finding("warn", "balancer", name, text, advice)
     elif problem := balancer_problem(view):
         advice = advice_of(name)
+        # Its health checks arrive but no request does, so the routes leave it out.
         if balancer is not None and balancer.checking and balancer.withheld:
             problem += f"; a request from here: {error or 'it reached the master'}"
             advice = TARGET_ADVICE if error else PROBE_ADVICE

@@ -1,4 +1,10 @@
-"""Reports for `doctor` the gRPC proxies that send no heartbeats, or cannot be reached from here."""
+"""Reports for `doctor` the gRPC proxies that send no heartbeats, or cannot be reached from here.
+
+`broker-trio doctor` checks a running cluster, and judge.py calls `proxies`. Proxies send heartbeats
+to the nameservers. For each, `view` is what the nameservers know of it, and `error` why a
+connection from this host failed. A `Finding` has a level, the check's name, the subject, a text and
+advice.
+"""
 
 from collections.abc import Iterator
 

@@ -1,5 +1,8 @@
 """Finds for `doctor` the messages that a broker would delete before their topic's retention ends.
 
+`broker-trio doctor` checks a running cluster, and checkup.py calls `retention_findings`. A
+`Finding` has a level, the check's name, the subject, a text and the next command.
+
 A broker keeps all topics for the same time, so a topic with a longer retention (its attribute
 `reserve.time`) must be placed on brokers that keep messages that long. Apache's tools and clients
 do not know this. `mqadmin updateTopic` and automatic creation can put the topic on any broker. A
@@ -92,6 +95,7 @@ def _find_topic_retentions(tables: Mapping[str, Configs], retentions: Retentions
 def _judge_topics(
     topic_hours: Mapping[str, int], tables: Mapping[str, Configs], retentions: Retentions
 ) -> Iterator[Finding]:
+    """Report topics that are writable on a broker whose retention is shorter than theirs."""
     for topic, hours in topic_hours.items():
         for broker in list_too_short(hours, sorted(tables), retentions):
             config = tables[broker].get(topic)
@@ -111,6 +115,7 @@ async def _judge_letters(
     topic_hours: Mapping[str, int],
     retentions: Retentions,
 ) -> list[Finding]:
+    """Report a group's waiting dead letters that this broker keeps for less than their topics."""
     broker = dead.queue.broker_name
     if not dead.waiting or not list_too_short(max(topic_hours.values()), [broker], retentions):
         return []

@@ -1,4 +1,11 @@
-"""Judges accounts and TLS for `doctor`: modes, exceptions, refusals and short secrets."""
+"""Judges accounts and TLS for `doctor`: modes, exceptions, refusals and short secrets.
+
+`broker-trio doctor` checks a running cluster, and checkup.py calls `security_findings`. Each server
+reports one mode for accounts and one for TLS: "disabled", "permissive" (what "enforcing" would
+refuse is still served) or "enforcing". A report's `gaps` are the requests that were or would have
+been refused, and `plaintext_from` the exceptions that may connect without TLS. A `Finding` has a
+level, the check's name, the subject, a text and advice.
+"""
 
 from collections.abc import Iterator, Mapping
 

@@ -1,6 +1,14 @@
 """Reports for `doctor` the stores that are damaged, were repaired, or are overdue for a check.
 
-Each broker verifies its store in periodic background *passes*, and reports the results.
+`broker-trio doctor` checks a running cluster, and judge.py calls `judge_stores` with the brokers
+that responded. Each broker verifies its store in periodic background *passes*, and reports the
+results:
+
+ verified_ms the end of the last full pass that left no damage; 0 without one
+ overdue_ms when the next pass should long have ended; 0 without periodic passes
+ interval_s the time between passes; 0 if they run only on request
+ repaired_ms the time of the last repair
+ behind_bytes bytes at the beginning of the log that only the other replica has
 """
 
 import shlex
