@@ -1,5 +1,8 @@
 """Sends a topic's messages from backups to a running cluster again.
 
+An operator runs this as `broker-trio topic replay`, for example after a topic was deleted by
+mistake. run.py takes these steps:
+
     read the backups ─▶ leave out what the topic has ─▶ read the backups again, and send
     (survey.py)         (destination.py)                (sending.py)
 

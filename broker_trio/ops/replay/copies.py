@@ -1,4 +1,9 @@
-"""Copies a message from a backup for `topic replay`, and recognises the copy later. No I/O."""
+"""Copies a message from a backup for `topic replay`, and recognises the copy later. No I/O.
+
+`topic replay` sends a topic's messages from backups to a running cluster again, for example after
+the topic was deleted. `copy_message` makes what is sent. `fingerprint_message` gives an original
+and its copy the same hash, so that a repeated replay skips what the topic already has.
+"""
 
 from hashlib import blake2b
 from typing import Final, NamedTuple
@@ -12,6 +17,7 @@ from broker_trio.wire.records.properties import format_properties
 ORIGIN_BORN: Final = "ORIGIN_BORN_TIMESTAMP"
 ORIGIN_STORED: Final = "ORIGIN_STORE_TIMESTAMP"
 BROKER_PROPERTY_BYTES: Final = 1_024  # room for the properties that the broker adds
+# The bits of sysFlag that describe the body and the tags. The copy keeps no others.
 SENT_FLAGS: Final = SysFlag.COMPRESSED | SysFlag.COMPRESSION_MASK | SysFlag.MULTI_TAGS
 DROPPED: Final = frozenset(
     {
@@ -31,7 +37,11 @@ DROPPED: Final = frozenset(
         names.PROPERTY_INNER_MULTI_DISPATCH,
     }
 )
-"""The broker sets these anew, or they would make it hold the copy back or confirm it too early."""
+"""The properties that a copy leaves out.
+
+The broker sets some of them anew. The others would make it treat the copy as delayed or as part of
+a transaction, or acknowledge it before it is durable.
+"""
 
 
 class SharedFields(NamedTuple):

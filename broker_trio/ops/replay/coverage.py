@@ -1,5 +1,9 @@
 """Finds out how many of a running topic's messages the backups have, before it is deleted.
 
+`topic delete` uses `measure_coverage`, to tell the operator what `topic replay` could bring back
+from the backups. A backup (`entry`) has one broker's commit log from `begin` to `end`.
+`wait_for_backups` runs a blocking read of the backups in a thread.
+
 A message counts as saved if its offset in the commit log is within the newest backup's range. But a
 backup of another cluster or of an earlier store has such offsets too. So the newest of these
 messages is also read from the backup, and compared with the broker's.

@@ -1,8 +1,10 @@
 """Prepares the topic into which `topic replay` sends messages from backups.
 
-A missing topic is created with the settings that the backups have, and an existing one must be able
-to take the messages. Messages that it already has are not sent again. A *survey* sums up what one
-broker's backups hold of the topic.
+run.py calls this module after it has read the backups, and before it sends anything. A missing
+topic is created with the settings that the backups have, and an existing one must be able to take
+the messages. Messages that it already has are not sent again. A *survey* sums up what one broker's
+backups hold of the topic, and the *selection* lists the messages to send by a hash of their
+content. Lite topics are small queues inside a topic, which must be set up as their *parent*.
 """
 
 from typing import NamedTuple

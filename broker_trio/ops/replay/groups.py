@@ -4,6 +4,11 @@ Without an offset, a group would start at the queue's end and miss the replayed 
 anything is sent, each such group gets the queue's first offset. With `--resume-groups`, a stopped
 group then skips the messages that it had consumed, up to the first one that it had not. Both steps
 can be repeated.
+
+run.py calls `start_all` before the first send, and `resume` after the last. `SavedGroups` has what
+the backups say about the topic's consumer groups. Replayed messages get new offsets, so `resume`
+looks up each one's original position in the `ReplaySelection`, by a hash of its content. A `Move`
+resets one queue from the offset `before` to `after`, and `NONE` means no committed offset.
 """
 
 from collections.abc import Callable

@@ -1,9 +1,12 @@
 """Finds the groups that began to read a deleted topic after its last backup.
 
-`topic replay` refills such a topic from backups, which have no offsets of these groups.
+`topic replay` refills such a topic from backups, which have no offsets of these groups. Without an
+offset, a group would miss the replayed messages. So run.py adds these *late* groups to those that
+the backups name (`SavedGroups`), before it sends anything.
 
-A broker records in its timeline which groups had offsets in a topic that it deletes. Without that
-record, any group that the backups do not show consuming may have been one.
+A broker records in its timeline (its list of administrative events) which groups had offsets in a
+topic that it deletes. Without that record, any group that the backups do not show consuming may
+have been one.
 """
 
 from typing import Final, NamedTuple
@@ -55,6 +58,7 @@ async def find_late_groups(
 
 
 async def _list_recorded_groups(cluster: Cluster, topic: str, since_ms: int) -> set[str]:
+    """Return the groups that a deletion's event names, each as a change `read_by.GROUP`."""
     subject = on_topic(GET, topic).resource
     return {
         change.name.removeprefix(f"{READ_BY}.")

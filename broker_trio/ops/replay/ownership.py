@@ -1,6 +1,12 @@
 """Checks that backups belong to the running cluster, not to another one of the same name.
 
-`topic replay` checks this before it sends their messages to the cluster.
+`topic replay` checks this for backups in a directory, before it sends their messages to the
+cluster.
+
+Each backup names the *stores* (replicas' data directories) that have had its log. Backups with a
+store in common form a *family*. A family other than the running broker's is a *rival* if it was
+still backed up after the running broker's stores were created: it must be of another cluster, and
+the replay is refused. Otherwise it is *earlier*, as after a restore, which gives only a warning.
 """
 
 from broker_trio.client.admin.cluster import Cluster
@@ -31,6 +37,7 @@ async def check_ownership(
     except ClientError as error:
         return [f"the backups of {broker} were not compared with its store: {error}"]
     status = await status_of(cluster.calls, address, broker, within_s=cluster.calls.timeout_s)
+    # The pair's state on the master's disk, which has the ids of its stores.
     state = status.kept if isinstance(status, MemberStatus) else None
     _, rivals, earlier = relate_families(families, build_origin(state, created_ms), now_ms())
     if rivals:

@@ -1,8 +1,13 @@
 """Runs `topic replay`: resends a topic's messages from backups, and accounts for each of them.
 
-It first reads each broker's backups (a *survey*), and lists the topic's messages by a hash of their
-content (the *selection*). It drops those that the destination topic already has, creates that topic
-if needed, and gives its groups offsets. Then it reads the backups again, and sends the rest.
+An operator runs the command against a live cluster, for example after a topic was deleted by
+mistake. `replay_topic` first reads each broker's backups (a *survey*), and lists the topic's
+messages by a hash of their content (the *selection*). It drops those that the destination topic
+already has, creates that topic if needed, and gives its groups offsets. Then it reads the backups
+again, and sends the rest.
+
+`SavedLog` is one broker's commit log as its backups have it, a *span* is a range of offsets in that
+log, and `wait_for_backups` runs a blocking read of it in a thread.
 """
 
 from functools import partial
@@ -46,12 +51,13 @@ class ReplayReport(msgspec.Struct, kw_only=True):
     to_topic: str
     done: bool = False
     found: int = 0
-    present: int = 0
+    present: int = 0  # Messages of the backups that the destination topic has already.
     missing: int = 0
     missing_bytes: int = 0
     sent: int = 0
-    undelivered: dict[str, int] = {}  # By "timer" and "transaction".
-    created_on: list[str] = []
+    # Those that never reached the topic, by "timer" or "transaction".
+    undelivered: dict[str, int] = {}
+    created_on: list[str] = []  # The brokers on which the topic is created.
     groups: list[str] = []  # These get the replayed messages, also if they are stopped.
     resumed: dict[str, int] = {}  # By group: the messages that it does not get again.
     sources: list[SourceSurvey] = []
@@ -210,6 +216,7 @@ class _TopicReplay:
             source = await survey_log(log, request, self._selection, self._show_progress)
             report.sources.append(source)
             report.warnings += _list_holes(source, request)
+            # In a bucket, each recovery of a broker begins a new series (*lineage*) of backups.
             if log.entries[0].lineage != log.newest.lineage:
                 report.warnings.append(
                     f"{broker} was recovered or replaced: --taken-before reads what it lost then"

@@ -3,9 +3,13 @@
     log       m0 m1 m2 m3 m4 │ the topic is deleted │ m5 m6
     backups       A        B                               C
 
-`topic replay` needs this to give the groups their offsets back. A queue's offsets keep counting
-when its topic is deleted and created again. A group whose offset is 7 in backup C may never have
-got m3, so only B says what was consumed before the deletion.
+`topic replay` refills a deleted topic from backups, and needs this to give the groups their offsets
+back. In the sketch, m0 to m6 are a queue's messages, and A to C the backups in order of time. A
+queue's offsets keep counting when its topic is deleted and created again. A group whose offset is 7
+in backup C may never have got m3, so only B says what was consumed before the deletion.
+
+A *span* and a *position* are offsets of the broker's commit log, not of a queue. An `entry` is one
+backup, which has that log from `begin` to `end`, and copies of the broker's tables.
 """
 
 from bisect import bisect_right

@@ -4,10 +4,12 @@
     …                       [=======-----)          = is read
     newest backup                   [==========)
 
-Each backup has the log that the broker had then, so what retention has deleted is in older ones.
-A backup stores the log in ranges called *pieces*, which its manifest lists. Only one manifest and
-one piece are in memory at a time. An entry's `lineage` is 0 for a backup in a directory, and
-positive for one in a bucket.
+`topic replay` sends a topic's messages from backups again, and `backup drill` uses this module to
+check a trial restore. Each backup (`entry`) has the log that the broker had then, so what retention
+has deleted is in older ones. As sketched, each range of offsets (*span*) is read from the newest
+backup that has it. A backup stores the log in ranges called *pieces*, which its manifest lists.
+Only one manifest and one piece are in memory at a time. An entry's `lineage` is 0 for a backup in a
+directory, and positive for one in a bucket.
 """
 
 from bisect import bisect_left, bisect_right
@@ -39,7 +41,7 @@ READ_AT_ONCE: Final = 1 << 20
 RECORD_BYTES_MAX: Final = 256 << 20
 # Our brokers never let store times go back, but a log may have come from Apache's.
 CLOCK_MARGIN_MS: Final = 600_000
-CONFIRMED_WITHIN_MS: Final = 60_000
+CONFIRMED_WITHIN_MS: Final = 60_000  # Further margin for a backup's time against its last record's.
 
 ShowProgress = Callable[[str], None]
 

@@ -1,7 +1,15 @@
 """Lists the messages that `topic replay` is to send from backups.
 
+`topic replay` sends a topic's messages from backups to a running cluster again. survey.py adds
+those that it finds, destination.py marks those that the topic already has, and run.py sends the
+ones that are still *missing*.
+
 The list is a temporary SQLite database, so that memory does not limit it. A message's key is its
 *fingerprint*, a hash of its id and content that is the same for the original and a replayed copy.
+
+The table `chosen` has these messages, with their `position` (offset) in a broker's commit log. The
+table `held` has the timers and half messages for the topic. They are never sent, but those that did
+not reach the topic are counted for the report.
 """
 
 import sqlite3

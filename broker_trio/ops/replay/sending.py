@@ -1,6 +1,9 @@
 """Sends messages from backups to one broker, for `topic replay`.
 
-The messages keep the order of each queue and of each lite topic.
+`topic replay` refills a topic of a running cluster, for example after it was deleted. run.py reads
+the missing messages from the backups, and gives a *copy* of each to a `CopySender`, which collects
+them into batches. The messages keep the order of each queue and of each lite topic (a small ordered
+queue inside a topic).
 
 Queues are served concurrently, but each has only one batch in flight. So wherever a replay is
 interrupted, each queue has a prefix of its messages, and the next run can append the rest.
@@ -31,6 +34,7 @@ WAITING_BYTES_MAX: Final = 4 << 20
 WAITING_MAX: Final = 2_000
 PATIENCE_S: Final = 30.0  # A failover or a quota refuses sends for less than this.
 RETRY_S: Final = 0.5
+# After these the batch is stored, but less durably than configured, so a retry would double it.
 STORED_UNCONFIRMED: Final = frozenset(
     {
         ResponseCode.FLUSH_DISK_TIMEOUT,
@@ -168,6 +172,7 @@ class CopySender:
 
 
 def _split_batches(copies: list[MessageCopy]) -> Iterator[list[MessageCopy]]:
+    """Split at the size limit, and wherever the fields that a batch has only once differ."""
     batch: list[MessageCopy] = []
     size = 0
     for copy in copies:

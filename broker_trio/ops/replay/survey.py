@@ -1,6 +1,11 @@
 """Finds the messages of a topic and a time range in one broker's backups.
 
 This *survey* is the first step of `topic replay`, which then sends them to the running cluster.
+
+The messages go into a `ReplaySelection`, a temporary list keyed by a hash of their content.
+`SavedLog` is the broker's commit log as its backups have it, and a *span* is a range of its
+offsets. A record with a negative queue id is a placeholder, which a repair wrote over a damaged
+one; its topic is `UNNAMED_TOPIC` if the original's is unknown.
 """
 
 from dataclasses import dataclass
@@ -25,6 +30,8 @@ from broker_trio.store.queues.adding import HIDDEN
 from broker_trio.wire.records.properties import find_property
 from broker_trio.wire.records.record import RecordInfo
 
+# The system topics in which a broker holds a message back until it is due or committed. Such a
+# record is not sent: the broker stores the message again in its real topic when it delivers it.
 HELD_KINDS: Final = {
     names.SCHEDULE_TOPIC: "timer",
     names.TIMER_TOPIC: "timer",
@@ -40,15 +47,16 @@ class ReplayRequest:
     to_topic: str
     since_ms: int = 0
     until_ms: int | None = None
-    taken_before_ms: int | None = None
+    taken_before_ms: int | None = None  # Ignore backups that were taken after this time.
     broker: str = ""
     to_broker: str = ""
     rate: float = 0.0
     dry_run: bool = False
     cluster: str = ""
-    resume_groups: bool = False
+    resume_groups: bool = False  # Let stopped groups skip what they had consumed.
 
     def concerns(self, record: RecordInfo) -> bool:
+        """Whether a record is in the time range, and is or may have been for the topic."""
         stored_ms = record.store_timestamp_ms
         if stored_ms < self.since_ms or (self.until_ms is not None and stored_ms > self.until_ms):
             return False
