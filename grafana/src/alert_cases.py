@@ -2,6 +2,9 @@
 
 A *cause* is one side of the outermost `or` in an alert's expression. The input series come from the
 alert's `fires` and `silent`. `python -m grafana.src` saves the cases in grafana/rules_test/.
+
+`fires` has one set of series for each cause, and `silent` one set that just misses the condition.
+promtool, Prometheus' own tool, replays each set and checks the alert at the time `checked_at`.
 """
 
 from collections.abc import Iterator

@@ -2,6 +2,10 @@
 
 Each key is lint's exact message, and its value says why the query is right all the same. Most are
 counters that a query reads without `rate` or `increase`. A test fails when an entry is not needed.
+
+A message begins with the alert's name, or with a dashboard's uid and a panel's title. Reading a
+counter raw is right in two cases. `SINCE_START`: the total itself matters, as for lost messages.
+`BORN_LATE`: the series may first appear with a value above 0, and `increase` would miss that event.
 """
 
 from typing import Final

@@ -1,11 +1,13 @@
-"""Records our metrics under the names of rocketmq-exporter, for dashboards that ask for those.
+"""Provides our metrics under the names of rocketmq-exporter, for dashboards that use those.
 
-    apache/rocketmq-exporter, RMQMetricsCollector: 89 names ─┬─▶ EXPORTED   what our metrics can say
-                                                             └─▶ OMITTED    what they cannot
+Apache's rocketmq-exporter has 89 metric names (in its class RMQMetricsCollector). Each is either in
+`EXPORTED`, with a query that derives it from our metrics, or in `OMITTED`, with the reason why it
+cannot be derived. A test has its own list of all 89.
 
-`EXPORTED` becomes the Prometheus recording rules in grafana/rules/compat_exporter.yml. Their names
-lack the usual colon on purpose, because they imitate raw metrics. A test has its own list of all
-89.
+`python -m grafana.src` writes `EXPORTED` as Prometheus recording rules to
+grafana/rules/compat_exporter.yml. Their names lack the usual colon on purpose, because they imitate
+raw metrics. `brokeruntime` is the exporter's prefix for a broker's runtime statistics, and `pmdt`
+its name for the distribution of the time that sends take.
 """
 
 from typing import Final
@@ -19,7 +21,7 @@ TOPIC: Final = (*BROKER, "topic")
 GROUP: Final = (*TOPIC, "group")
 RUNTIME: Final = (*BROKER, "brokerIP")
 PLAIN: Final = 'topic!~"%(RETRY|DLQ)%.+"'
-"""Topics that people made: the exporter has names of their own for the others."""
+"""Leaves out the topics of retries and dead letters, for which the exporter has other metrics."""
 PUTS: Final = "brokertrio_store_put_duration_seconds_bucket"
 PMDT: Final = (
     ("0ms", 0.0, 0.001), ("0to10ms", 0.001, 0.01), ("10to50ms", 0.01, 0.05),
@@ -48,7 +50,7 @@ def _runtime(name: str, expr: str) -> RecordingRule:
 
 
 def _pmdt(name: str, above_s: float, up_to_s: float) -> RecordingRule:
-    """Sends of the last minute in a class: one bucket less the one below."""
+    """Count the last minute's sends within these bounds, from our cumulative histogram buckets."""
     assert {above_s, up_to_s} <= {0.0, *PUT_SECONDS}
     upper, lower = (
         "60 * " + last_minute(f'{PUTS}{{le="{bound or "+Inf"}"}}') for bound in (up_to_s, above_s)
@@ -146,4 +148,4 @@ OMITTED: Final = {
         "group_consume_tps", "group_consume_total_offset", "group_dlqdiff",
     ),
 }  # fmt: skip
-"""Why, and which names, without `rocketmq_`."""
+"""The names that we do not provide, without their prefix `rocketmq_`, by the reason."""

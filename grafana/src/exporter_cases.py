@@ -3,6 +3,9 @@
 exporter.py defines recording rules that provide the metric names of Apache's rocketmq-exporter. The
 case feeds them `SERIES` and expects the values in `SAYS`. The names there are copied from Apache's
 source instead of being imported, so that a misspelled name in exporter.py fails the test.
+
+promtool's series have a sample every 15 s: "70x20" stays at 70, and "0+30x20" grows by 30, which is
+2 a second.
 """
 
 import re

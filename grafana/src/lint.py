@@ -25,7 +25,7 @@ from grafana.src.exporter import EXPORTED
 from grafana.src.recording import RECORDING
 
 TARGET: Final = frozenset({"cluster", "node_type", "node_id", "host", "instance", "job"})
-"""Labels that every target of ours carries: `cluster` and the others by file_sd (honor_labels)."""
+"""Labels that any series may have, because Prometheus adds them from its list of scrape targets."""
 OTHERS: Final = {
     "ALERTS": {"alertname", "alertstate", "severity", "pair"},
     "ALERTS_FOR_STATE": {"alertname", "severity", "pair"},
@@ -60,7 +60,7 @@ MADE: Final = {"table", "broker", "brokerIP", "group", "epoch"}
 PER_SECOND: Final = {"rate", "irate", "increase"}
 GROWTH: Final = PER_SECOND | {"changes", "resets"}
 LABELS_ONLY: Final = {"count", "group", "0 *", "and"}
-"""Around a counter of which only the labels are used: `0 * x` draws a line where nothing happens."""
+"""Operations that use only a counter's labels, and so need no rate. `0 * x` draws a line at 0."""
 RATE_INTERVAL: Final = timedelta(seconds=61)
 """What stands for `$__rate_interval` in a parsed expression: a window that nobody writes by hand."""
 HISTOGRAM_ENDS: Final = ("_bucket", "_count", "_sum")

@@ -1,10 +1,13 @@
 """Writes promtool tests of dashboard panels: what their queries return while something is broken.
 
-    PanelCase ──▶ rules_test/panels.yml      two pairs, `a` and `b`, of which something is broken
+Each `PanelCase` becomes a test in rules_test/panels.yml. Most have two pairs, `a` and `b`.
 
 A dead process exposes no series, so a ratio such as "writable brokers / all brokers" could lose it
 from both sides and stay green. Each such panel has cases here, as have those that must not count
 both replicas of a pair. `python -m grafana.src` writes the file.
+
+A *pair* is a broker's master and its slave; the master may write only while it has a *lease*. A
+series has a sample every 15 s: "9x12" stays at 9, "0+15x12" grows by 15, and `stale` ends it.
 """
 
 import re
@@ -20,19 +23,20 @@ CHOSEN: Final = {"cluster": "c", "__rate_interval": "1m"}
 """Values of variables; the others are All, `.*`."""
 AT: Final = "2m"
 LIVES, ENDS, GONE = "1x12", "1x3 stale", "1x3 0x9"
+"""A series that stays at 1, one that disappears after a minute, and one that falls to 0 then."""
 
 
 @dataclass(frozen=True)
 class PanelCase:
     """Series at intervals of 15 s, and what the panel's query says of them after two minutes."""
 
-    says: str
-    board: str
-    panel: str
+    says: str  # the test's name
+    board: str  # a dashboard's uid
+    panel: str  # a panel's title
     series: Series
-    expected: tuple[tuple[str, float], ...]
-    query: int = 0
-    node: str = ".*"
+    expected: tuple[tuple[str, float], ...]  # labels and value of each result
+    query: int = 0  # which of the panel's queries
+    node: str = ".*"  # the broker that the viewer has chosen
 
 
 def labels(name: str, number: int) -> str:

@@ -1,4 +1,8 @@
-"""Writes rule files and their tests as YAML, as Prometheus and promtool read them."""
+"""Writes rule files and their tests as YAML, as Prometheus and promtool read them.
+
+promtool is Prometheus' own test tool. A *case* gives it input series, and the samples that queries
+must then return. `python -m grafana.src` saves the texts in grafana/rules/ and grafana/rules_test/.
+"""
 
 import json
 from collections.abc import Iterable

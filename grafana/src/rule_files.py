@@ -65,7 +65,7 @@ EXAMPLES: Final = {
 }
 """What runbooks write for a name, and the labels of an alert that have it, the best first."""
 HOST_PROGRAMS: Final = "amtool|df|grep|journalctl|promtool|systemctl|vmstat"
-"""Programs whose command comes first in an alert that has none of ours."""
+"""Programs whose commands may become `next` if a runbook has no usable `broker-trio` command."""
 
 
 def page_commands(alert: AlertRule) -> dict[str, str]:
@@ -93,7 +93,7 @@ def commands_of(alert: AlertRule, programs: str) -> list[str]:
 
 
 def with_labels(command: str, known: Container[str]) -> str:
-    """The command with labels for its examples; empty where it has one without a label."""
+    """Replace a command's example names with `known` labels. Return "" if one has no such label."""
     if any(re.search(rf"\b{word}\b", command) for word in PLACEHOLDERS):
         return ""
     if re.search(r"\bbroker-a/\d", command):  # No label says which replica is meant.

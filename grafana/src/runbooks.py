@@ -1,4 +1,9 @@
-"""Writes the runbook of each alert, for the manual and the package, and the list of alerts."""
+"""Writes the runbook of each alert, for the manual and the package, and the list of alerts.
+
+A *runbook* tells the person on call what an alert means and what to do. Its text is in the alert's
+`AlertRule`. `python -m grafana.src` saves it twice: as a Markdown page, and in a JSON file that
+ships with the package, for `broker-trio runbook` and the web console.
+"""
 
 import json
 import re
@@ -49,16 +54,16 @@ def runbook(alert: AlertRule) -> str:
     last_resort = ""
     if alert.if_that_fails:
         last_resort = f"## If that does not help\n\n{alert.if_that_fails}\n\n"
-    when = "at once" if alert.wait == "0s" else f"after {alert.wait}"
+    when = "at once" if alert.wait == "0s" else f"when its condition has held for {alert.wait}"
     return (
         f"# {alert.name}\n\n"
         f"This alert has the severity `{alert.severity}` and fires {when}. For example:\n\n"
         f"> **{example(alert, alert.summary)}.** {example(alert, alert.description)}\n\n"
         f"## Meaning\n\n{alert.meaning}\n\n"
         f"## Impact\n\n{alert.affected}\n\n"
-        f"## What to do\n\n{steps}{placeholders(steps)}\n"
+        f"## What to do\n{placeholders(steps)}\n{steps}\n"
         f"{last_resort}"
-        f"## Rule\n\nThe panel *{alert.panel}* of the dashboard `{alert.dashboard}` shows the cause.\n\n"
+        f"## Rule\n\nThe panel *{alert.panel}* of the dashboard `{alert.dashboard}` shows what the rule measures.\n\n"
         f"```promql\n{alert.expr}\n```\n"
     )
 

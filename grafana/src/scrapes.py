@@ -1,4 +1,8 @@
-"""Builds parts of queries that work at any scrape interval up to a minute, and across gaps."""
+"""Builds parts of queries that work at any scrape interval up to a minute, and across gaps.
+
+Alert rules use them, because they must also work in an operator's own Prometheus, whose interval we
+do not choose. A *gap* is a time in which Prometheus stored no samples.
+"""
 
 from typing import Final
 
@@ -14,11 +18,11 @@ ON_DISKS: Final = 'fstype!~"tmpfs|ramfs|overlay|squashfs"'
 REPORTS_OLD_EVENTS: Final = (
     "A new Prometheus reports once what a server has counted since its start."
 )
-"""The `history` of an alert that uses `new_within`."""
+"""What the manual says of an alert that uses `new_within`, while Prometheus has no past samples."""
 
 
 def last_minute(counter: str) -> str:
-    """The rate over the last minute, or between the last two samples where that has only one.
+    """Return a query for the last minute's rate, or that of the last two samples if it has fewer.
 
     A longer range would do as well, but alerts would then page for a single refusal, and go on
     firing for longer after a fault. `and` drops the series of a process that has stopped.

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 class Difference(NamedTuple):
     """Series that only one of the two brokers has, by metric name and some of their labels."""
 
-    families: str  # a pattern of the shell, or several with `|` between them
+    families: str  # a shell pattern for metric names, or several with `|` between them
     made_by: str  # "ours" or "apache"
     labels: dict[str, str]
     why: str
@@ -23,6 +23,7 @@ LAG: Final = "rocketmq_consumer_*_messages|rocketmq_consumer_*_latency_milliseco
 DELAYED: Final = {"topic": "SCHEDULE_TOPIC_XXXX"}
 ONCE: Final = "A delayed message is counted once, for its own topic, when it is sent. RocketMQ counts it in and out for `SCHEDULE_TOPIC_XXXX`, and again when it is delivered."  # fmt: skip
 
+# Label values such as `orders`, `idle` and `readers` are topics and groups of that test's traffic.
 DIFFERENCES: Final = (
     Difference(IN, "apache", DELAYED, ONCE),
     Difference(OUT, "apache", DELAYED, ONCE),

@@ -1,9 +1,14 @@
 """Describes an alert: its rule, its runbook, and the series with which promtool tests it.
 
-AlertRule ──▶ rules/<group>.yml        what Prometheus loads
-          ──▶ rules_test/<group>.yml   cases in which it fires, and one in which it is silent
-          ──▶ docs/operating/runbooks/<name>.md
-          ──▶ broker_trio/ops/runbooks.json   the same runbooks, for the command and the console
+The other modules of this package define `AlertRule`s, and share the texts and labels below. From
+each rule, `python -m grafana.src` generates:
+
+    rules/<group>.yml                   what Prometheus loads
+    rules_test/<group>.yml              cases in which it fires, and one in which it is silent
+    docs/operating/runbooks/<name>.md   the instructions for the person on call
+    broker_trio/ops/runbooks.json       the same, for `broker-trio runbook` and the web console
+
+A *pair* is a master and its slave. They share a broker name, which is the label `node_id`.
 """
 
 from dataclasses import dataclass, field
@@ -11,9 +16,7 @@ from typing import Final
 
 PLAY: Final = "ansible-playbook -i inventory/mine broker_trio.cluster."
 """The start of a playbook's command in a runbook."""
-PAIR: Final = (
-    "`broker-trio pair status broker-a` shows both replicas, their epochs and the next step."
-)
+PAIR: Final = "`broker-trio pair status broker-a` shows both replicas, and what to do if the pair is not healthy."
 """The first step of many runbooks."""
 ASK_PAIR: Final = "Next: broker-trio pair status {{ $labels.node_id }}"
 """Ends the description of a paging alert on a pair. Only this command tells its states apart."""
@@ -30,7 +33,10 @@ NAMESERVER_2: Final = 'cluster="c",node_type="nameserver",node_id="n2",instance=
 """Labels of series in cases: two replicas of one broker name, and two nameservers."""
 
 RuleCase = dict[str, str]
-"""Series with their labels, each with a value for every 15 s in promtool's notation."""
+"""Series with their labels, each with a value for every 15 s in promtool's notation.
+
+"1x4" is five samples of 1, "0+5x4" grows by 5, `_` is a missing sample, and `stale` ends a series.
+"""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -53,7 +59,9 @@ class AlertRule:
     """The title of the panel on that dashboard that shows the cause. The alert links to it."""
 
     meaning: str
+    """The runbook's section "Meaning": what has happened."""
     affected: str
+    """Its section "Impact": who notices, and how."""
     steps: list[str]
     """Markdown. A test runs the commands that stand in backticks. Link only to other runbooks."""
     remedy: str

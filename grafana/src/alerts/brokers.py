@@ -1,7 +1,15 @@
 """Defines the alerts on a broker's master, sends, store and process, with their runbooks.
 
-`fires` and `silent` are the series of each alert's promtool tests: "1x4 0x8" is five samples of 1
-and then nine of 0, 15 s apart. `node_id` is the broker name, which both replicas of a pair share.
+A broker is usually a *pair*: a master and its slave, which share the broker name in the label
+`node_id` and differ in `instance`. A master may write only while its slave or most nameservers
+renew its *lease*. An operator can *drain* a broker, which takes it out of producers' routes
+(`write_wiped` in metrics). "If it says `promote`" in a step refers to the advice that `broker-trio
+pair status` prints.
+
+`python -m grafana.src` makes a Prometheus rule, a runbook and promtool tests of each `AlertRule`.
+`fires` and `silent` are the series of those tests, with a sample every 15 s: "1x4 0x8" is five
+samples of 1 and then nine of 0, "0+5x20" grows by 5, `_` is a missing sample, and `stale` ends a
+series. `BROKER` and `BROKER_2` are the labels of the two replicas in these tests.
 """
 
 from grafana.src import limits

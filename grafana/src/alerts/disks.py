@@ -2,6 +2,10 @@
 
 `STORE_DISKS` watch a broker's *headroom*: the share of its disk that may still be filled before it
 deletes unread messages or refuses sends. `HOST_DISKS` watch every file system of every host.
+
+Each `AlertRule` becomes a Prometheus rule, a runbook and promtool tests, in which it must fire with
+the series `fires` and not with `silent`. The disks of these tests have a size of 100, so "90-2x16"
+is a disk that is 90% free and loses two points every 15 s, 16 times.
 """
 
 from broker_trio.ops.capacity.load import NAME as CAPACITY_TOPIC
@@ -50,6 +54,7 @@ def fell_fast(start: str, end: str) -> str:
 
 
 def store_case(free_percent: str, labels: str = BROKER, role: str = "master") -> RuleCase:
+    """Return the test series of a broker whose store's disk has this much free space over time."""
     return {
         f'brokertrio_store_filesystem_avail_bytes{{{labels},area="commitlog"}}': free_percent,
         f'brokertrio_store_filesystem_size_bytes{{{labels},area="commitlog"}}': "100x400",
@@ -58,6 +63,7 @@ def store_case(free_percent: str, labels: str = BROKER, role: str = "master") ->
 
 
 def space_case(free_percent: str, labels: str = ROOT) -> RuleCase:
+    """Return the test series of a host's file system with this much free space over time."""
     return {
         f"node_filesystem_avail_bytes{{{labels}}}": free_percent,
         f"node_filesystem_size_bytes{{{labels}}}": "100x200",

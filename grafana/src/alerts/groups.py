@@ -2,6 +2,12 @@
 
 A group that *pops* shares messages among its members instead of queues. Each popped message has a
 *lease* until it is acknowledged, so `brokertrio_pop_leases` tells such groups apart.
+
+Each `AlertRule` becomes a Prometheus rule and a runbook, whose example group is `billing` on the
+topic `orders`. The series `group:rocketmq_consumer_lag:…` are recording rules that count a group's
+lag over all brokers, without counting a master and its slave twice. `fires` and `silent` are the
+input of promtool tests, with a sample every 15 s: "5x100" stays at 5, "100+5x100" grows by 5,
+`_x40` is 40 missing samples, and `stale` ends a series.
 """
 
 from grafana.src import limits

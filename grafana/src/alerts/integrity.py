@@ -2,6 +2,14 @@
 
 The alerts on losses and repairs compare timestamps instead of watching a counter grow. So they also
 report what a broker found while it started, before its first scrape.
+
+A broker *verifies* its store in background *passes*, which read every file and check its checksums.
+It repairs damage from the other replica of its master/slave pair. Messages without a good copy are
+*given up*: declared lost, so that consumers can skip them.
+
+Each `AlertRule` becomes a Prometheus rule, a runbook and promtool tests with the series `fires` and
+`silent`. Their clock starts at 0: the timestamp "_ 5x8" is missing at the first scrape and then
+says second 5, and "0x8" means never.
 """
 
 from grafana.src.alerts.alert import BROKER, PLAY, AlertRule
@@ -18,6 +26,7 @@ REPLACE = f"To replace the disk, first run `broker-trio verify broker-a`, and go
 
 
 def happened_within(timestamp: str, seconds: int) -> str:
+    """Return a query for a recent timestamp. A timestamp of 0 means never."""
     return f"time() - ({timestamp} > 0) < {seconds}"
 
 
@@ -95,13 +104,13 @@ INTEGRITY = (
         description="Damage may go unnoticed until the other copy is gone too.",
         dashboard="bt-broker",
         panel="Verification overdue",
-        meaning="The background check of the store has had no clean pass for twice `store.scrub_interval_s`.",
+        meaning="A broker reads and checks its whole store once in every `store.scrub_interval_s`, by default a day. For two such intervals, no pass of this replica has succeeded: each was unfinished, or left damage that it could not repair.",
         affected="Clients are not affected yet.",
         steps=[
-            f"{LAST} shows how far the pass is, and any unrepaired damage.",
-            "`broker-trio verify broker-a` runs a faster pass now.",
+            f"{LAST} shows for both replicas how far the pass is, and any unrepaired damage. If there is damage, follow [StoreCorruption](StoreCorruption.md).",
+            "Otherwise `broker-trio verify broker-a` runs a faster pass on both replicas now. Its success resolves the alert.",
         ],
-        remedy="If the store is too large to be read in that time, raise `store.scrub_bytes_per_s` or `store.scrub_interval_s`.",
+        remedy="If the store is too large to be read in one interval at the rate `store.scrub_bytes_per_s`, raise either setting. With the playbooks, put it into the inventory's `broker_settings`, and run the playbook `broker_trio.cluster.site`.",
         checked_at="62m",
         fires=[{f"{OVERDUE_AT}{{{BROKER}}}": "5x260"}],
         silent={f"{OVERDUE_AT}{{{BROKER}}}": "0x260"},

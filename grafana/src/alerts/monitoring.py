@@ -1,4 +1,13 @@
-"""Alerts on hosts, and on the monitoring itself."""
+"""Defines the alerts on hosts and on the monitoring itself, with their runbooks.
+
+A *monitor* is a host that runs Prometheus and Alertmanager. The job `node` scrapes each host's node
+exporter. A *pair* is a broker's master and slave, which share the label `node_id`. One alert
+*inhibits* another if Alertmanager withholds the second while the first fires.
+
+Each `AlertRule` becomes a Prometheus rule, a runbook and promtool tests, in which it must fire with
+the series `fires` and not with `silent`. Samples are 15 s apart: "1x2 0x20" is three of 1 and then
+21 of 0, "0+15x60" grows by 15, and `_x7` is seven missing samples.
+"""
 
 from grafana.src import limits
 from grafana.src.alerts.alert import BROKER_2, NAMESERVER, PAIR, PLAY, AlertRule

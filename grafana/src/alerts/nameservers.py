@@ -3,6 +3,13 @@
 Besides routes, a nameserver keeps each pair's *epoch record*, which names its master; metrics call
 it a `witness` in that role. A broker is *drained* (`write_wiped`) when an operator has taken it out
 of producers' routes. A *drill* is a deliberate fault with measured recovery.
+
+A *pair* is a broker's master and slave. Nameservers with equal route tables report the same hash of
+them, the `fingerprint`.
+
+Each `AlertRule` becomes a Prometheus rule and a runbook. promtool tests that it fires with each set
+of series in `fires`, and not with `silent`. Samples are 15 s apart: "1x2 0x20" is three of 1 and
+then 21 of 0, and "0+9x60" grows by 9.
 """
 
 from grafana.src import limits

@@ -3,6 +3,14 @@
 An *action* (`order` in metrics) is something that a pair with automatic failover does by itself: a
 failover (`takeover`), or a `degrade`, after which the master acknowledges without its slave. Each
 action begins a new *epoch*, a number that grows with every change of master or in-sync replicas.
+
+A *pair* is a broker's master and its slave, which share the label `node_id`. In a *synchronous*
+pair a send is acknowledged once both have it. `brokertrio_copies_wanted` is the configured number
+of copies, and `brokertrio_copies_min` the number in force.
+
+Each `AlertRule` becomes a Prometheus rule, a runbook and promtool tests, in which it must fire with
+the series `fires` and not with `silent`. Samples are 15 s apart: "0x40 1x20" is 41 of 0 and then 21
+of 1, "0+10x20" grows by 10, and `_x40` is 40 missing samples.
 """
 
 from typing import Any
@@ -17,7 +25,7 @@ EPOCHS = "brokertrio_automatic_order_epoch"
 
 
 def counted(counter: str, window: str = "10m") -> str:
-    """The counter rose within the window, or was above 0 at its first scrape."""
+    """Return a query: the counter rose within the window, or was above 0 at its first scrape."""
     return f"increase({counter}[{window}]) > 0 or {new_within(counter, window)}"
 
 
@@ -29,7 +37,7 @@ def each_action(counter: str) -> str:
 
 
 def write_epoch_and_time(alert: str) -> str:
-    """A template for when an action happened, so that its text stays true beside the next one.
+    """Return a template that names an action's epoch and time, to tell it from a later action.
 
     The time is that of the alert's first evaluation, at which ALERTS_FOR_STATE does not exist yet.
     """
@@ -42,7 +50,10 @@ def write_epoch_and_time(alert: str) -> str:
 
 
 def action_cases(action: str, cause: str) -> dict[str, Any]:
-    """The cases of an alert on an action of automatic failover."""
+    """Return the test fields of an alert on an action, with a case for each way to notice it.
+
+    The counter rises and the epoch is reported; it rises without an epoch; it first appears at 1.
+    """
     case = f'{ACTIONS}{{{BROKER_2},order="{action}",cause="{cause}"}}'
     return {
         "checked_at": "12m",
@@ -74,6 +85,29 @@ LAST_ACK = "brokertrio_replication_last_ack_timestamp_seconds"
 NO_SLAVE = last_minute('brokertrio_replication_sends_refused_total{reason="no_slave"}')
 TIMEOUTS = last_minute('brokertrio_receipts_total{durability="slave_timeout"}')
 PEERS_REFUSED = last_minute("brokertrio_replication_refused_total")
+READ_TAIL = """
+    ```python
+    import sys
+    from pathlib import Path
+
+    from broker_trio.wire.records.record import BLANK_MAGIC, decode_record
+
+    data = Path(sys.argv[1]).read_bytes()
+    at = 0
+    while at < len(data):
+        if int.from_bytes(data[at + 4 : at + 8], "big") != BLANK_MAGIC:  # not padding
+            message = decode_record(data, at)
+            name = f"{message.physical_offset}.body"
+            Path(name).write_bytes(message.body)
+            print(name, message.topic, message.properties)
+        at += int.from_bytes(data[at : at + 4], "big")
+    ```
+"""
+"""The script in DivergentTailCut's runbook, indented to stay inside its step."""
+SEND_AGAIN = """
+    ```sh
+    broker-trio message send orders - --tag TAG --key KEY < 4096.body
+    ```"""
 PAIRS = (
     AlertRule(
         name="BrokerSlaveDown",
@@ -254,10 +288,17 @@ PAIRS = (
         examples={"value": "12ki"},
         dashboard="bt-ha",
         panel="Role changes and reconnects",
-        meaning="A replica rejoined with messages that the new master never received. The alert does not fire after an automatic failover of a synchronous pair, which truncates only unacknowledged messages.",
-        affected="In an asynchronous or degraded pair, these messages may have been acknowledged. Otherwise no producer received SEND_OK for them.",
-        steps=[PAIR],
-        remedy="The directory `divergent/` in that replica's store has the truncated messages. Inspect them, and send again those that you need.",
+        meaning="A replica, usually the former master, rejoined as the slave with messages that the new master never received. It moved them from its commit log to a file. The rule ignores this for 20 minutes after an automatic failover (`takeover`) of a synchronous pair (`brokertrio_copies_wanted` above 1). Such a pair fails over by itself only while its slave has every acknowledged message.",
+        affected="These messages may have been acknowledged, and are then lost, if the pair is asynchronous or was degraded (acknowledging without its slave). Otherwise no producer received SEND_OK for them, and you need not send them again.",
+        steps=[
+            PAIR,
+            "On that replica's host, find the files `divergent/BEGIN-END.log` in its data directory, by default below `/var/lib/broker-trio`. Each is the truncated part of the commit log between these two offsets, in RocketMQ's binary format.",
+            "No command prints these files, so save this script as `tail.py` in an empty directory. Run it there as root, with `/opt/broker-trio/current/bin/python tail.py FILE` or any Python that has broker-trio. It writes each body to a file, and prints that file's name, the topic and the properties, such as `TAGS` and `KEYS`.\n"
+            + READ_TAIL,
+            "Choose the messages that you need. A delayed or transactional message has a system topic, and its own topic in the property `REAL_TOPIC`. Leave out transactions that were not committed, retries, and other records of system topics.",
+        ],
+        remedy="Have the producers send them again, or send each with the command below, with its own topic, tag and key; `--property` adds other properties. It gets a new message id, and is a duplicate if its producer has retried. The files of `divergent/` stay until you delete them.\n"
+        + SEND_AGAIN,
         history=REPORTS_OLD_EVENTS,
         checked_at="12m",
         fires=[
@@ -315,14 +356,15 @@ PAIRS = (
         description="{{ $server }} is the master, but that host does not have the address.",
         dashboard="bt-ha",
         panel="Floating IP address",
-        meaning="The unit `broker-trio-address@` beside the master is not running, or cannot take the address. Routes name the master's own address meanwhile.",
-        affected="Clients whose route still names the floating address fail for up to 30 s. So do Java clients after the next failover.",
+        meaning="The floating IP address moves to the host of the pair's master, so that clients keep one address across failovers. The unit `broker-trio-address@` that holds it there is not running, or cannot take it. Meanwhile the nameservers give clients the master's own address.",
+        affected="Clients that still use the floating address fail until they next ask a nameserver for routes, which Java clients do every 30 s. While the alert lasts, they also take up to 30 s to notice a failover.",
         steps=[
             PAIR,
             "On the master's host, read the reason with `journalctl -u broker-trio-address@INSTANCE`.",
             "If the unit is not running, start it with `systemctl start broker-trio-address@INSTANCE`.",
+            "If the journal says that another machine holds the address, remove the address from that machine. The unit then takes it by itself.",
         ],
-        remedy="If it refuses the address, another host uses it, or it is in none of this host's networks. Free it, and the unit takes it by itself. Otherwise set `broker_address` to a free IPv4 address in the layer-2 network of both hosts, and run the playbook `broker_trio.cluster.site`, which does a rolling restart.",
+        remedy="If that machine must keep the address, or the address is in no network of this host, choose a free IPv4 address in the layer-2 network of both hosts. Set it as `broker_address` of both replicas in the inventory, and run the playbook `broker_trio.cluster.site`, which does a rolling restart.",
         checked_at="8m",
         fires=[
             {

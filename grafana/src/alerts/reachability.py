@@ -1,4 +1,13 @@
-"""Alerts on a master that runs and holds its lease, but that nobody can connect to."""
+"""Defines the alert on a master that runs and may write, but that nobody can connect to.
+
+This happens when a firewall blocks only incoming connections. The master still contacts its slave
+and the nameservers, which renew its *lease*, its permission to write. So each nameserver also tries
+to connect to it, and reports for how long that has failed. The alert fires when most of them have
+failed for 15 s. Its value is `MEMBERS`, the number of in-sync replicas of that master/slave pair.
+
+The `AlertRule` becomes a Prometheus rule and a runbook. promtool tests that it fires with the
+series `fires` and not with `silent`: "0+15x20" grows by 15 every 15 s, and "1x20" stays at 1.
+"""
 
 from grafana.src.alerts.alert import ASK_PAIR, NAMESERVER, NAMESERVER_2, PAIR, AlertRule
 

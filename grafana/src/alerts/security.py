@@ -1,4 +1,13 @@
-"""Alerts on certificates, on accounts that differ between servers, and on refused requests."""
+"""Defines the alerts on certificates, on accounts that differ between servers, and on refusals.
+
+Every broker and nameserver has a copy of the clients' accounts, and reports a hash of it, the
+`fingerprint`. A request's result is `gap` if the mode `permissive` has served it although
+`enforcing` would refuse it.
+
+Each `AlertRule` becomes a Prometheus rule, a runbook and promtool tests, in which it must fire with
+the series `fires` and not with `silent`. Their clock starts at 0, and samples are 15 s apart: "7x2
+9x40" is three of 7 and then 41 of 9, and "0+30x60" grows by 30.
+"""
 
 from grafana.src import limits
 from grafana.src.alerts.alert import BROKER, NAMESERVER, PLAY, AlertRule

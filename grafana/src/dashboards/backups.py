@@ -1,4 +1,14 @@
-"""Builds the dashboard of backups: how far they are behind, and when a restore last passed."""
+"""Builds the dashboard of backups: how far they are behind, and when a restore last passed.
+
+*Scheduled* backups go into a directory. A *shipper* beside each replica uploads the commit log to
+an S3 *bucket*, in repeated *rounds*. A *restore drill* restores a backup and reads it back. A
+timestamp of 0 means never, which shows as an age of over 50 years.
+
+`python -m grafana.src` saves the result as Grafana's JSON. `board.graph` adds a panel with a title,
+a description and queries. `q(expr, legend)` makes a query, and replaces `[c]` with the label
+matcher of the cluster that the viewer has chosen. `or_none` draws a named line at 0 if there is no
+series.
+"""
 
 from grafana.src.dashboards.builder import CLUSTER_VARIABLE, RATE, Dashboard, PanelQuery, or_none, q
 

@@ -1,6 +1,16 @@
-"""Builds the Grafana dashboard of a broker or pair: sends, store, requests, process and clients.
+"""Builds the Grafana dashboard of a broker: sends, store, requests, process and clients.
 
-`q` makes a panel's query, in which `[n]` stands for the matchers of the chosen cluster and broker.
+A broker may be a *pair* of a master and a slave, which share `node_id` and differ in `instance`.
+
+`python -m grafana.src` saves the result as JSON. Each call such as `board.graph` adds a panel with
+a title, a description and queries. They use these helpers:
+
+    q(expr, legend)        a query; `[n]` becomes the matchers of the chosen cluster and broker
+    RATE                   Grafana's window for rates, `[$__rate_interval]`
+    or_none(label)         a suffix that draws a line at 0 while there is no series
+    steps(GREEN, (1, RED)) thresholds: green, and red from 1 on
+    states(no=(0, GREEN))  shows the value 0 as a green "no"
+    EPOCHS, RESTARTS       annotations, which mark changes of a pair's roles and restarts in graphs
 """
 
 from grafana.src import limits

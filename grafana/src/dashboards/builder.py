@@ -1,5 +1,7 @@
 """Builds Grafana dashboards: panels in rows on a grid of 24 columns, as plain dicts.
 
+A dashboard is described by calls that each add a row or a panel:
+
     board = Dashboard("bt-x", "X", "What it answers.", variables=(…))
     board.row("Health")
     board.stat("Title", "What it says, and when it is bad.", q('sum(up{[c]})', "{{instance}}"), …)
@@ -37,18 +39,19 @@ COLOURED_TEXT: Final[Json] = {"type": "color-text"}
 
 
 class PanelQuery(NamedTuple):
-    """One target: its expression, and how its series are called."""
+    """One PromQL query of a panel, and the template that names its series in the legend."""
 
     expr: str
     legend: str = ""
 
 
 def expanded(expr: str) -> str:
-    """`[c]` and `[n]` written out."""
+    """Replace `[c]` and `[n]` with the label matchers that they stand for."""
     return expr.replace("[c]", CLUSTER).replace("[n]", NODE)
 
 
 def q(expr: str, legend: str = "") -> PanelQuery:
+    """Make a panel's query from an expression that may contain `[c]` or `[n]`."""
     return PanelQuery(expanded(expr), legend)
 
 
@@ -118,11 +121,14 @@ RESTARTS: Final = (
     "changes(process_start_time_seconds{[c]}[1m]) > 0",
     "{{instance}} restarted",
 )
-"""Annotations: a name, when one is drawn, and its text."""
+"""Annotations, which mark events in all graphs: a name, the query that finds them, and a text.
+
+A master/slave pair's epoch grows when its roles change. An `order` is an automatic failover action.
+"""
 
 
 def steps(good: str, *limits: tuple[float, str]) -> list[Json]:
-    """Thresholds: the colour below the first limit, then each limit's own."""
+    """Return thresholds: `steps(GREEN, (1, RED))` is green below 1, and red from 1 on."""
     return [{"color": good, "value": None}, *[{"color": c, "value": v} for v, c in limits]]
 
 
@@ -136,11 +142,11 @@ class Dashboard:
     variables: tuple[Variable, ...] = (CLUSTER_VARIABLE, NODE_VARIABLE)
     annotations: tuple[tuple[str, str, str], ...] = ()
     panels: list[Json] = field(default_factory=list)
-    _x: int = 0
-    _y: int = 0
-    _height: int = 0
-    _inner: int = 0
-    _short_x: int = WIDTH
+    _x: int = 0  # the next free column in the current line of panels
+    _y: int = 0  # the top of that line
+    _height: int = 0  # of its tallest panel
+    _inner: int = 0  # how far below its top panels now go, when short ones are stacked
+    _short_x: int = WIDTH  # the column at which its shorter panels begin
 
     def row(self, title: str) -> None:
         self._wrap()
@@ -224,7 +230,7 @@ class Dashboard:
         self, title: str, text: str, *queries: PanelQuery, mappings: list[Json], width: int = 12,
         height: int = 6,
     ) -> None:  # fmt: skip
-        """States over time, a line an instance."""
+        """Add a panel with a coloured bar for each series, which shows its states over time."""
         options = {"mergeValues": True, "showValue": "auto", "rowHeight": 0.8}
         self._panel(
             "state-timeline", title, text, queries, "short", width, height, options, None, mappings,
@@ -404,14 +410,14 @@ def _annotation(name: str, expr: str, title: str) -> Json:
 
 
 def states(**names: tuple[float, str]) -> list[Json]:
-    """Value mappings: text = (value, colour); `_` in a text is a blank."""
+    """Return value mappings: `states(not_ready=(0, RED))` shows 0 as a red "not ready"."""
     return _mappings(
         {f"{value:g}": (text.replace("_", " "), colour) for text, (value, colour) in names.items()}
     )
 
 
 def words(**colours: str) -> list[Json]:
-    """Colours of a column's words: word = colour."""
+    """Return value mappings that only colour texts: `words(page=RED)` shows "page" in red."""
     return _mappings({text: (text, colour) for text, colour in colours.items()})
 
 

@@ -1,7 +1,12 @@
 """Adds the overview dashboard's first row: availability and latency as the canary sees them.
 
 The *canary* is a process that keeps sending and consuming a test message over each *path* that
-clients use, such as directly to a master or through a proxy. `[c]` matches the chosen cluster.
+clients use, such as directly to a master or through a proxy. Each attempt is a *probe*. The path
+`nameservers` only asks for routes, so it does not count for availability and latency.
+
+Each call such as `board.graph` adds a Grafana panel. `q(expr, legend)` makes its query, in which
+`[c]` becomes the label matcher of the chosen cluster. `steps(GREEN, (1, RED))` are thresholds:
+green, and red from 1 on.
 """
 
 from grafana.src.dashboards.builder import AMBER, BLUE, GREEN, RATE, RED, Dashboard, q, steps

@@ -1,7 +1,15 @@
 """Builds the Grafana dashboard of drills: which run, their last results, and what clients saw.
 
-A *drill* is a deliberate fault, such as killing a master, with measured recovery. Its *checker*
-sends messages meanwhile and reads them back. In queries, `[c]` matches the chosen cluster.
+A *drill* is a playbook with which an operator rehearses a fault on a *pair* (a master and its
+slave), such as killing the master, and measures the recovery. Its *checker* sends messages
+meanwhile and reads them back. `rto` is the time to recover, and `rpo` the acknowledged messages
+that were lost.
+
+Each call such as `board.graph` adds a panel. `q(expr, legend)` makes a query, in which `[c]`
+becomes the label matcher of the chosen cluster. `steps` gives colours by threshold, and `states` a
+word and a colour for a value. In a table, "Value #A" is the column of the first query, and so on.
+The annotations mark a drill's phases, changes of roles (`EPOCHS`) and actions of automatic failover
+(`ORDERS`) in the graphs.
 """
 
 from grafana.src import limits

@@ -1,4 +1,14 @@
-"""Builds the dashboard of hosts: CPUs, memory, disks, network, clocks and server processes."""
+"""Builds the dashboard of hosts: CPUs, memory, disks, network, clocks and server processes.
+
+The `node_*` metrics come from each host's node exporter, which the job `node` scrapes. The
+*monitor* is the host that runs Prometheus.
+
+`python -m grafana.src` saves the result as Grafana's JSON. Each call such as `board.graph` adds a
+panel. `q(expr, legend)` makes a query, in which `[c]` becomes the label matcher of the chosen
+cluster; `OF` adds the chosen hosts. `steps` gives colours by threshold, `states` a word and a
+colour for a value, and `or_none` a line at 0 while there is no series. In a table, "Value #A" is
+the column of the first query, and so on.
+"""
 
 from grafana.src import limits
 from grafana.src.dashboards.builder import (
@@ -18,6 +28,7 @@ from grafana.src.scrapes import ON_DISKS
 
 HOST = Variable("host", "host", 'up{[c],job="node"}')
 OF = '[c],host=~"$host"'
+# These two leave out virtual devices, whose traffic is not real or would be counted twice.
 DISK = 'device!~"(loop|ram|zram|dm-).*"'
 NET = 'device!~"lo|veth.*|ifb.*"'
 SPARE = f"node_memory_MemAvailable_bytes{{{OF}}} / node_memory_MemTotal_bytes{{{OF}}}"

@@ -1,8 +1,14 @@
 """Builds the dashboard of topics and consumer groups: messages stored, backlog, its age and growth.
 
-Both replicas of a pair report a group's lag, so the queries take one value for each pair before
-they add brokers up. A group's *balance* is its count of messages by state, such as done or skipped.
-In queries, `[n]` matches the chosen cluster and broker.
+A broker's master and its slave both report a group's lag. So the queries take one value for each
+such *pair* before they add brokers up, by `once` or by the recording rules `broker:…`. A group's
+*balance* is its count of messages by state, such as done or skipped. With *pop*, members share
+messages instead of queues, and each unacknowledged message has a *lease*.
+
+Each call such as `board.graph` adds a Grafana panel. `q(expr, legend)` makes a query, in which
+`[n]` becomes the label matchers of the chosen cluster and broker. `or_none` and `0 * …` draw a line
+at 0 where there is no series. `steps` gives colours by threshold, and `states` a word and a colour
+for a value. In a table, "Value #A" is the column of the first query, and so on.
 """
 
 from grafana.src import limits
@@ -27,7 +33,7 @@ TOPIC = Variable(
     "topic", "topic", 'rocketmq_consumer_lag_messages{[n],is_retry="false",is_system="false"}'
 )
 GROUP = Variable("group", "consumer_group", 'rocketmq_consumer_lag_messages{[n],topic=~"$topic"}')
-OF = '[n],topic=~"$topic",topic!="rmq_sys_canary"'
+OF = '[n],topic=~"$topic",topic!="rmq_sys_canary"'  # without the topic of our own test client
 GROUPS = OF + ',consumer_group=~"$group"'
 BY = "(topic, consumer_group)"
 BEHIND = f"sum by {BY} (broker:rocketmq_consumer_lag:messages{{{GROUPS}}})"

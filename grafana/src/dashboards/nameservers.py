@@ -1,4 +1,14 @@
-"""Builds the dashboard of nameservers: their route tables, brokers and requests for routes."""
+"""Builds the dashboard of nameservers: their route tables, brokers and requests for routes.
+
+A *fingerprint* is a hash of a route table. Nameservers also keep *epoch records*, which say which
+replica is each broker's master; `witness_forgot` means that one has lost them. `write_wiped` marks
+a broker that an operator has *drained*, that is, taken out of producers' routes.
+
+Each call such as `board.graph` adds a Grafana panel. `q(expr, legend)` makes a query, in which
+`[c]` becomes the label matcher of the chosen cluster. `steps` gives colours by threshold, and
+`states` a word and a colour for a value. In a table, "Value #A" is the column of the first query,
+and so on.
+"""
 
 from grafana.src import limits
 from grafana.src.dashboards.builder import (

@@ -1,4 +1,21 @@
-"""Builds the overview: what clients see, firing alerts, traffic, backlog, disks and roles."""
+"""Builds the Grafana dashboard that operators open first: alerts, health, traffic and disks.
+
+A broker is usually a *pair* of replicas, a master and its slave. Both have the broker name in the
+label `node_id`, and `instance` tells them apart. The *epoch* grows with each change of a pair's
+master or in-sync replicas.
+
+`python -m grafana.src` saves the result as JSON. Each call such as `board.stat` adds a panel with a
+title, a description and queries. They use these helpers:
+
+    q(expr, legend)          a PromQL query; `[c]` in it becomes `cluster="$cluster"`, the cluster
+                             that the viewer has chosen
+    steps(RED, (1, GREEN))   thresholds: red, and green from 1 on
+    states(no=(0, RED))      shows the value 0 as a red "no"
+    words(page=RED)          shows the text "page" in red
+
+In a table, "Value #A" is the column of the first query, "Value #B" that of the second, and so on.
+Grafana's dates are in milliseconds, hence `1000 *`.
+"""
 
 from grafana.src import limits
 from grafana.src.dashboards.builder import (
@@ -20,9 +37,12 @@ from grafana.src.dashboards.canary import add_canary
 
 BROKERS = 'up{[c],node_type="broker"}'  # This series stays, at 0, when a broker is down.
 PAIRS = f"count(count by (node_id) ({BROKERS}))"
+"""The number of broker names. `BROKERS` has a series for each replica instead."""
 MASTERS = 'brokertrio_ready{[c],node_type="broker"} == 1 and on (cluster, instance) brokertrio_broker_info{[c],role="master"} unless on (cluster, instance) brokertrio_may_write{[c]} == 0'
+"""Masters that are ready and may write. A broker in no pair reports no `may_write`."""
 
 FIRING = '(1000 * ALERTS_FOR_STATE{cluster=~"$cluster|"} and ignoring (alertstate) ALERTS{cluster=~"$cluster|",alertstate="firing",severity!="info"})'
+"""When each firing alert began. `"$cluster|"` also matches alerts without the label `cluster`."""
 WHERE = {
     "node_id": "Broker", "host": "Host", "instance": "Instance", "topic": "Topic",
     "consumer_group": "Group", "reason": "Reason", "replica": "Replica", "drill": "Drill",
@@ -32,6 +52,7 @@ WHERE = {
 }  # fmt: skip
 """Labels that say what an alert is about, and their columns; the others (`area`, `job`) are noise."""
 NOTHING = 'label_replace(vector(1000 * time()), "alertname", "no alerts are firing", "", "")'
+"""The row that the table of alerts shows instead of being empty."""
 
 
 def dashboard() -> Dashboard:
@@ -40,9 +61,10 @@ def dashboard() -> Dashboard:
         "Broker Trio / Overview",
         "Start here: firing alerts and the health of the cluster.",
         variables=(CLUSTER_VARIABLE,),
+        # These mark changes of roles, actions of automatic failover and restarts in every graph.
         annotations=(EPOCHS, ORDERS, RESTARTS),
     )
-    add_canary(board)
+    add_canary(board)  # The row "What clients see", which a test client, the canary, measures.
     _health(board)
     _traffic(board)
     _disks(board)
@@ -69,7 +91,7 @@ def _health(board: Dashboard) -> None:
     )  # fmt: skip
     board.stat(
         "Nameservers ready",
-        "Share of nameservers that are ready. Clients need one; a master without its slave needs a majority.",
+        "Share of nameservers that are ready. Clients need one; a master without its slave needs a majority to accept sends.",
         q('sum(brokertrio_ready{[c],node_type="nameserver"}) / count(up{[c],node_type="nameserver"}) or vector(0)'),
         unit="percentunit", thresholds=bad_below_1,
     )  # fmt: skip

@@ -1,9 +1,15 @@
 """Builds the dashboard of pairs: which replica may write, how far the slave is behind.
 
-A master may write only while it has a *lease*, which its slave or most nameservers renew. The
-*epoch* grows with each change of master or in-sync replicas. In metrics, `takeover` is automatic
-failover and an `order` is one of its actions. In queries, `[n]` matches the chosen cluster and
-broker.
+A *pair* is a broker's master and its slave, which share `node_id` and differ in `instance`. A
+master may write only while it has a *lease*, which its slave or most nameservers renew. The *epoch*
+grows with each change of master or in-sync replicas. In metrics, `takeover` is automatic failover
+and an `order` is one of its actions. A pair may have one address that follows its master: a
+floating IP address or a load balancer.
+
+Each call such as `board.graph` adds a Grafana panel. `q(expr, legend)` makes a query, in which
+`[n]` becomes the label matchers of the chosen cluster and broker. Timelines add gauges of 0 or 1 up
+to a number for each state, and `states(slave=(0, BLUE))` shows the number 0 as a blue "slave".
+`steps` gives colours by threshold, and `or_none` a line at 0 while there is no series.
 """
 
 from grafana.src import limits
@@ -24,6 +30,7 @@ from grafana.src.dashboards.builder import (
 )
 
 SILENT = '0 * count by (node_id) (up{[n],node_type="broker"}) unless on (node_id) brokertrio_broker_info{[n]}'
+"""0 for a pair of which no replica can be scraped, so that it does not vanish from a panel."""
 LAST_ACK = "brokertrio_replication_last_ack_timestamp_seconds{[n]}"
 ROLES = states(
     unreachable=(-1, RED), slave=(0, BLUE), master_without_lease=(1, AMBER), master=(2, GREEN)
@@ -37,6 +44,7 @@ def dashboard() -> Dashboard:
         "bt-ha",
         "Broker Trio / Replication and roles",
         "Roles, epochs and replication of master/slave pairs.",
+        # These mark new epochs, actions of automatic failover and restarts in every graph.
         annotations=(EPOCHS, ORDERS, RESTARTS),
     )
     _roles(board)

@@ -1,4 +1,12 @@
-"""Builds the dashboard of accounts and TLS: refusals, plaintext connections and certificates."""
+"""Builds the dashboard of accounts and TLS: refusals, plaintext connections and certificates.
+
+Each call such as `board.graph` adds a Grafana panel with a title, a description and queries.
+`q(expr, legend)` makes a query, in which `[c]` becomes the label matcher of the chosen cluster.
+`steps` gives colours by threshold, and `states` a word and a colour for a value. In a table, "Value
+#A" is the column of the first query, and "Value #B" that of the second.
+
+Every server has a copy of the clients' accounts, and its *fingerprint* is a hash of that copy.
+"""
 
 from grafana.src import limits
 from grafana.src.dashboards.builder import (

@@ -1,6 +1,9 @@
 """Adds the row on Python workers to the dashboard of topics and groups.
 
 A *worker* is a consumer process, `broker-trio worker`, that runs an application's message handlers.
+
+`board.graph` adds a Grafana panel. `q(expr, legend)` makes its query, in which `[c]` becomes the
+label matcher of the chosen cluster. `OR_NONE` draws a line at 0 if no worker is scraped.
 """
 
 from grafana.src.dashboards.builder import RATE, Dashboard, or_none, q
