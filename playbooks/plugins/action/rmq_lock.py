@@ -5,6 +5,11 @@ the run ends. Tasks could do neither: none runs after a failure or Ctrl-C, or du
 long wait. plugin_utils/run_lock.py shows the processes. The keeper also records the run's start and
 outcome in the cluster's timeline (`broker-trio events`), so that the run does not wait for that, or
 fail because of it.
+
+tasks/lock.yml runs the action for each nameserver. The lock is a file there with one line: the
+run's random token, the expiry in seconds of the host's uptime, the time at which it was taken, and
+a description of its holder. `SCRIPT` takes or frees it. `run_lock.current` is this run's identity,
+and None for a run that changes nothing.
 """
 
 import os
@@ -17,9 +22,10 @@ from ansible.plugins.action import ActionBase, raw
 
 from ..plugin_utils import run_lock
 
-HELD = 3
+HELD = 3  # SCRIPT's exit code if another run has the lock
 HANDOVER_S = 3  # a run that has just ended may still be freeing its lock
 RECORD_S = 10
+# `mine` is this run's token. `finished` has those of ended runs, whose locks may be taken over.
 SCRIPT = r"""
 file=$1 action=$2 seconds=$3 mine=$4 finished=$5 holder=$6
 exec 9>>"$file" && flock 9 || exit 1
@@ -94,6 +100,7 @@ class ActionModule(ActionBase):
         return ""
 
     def _keep(self):
+        """Renew the lock until the run ends, and then free it. This is the keeper's whole life."""
         os.setsid()  # Ctrl-C must not reach the process that cleans up after it
         self.lock.close_other_files()
         self._record_run("began")

@@ -1,8 +1,10 @@
-"""Runs a module that may wait for hours, and prints its progress meanwhile.
+"""Runs a module that may wait for hours, such as rmq_restore, and prints its progress meanwhile.
 
-Ansible prints nothing from a module until it exits. So a module with progress to show exits early,
-and this action runs it again with the state that it returned (module_utils/rmq_waiting.py).
-meta/runtime.yml lists the modules that use this action.
+Ansible prints nothing from a module until it exits. So a module with progress to show exits after
+`report_s` seconds, and returns its lines in `progress` and its state in `resume`. This action
+prints the lines and runs the module again with that state, until a result has no `resume`. The
+module's side is module_utils/rmq_waiting.py, and meta/runtime.yml lists the modules that use this
+action.
 """
 
 from ansible.errors import AnsibleActionFail

@@ -3,6 +3,9 @@
 Whatever a worker loads is lost when it exits, so the main process loads plugins and data before it
 forks. Those objects are then frozen. Otherwise a worker's garbage collector would touch them, which
 makes the kernel copy the shared pages.
+
+This is an Ansible callback that prints nothing. Each playbook of this collection loads it by
+itself.
 """
 
 import gc
@@ -18,10 +21,11 @@ short_description: Less CPU time for each task
 description: Loads plugins and data before workers are forked, and keeps their garbage collector off inherited objects.
 """
 
+# Loading one filter loads its whole file, so a few names cover the filters that our tasks use.
 FILTERS = ("broker_trio.cluster.security_mode", "default", "bool", "difference", "length", "map")
 LOOKUPS = ("file", "fileglob", "template", "vars")
 SHARED_VARIABLES = "vars/cluster.yml"
-COLLECT_AFTER_OBJECTS = 100_000  # most workers exit before
+COLLECT_AFTER_OBJECTS = 100_000  # Most workers exit before their first garbage collection.
 
 
 class CallbackModule(CallbackBase):

@@ -6,9 +6,10 @@ shows the current task, in a line that is overwritten. The message of a task wit
 comes last, after the recap.
 
 A drill, which is a playbook that injects a fault on purpose, fits a screen: it has no recap, a
-failure takes one line, and the last line is the verdict.
+failure takes one line, and the last line is the verdict, which says whether the drill has passed.
 
-An operator's own play shows its tasks:
+An operator's own play shows its tasks. To leave out skipped ones, this callback delays printing a
+name (*naming* the task or play) until it is known to be needed:
 
     a task without conditions ───────────┐
     a task that waits, in a shown play ──┴─▶ named when it begins, so that an operator sees the wait
@@ -51,9 +52,11 @@ RESTARTING = "broker_trio.cluster.rmq_service"
 REBOOTING = "ansible.builtin.reboot"
 SHOWING_ALL = ("display_skipped_hosts", "display_ok_hosts")
 INDENT = " " * 7
+# Modules whose `msg` is written for the operator.
 SAYING = {"debug", "ansible.builtin.debug"}
 REFUSING = {"assert", "ansible.builtin.assert"}
 FAILING = REFUSING | {"fail", "ansible.builtin.fail"}
+# Modules that may run for minutes, so that their tasks are named before they have a result.
 WAITING = {
     "broker_trio.cluster.rmq_backup",
     "broker_trio.cluster.rmq_failover",

@@ -1,5 +1,8 @@
 """Writes Ansible's recap as JSON for programs, and lets one run at a time change a cluster.
 
+Each playbook of this collection loads this callback. If an environment variable names a file, the
+recap is written there at the end of the run, in this form:
+
     BROKER_TRIO_RECAP=FILE   {"playbook", "check", "seconds", "hosts": {host: {"ok", "changed", …}},
                               "changed": [[host, task], …], "failed": [[host, task, text], …],
                               "unreachable": [[host, task, text], …], "told": {name: …}}
@@ -39,6 +42,7 @@ short_description: JSON recap and lock
 description: Writes a JSON recap and prevents concurrent runs.
 """
 
+# These playbooks do not change the cluster, so they take no lock.
 READ_ONLY = {"preflight.yml", "status.yml", "health.yml", "support_bundle.yml"}
 NOBODY = (
     "no host in this inventory, so nothing was checked: name another with -i; inventory/lab uses "
@@ -50,7 +54,8 @@ SHOWN = 2000  # characters of a failure's text
 def lock_path(source):
     """The lock file of a source of hosts."""
     name = os.path.realpath(source)
-    if os.access(source, os.X_OK):  # the script of inventory/lab serves several labs
+    # A lab is a test cluster on this machine. One inventory script serves all labs.
+    if os.access(source, os.X_OK):
         name += "\n" + (os.environ.get("BROKER_TRIO_LAB") or "lab")
     digest = hashlib.sha256(os.fsencode(name)).hexdigest()[:16]
     return os.path.join(tempfile.gettempdir(), "broker-trio-%d-%s.lock" % (os.getuid(), digest))
@@ -138,7 +143,7 @@ class CallbackModule(CallbackBase):
             has_failed = any(stats.failures.values()) or any(stats.dark.values())
             self.run_lock.set_outcome("failed" if has_failed else "succeeded")
         reported = stats.custom.get("_run", {})
-        if "drift" not in reported:
+        if "drift" not in reported:  # Only drift.yml sets this key.
             self._write_recap(stats)
             return
         results = (self.changed, self.failed, self.unreachable)

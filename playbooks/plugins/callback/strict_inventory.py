@@ -23,6 +23,7 @@ type: aggregate
 short_description: Refuses an inventory that was read in part
 description: Turns Ansible's warnings about an inventory into errors.
 """
+# Certificates and secrets may lie in an inventory directory, and are not expected to name hosts.
 KEY_DIRECTORIES = ("tls", "certs")
 KEY_EXTENSIONS = (".pem", ".key", ".crt", ".cer", ".csr", ".srl", ".p12", ".secret")
 

@@ -2,6 +2,8 @@
 
 It is an inventory plugin because these run first: an old Ansible fails to parse the playbooks before it
 loads any callback.
+
+Our ansible.cfg lists it first. It accepts no file, so the next plugin reads the inventory.
 """
 
 import sys

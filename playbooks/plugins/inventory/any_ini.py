@@ -1,7 +1,8 @@
-"""Reads INI inventories in the encodings in which editors save them.
+"""Reads INI inventories in the encodings in which editors save them, also on Windows.
 
-UTF-8 with a byte order mark, UTF-16 ──▶ read; Ansible's own plugin takes the mark for a host's name
-another encoding ──────────────────────▶ refused with the line, except in comments
+Ansible's own plugin takes a byte order mark for a host's name. This one converts UTF-8 with such a
+mark, and UTF-16, to plain UTF-8 first. Any other encoding is refused with the offending line,
+unless it shows only in comments.
 """
 
 import tempfile

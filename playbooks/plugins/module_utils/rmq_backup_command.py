@@ -3,6 +3,10 @@
 The modules rmq_backup and rmq_restore need these commands, which exist since 0.11.0. On a host that
 runs an older release, roles/common/tasks/backup_release.yml installs a newer one beside it. On the
 controller, the package is in Ansible's own Python.
+
+Most work is done by `broker-trio backup step`, which reads a JSON request with the module's options
+from stdin, and prints the module's result. `program` is the path ROOT/RELEASE/bin/broker-trio, and
+the file `.installed` marks each release below ROOT that is complete.
 """
 
 import json

@@ -41,6 +41,7 @@ class CommandResult:
 
     @property
     def advice(self):
+        """What the command suggests doing, which it prints after "next:" below an error."""
         return " ".join(self.text.partition("\n next: ")[2].split())
 
     @property
@@ -59,7 +60,10 @@ class CommandResult:
 
 
 class Cli:
-    """The installed program, for one cluster."""
+    """Runs commands for a module that has the options in `OPTIONS`.
+
+    `ask` returns a failure to its caller, whereas `must` fails the module.
+    """
 
     def __init__(self, module):
         self.module = module

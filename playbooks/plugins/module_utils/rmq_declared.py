@@ -1,8 +1,11 @@
 """Makes a topic or a consumer group match the inventory, for the modules rmq_topic and rmq_group.
 
-no broker has it ──▶ one creation for all
-some have it ──────▶ created on the others, changed on all where one differs
-state absent ──────▶ deleted, where any broker has it
+The playbook topics runs them for each entry of the inventory, its *declaration*. Every broker has
+its own copy of a topic's or group's settings, so `Declared.bring_about` compares them all and acts:
+
+    no broker has it   it is created on all
+    some have it       it is changed on all if one differs, and created on the others
+    state is absent    it is deleted, if any broker has it
 
 The *lite options* concern lite topics, which are small ordered queues inside a parent topic. They
 make a topic such a parent, or bind a group to one.

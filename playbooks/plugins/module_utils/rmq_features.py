@@ -24,6 +24,7 @@ def is_older(release: str, other: str) -> bool:
 
 
 def has_native_module(release: str) -> bool:
+    """Whether it has the optional C module, which speeds up encoding and decoding."""
     return not is_older(release, "0.5")
 
 
@@ -51,6 +52,7 @@ def has_console_and_proxy(release: str) -> bool:
 
 
 def has_hook(release: str) -> bool:
+    """Whether it can run an operator's command each time a broker becomes the master."""
     return not is_older(release, "0.8")
 
 
@@ -59,28 +61,32 @@ def has_bundle_for_many_pythons(release: str) -> bool:
 
 
 def has_rules_for_planned_restarts(release: str) -> bool:
-    """Whether its alert PairWentOnAlone stays silent during a planned restart."""
+    """Whether its alert on a master that lost its slave stays silent during a planned restart."""
     return not is_older(release, "0.8")
 
 
 def has_lite_topics(release: str) -> bool:
+    """Whether it has lite topics, which are small ordered queues inside a parent topic."""
     return not is_older(release, "0.9")
 
 
 def has_repair(release: str) -> bool:
-    """Whether it repairs damage, and copes with a message that was given up."""
+    """Whether it repairs a damaged store, and copes with a message that was declared lost."""
     return not is_older(release, "0.10")
 
 
 def has_bucket_backup(release: str) -> bool:
+    """Whether it can upload backups to S3."""
     return not is_older(release, "0.10")
 
 
 def has_restore_drill(release: str) -> bool:
+    """Whether it can prove a backup, by restoring it and reading it back."""
     return not is_older(release, "0.10")
 
 
 def has_canary(release: str) -> bool:
+    """Whether it has the canary, a test client that keeps sending and consuming for monitoring."""
     return not is_older(release, "0.10")
 
 

@@ -32,6 +32,7 @@ class JobFailed(Exception):
 
 
 def is_resumed(wait):
+    """Whether an earlier run of the module has started the job."""
     return "job" in wait.state
 
 
@@ -39,6 +40,7 @@ def run_job(wait, work, watch=None):
     """Start the work unless the wait is resumed, and return its result. Raises `JobFailed`.
 
     `watch` measures the progress and returns its lines. Without it, each new line is progress.
+    The job is killed after as many seconds without progress as the module's option `patience` says.
     """
     if not wait.can_report:
         with tempfile.NamedTemporaryFile("a") as log:

@@ -15,7 +15,7 @@ VERSION = "import sys; print('%d.%d' % sys.version_info[:2])"
 
 
 def on_disk(module, path):
-    """Write the file system of `path` to the disk; fails with the text of `sync`."""
+    """Flush the whole file system of `path` to the disk, or fail the module."""
     code, _, err = module.run_command(["sync", "--file-system", path])
     if code:
         module.fail_json(msg="sync --file-system %s: %s" % (path, err.strip()))

@@ -13,7 +13,7 @@ import shutil
 
 MARK = b"# Written by broker-trio's playbooks"
 OUR_LINK = re.compile(r"/current/bin/broker-trio$|^/opt/broker-trio-monitoring/")
-OUR_DATA = {"commitlog", "witness.cbor"}
+OUR_DATA = {"commitlog", "witness.cbor"}  # what marks a broker's and a nameserver's data directory
 
 
 def defaults(module, package):

@@ -1,11 +1,14 @@
 """Runs a host's package manager non-interactively, for the modules rmq_debs and rmq_updates.
 
 It waits while another process holds the package manager's lock.
+
+The calling module has the option `lock_timeout`, the most seconds to wait.
 """
 
 import time
 
 QUIET = {"DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C"}
+# With these options, dpkg keeps a changed configuration file instead of asking.
 KEEP = ["-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold"]
 LOCKED = "Could not get lock"  # of package lists, archives and dpkg alike; dnf waits by itself
 PAUSE_S = 5

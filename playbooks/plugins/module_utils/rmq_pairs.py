@@ -1,33 +1,49 @@
-"""Reads `pair status --json` for the modules that poll on a host, where no package is importable.
+"""Interprets the output of `broker-trio pair status --json` for Ansible modules.
 
-The modules trust the verdict of the host's own `broker-trio`. An older release lacks some JSON
-keys, so the functions here fall back to what it does report. Code on the controller calls the
-package instead.
+A *pair* is a broker's master and its slave. The module rmq_state polls its status to wait until the
+slave is in sync, for example between the restarts of an upgrade. rmq_survivors reads it to decide
+whether a promotion must be forced. Modules run in the host's system Python, which cannot import
+broker_trio, so they rely on what the installed command concludes. That may be an older release
+without some keys, and the functions then fall back to what it does report.
 
-In that JSON, `owner` is the master and `instruction.verb` says what to do next. `witnesses` are the
-nameservers, which keep each pair's epoch record: the statement of who is master and who is in sync.
-A nameserver that has lost those records is marked `forgot`.
+They use these keys of the status:
+
+    in_sync            whether there is a master whose slave is in sync
+    instruction.verb   one word for what an operator should do next
+    owner              NAME/ID of the master, or "" if no replica has a *lease*: the time-limited
+                       permission to write, which the slave or most nameservers renew
+    replicas           each replica that responded, by address; its own `witnesses` are the
+                       nameservers in its configuration
+    witnesses          each nameserver that responded, by address; `forgot` means that it has lost
+                       its records of which replica is master
+    silent             the error of each server that did not respond, by address
+    timed_out          those of them that did not even refuse the connection
 """
 
 from typing import Any
 
 Status = dict[str, Any]  # of a pair, or of one of its replicas
 
+# The master's `state` in 0.4, which lacks the key `owner`. It is paused during a switchover.
 LEADING_IN_0_4 = ("owner", "owner, paused")
+# Each of these verbs is given only while the slave is in sync. Apart from `ok`, they name another
+# problem: a full disk (free), a damaged store (verify), a master that refuses sends or has no route
+# (blocked), a broker closed to producers (drained), or a replication mode not in effect (apply).
 IN_SYNC_BEFORE_0_12 = ("ok", "free", "verify", "blocked", "drained", "apply")
 TIMEOUTS_BEFORE_0_12 = ("timed out", "no answer within")  # These releases gave only a text.
 
 
 def is_in_sync(status: Status) -> bool:
-    """Whether the verdict says that there is a master, and its slave is in sync."""
+    """Whether there is a master whose slave is in sync, so that planned work may go on."""
     if "in_sync" in status:
         return bool(status["in_sync"])
     return status.get("instruction", {}).get("verb") in IN_SYNC_BEFORE_0_12
 
 
 def named(status: Status, pair: str) -> dict[str, Status]:
-    """The replicas that responded, as NAME/ID, in their order."""
-    replicas = status.get("replicas", {}).values()  # slaves of Apache's masters have no pair
+    """Return the status of each replica that responded, by NAME/ID, such as broker-a/1."""
+    # The key is missing during a migration, while our brokers follow an Apache RocketMQ master.
+    replicas = status.get("replicas", {}).values()
     return dict(sorted(("%s/%d" % (pair, each["replica_id"]), each) for each in replicas))
 
 
@@ -56,6 +72,6 @@ def _has_timed_out(reported: dict[str, Any], errors: str) -> bool:
 
 
 def has_majority(status: Status, replica: Status) -> bool:
-    """Whether most of the nameservers that this replica runs with respond, and have records."""
+    """Whether most nameservers in this replica's configuration respond, and have their records."""
     knowing = {address for address, one in status["witnesses"].items() if not one["forgot"]}
     return 2 * len(knowing & set(replica["witnesses"])) > len(replica["witnesses"])

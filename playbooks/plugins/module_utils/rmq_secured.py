@@ -3,6 +3,11 @@
 The *cluster secret* (`inner` in paths and facts) authenticates servers to each other. A *pair key*
 authenticates the two replicas of a pair to each other. While either is rotated, a host has two
 values: servers accept both, and sign with the first.
+
+A *pair* is a broker's master and its slave. Authentication and TLS each have a *mode*: `disabled`,
+`permissive` (clients may still come without it) or `enforcing`. On a managed host, the module
+rmq_host reports `security_facts`, rmq_rotate and rmq_secrets read the secret files, and the modules
+that check a server's `/readyz` or collect its `/metrics` use `get_page`.
 """
 
 from __future__ import annotations
@@ -98,7 +103,11 @@ def mode_of(config: dict[str, Any], section: str) -> str:
 
 
 def security_facts() -> dict[str, Any]:
-    """Modes, certificates and digests of secrets, as they are on disk."""
+    """Return the modes, certificates and digests of secrets, as they are on disk.
+
+    `programs` has for each server its `auth` and `tls` mode, the digests of its `pair` keys, and
+    its pair's `floating` or `balancer` address. `inner` has the digests of the cluster secrets.
+    """
     servers = {}
     for name, config in settings().items():
         pair = config.get("replication", {})

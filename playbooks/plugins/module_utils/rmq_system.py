@@ -13,10 +13,10 @@ import re
 
 from .rmq_links import VERSION
 
-OPENED = "/etc/broker-trio/opened-ports.json"
+OPENED = "/etc/broker-trio/opened-ports.json"  # the playbooks' note of the ports that they opened
 TABLE = "/etc/broker-trio/firewall.nft"
-APPLIED = "/etc/broker-trio/.applied/firewall"
-PROGRAMS = ("nft", "tar", "semanage")
+APPLIED = "/etc/broker-trio/.applied/firewall"  # has the hash of the table that was last loaded
+PROGRAMS = ("nft", "tar", "semanage")  # The roles may need these; `lacks` lists the missing ones.
 
 
 def text_in(path):
@@ -76,9 +76,12 @@ def admitted(table, applied):
 
 
 def firewall(module, addresses):
-    """The active firewall manager and its `open` ports, each as ZONE:PORT/PROTOCOL.
+    """Return the state of the host's firewall.
 
-    `opened` are those that the playbooks opened.
+    `manager` is "firewalld", "ufw" or "", and `zone` is firewalld's zone for `addresses`. `open`
+    has all ports that the manager allows, each as ZONE:PORT/PROTOCOL. `opened` has those that the
+    playbooks opened, and so may close again. `admitted` has the sources that our table accepts,
+    by port.
     """
     manager = ""
     zone = ""
@@ -105,7 +108,7 @@ def firewall(module, addresses):
 
 
 def unit_no_proxy(environment: str) -> str:
-    """The exceptions from the proxy in the output of `systemctl show-environment`, as Go reads them."""
+    """Return NO_PROXY from `systemctl show-environment`, as Go programs like Prometheus read it."""
     values = dict(re.findall(r"^(\w+)=(?:\$')?(.*?)'?$", environment, re.MULTILINE))
     return values.get("NO_PROXY") or values.get("no_proxy", "")
 

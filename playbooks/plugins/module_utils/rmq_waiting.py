@@ -1,12 +1,14 @@
-"""Lets a module wait for as long as work progresses, and show that progress.
+"""Lets an Ansible module wait for as long as work progresses, and show that progress.
 
-    module ── progress, resume ──▶ action rmq_progress prints ── resume ──▶ the module again
+Modules such as rmq_state use it for work of unknown length, as when a broker recovers its store or
+a slave copies its master's log.
 
 Ansible shows nothing until a module exits. So `Wait.report` ends the module with its lines of
-progress and its state (`resume`), and the action plugin runs it again with that state.
+`progress` and its state, `resume`. The action plugin rmq_progress prints the lines, and runs the
+module again with that state. It also puts `report_s` there, the seconds between two reports.
 
-Work progresses when less of it remains than ever before. So a slave that falls further behind
-makes no progress, and neither does a recovery that crashes and begins again.
+Work progresses when less of it remains than ever before. So a slave that falls further behind makes
+no progress, and neither does a recovery that crashes and begins again.
 """
 
 import json

@@ -1,5 +1,9 @@
 #!/usr/bin/python
-"""Brings the accounts of a cluster to those of the inventory."""
+"""Brings the accounts of a cluster to those of the inventory.
+
+An *account* is a client's name, secret and permissions. Every broker and nameserver keeps a copy of
+all accounts. The playbook nameservers runs this module with the inventory's list `accounts`.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_accounts
@@ -41,6 +45,7 @@ from ..module_utils.rmq_cli import OPTIONS, Cli
 
 
 def lines_of(data):
+    """Word the command's output: its `changes`, unlisted accounts, and servers that lag behind."""
     lines = [
         ("%s %s: %s" % (each["account"], each["change"], ", ".join(each["what"]))).rstrip(": ")
         for each in data["changes"]

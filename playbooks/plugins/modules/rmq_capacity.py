@@ -1,7 +1,11 @@
 #!/usr/bin/python
-"""Runs `broker-trio bench capacity`, and stops it when nobody waits for its result any more.
+"""Runs the load test `broker-trio bench capacity` for the playbook capacity.
 
-No task runs after Ctrl-C, so the job on the host must notice that by itself. The module touches the
+The test raises the rate of sends in steps, to find what each proxy and each *pair* (a broker's
+master and slave) can carry. It runs in a *job*, a detached child process on the host. This module
+exits from time to time to show progress, and is then run again to wait for the same job.
+
+The load must stop when the playbook does, but no task runs after Ctrl-C. So the module touches the
 job's directory while it waits, and the job ends the command when that has not happened for a while.
 """
 
@@ -93,7 +97,7 @@ def build_command(module):
 
 
 def measure(command, is_watched, log):
-    """Run the command to its end. This is the job's work."""
+    """Run the command to its end, in the job. With `is_watched`, stop once nobody polls."""
     job_directory = Path(log.name).parent
     with tempfile.TemporaryDirectory(prefix="broker-trio-capacity-") as directory:
         plot = Path(directory, "plot.svg")

@@ -1,5 +1,9 @@
 #!/usr/bin/python
-"""Installs Debian packages from a directory of .deb files or from the host's package sources."""
+"""Installs Debian packages from a directory of .deb files or from the host's package sources.
+
+The roles use it for system packages and for monitoring programs such as Prometheus. The directory
+serves hosts that cannot reach a package repository.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_debs

@@ -1,6 +1,9 @@
 #!/usr/bin/python
-"""Creates the user, directories and files of a role, and runs commands that make changes
-take effect.
+"""Creates a role's user, directories and files, and runs the commands that make them take effect.
+
+The roles use it in place of Ansible's `user`, `file`, `copy` and handlers. One task saves round
+trips. And a handler would be forgotten if a run were interrupted, whereas each entry of `apply` has
+a *stamp* file on the host, with the hashes of the files for which its commands last ran.
 """
 
 DOCUMENTATION = r"""

@@ -1,5 +1,9 @@
 #!/usr/bin/python
-"""Protects configuration files that someone else wrote, before a role replaces them."""
+"""Protects configuration files that someone else wrote, before a role replaces them.
+
+The monitoring playbooks run it first, because a host may already have an operator's own Prometheus
+or node exporter. Our files are recognized by a comment in their first line.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_foreign

@@ -1,5 +1,9 @@
 #!/usr/bin/python
-"""Deletes files and directories, and the contents of mounted volumes."""
+"""Deletes files and directories, and the contents of mounted volumes.
+
+Playbooks such as decommission and destroy remove stores and settings with it. Ansible's own `file`
+would fail on a data directory that is a mount point.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_gone

@@ -1,5 +1,9 @@
 #!/usr/bin/python
-"""Gives a Grafana our data source, folder and dashboards."""
+"""Uploads our data source, folder and dashboards to an operator's own Grafana, over its HTTP API.
+
+tasks/export_grafana.yml runs it with the inventory's `grafana_url` and `grafana_token`. It writes
+only what differs.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_grafana

@@ -1,5 +1,11 @@
 #!/usr/bin/python
-"""Creates, changes and deletes a consumer group as the inventory declares it."""
+"""Creates, changes and deletes a consumer group as the inventory declares it.
+
+The playbook topics runs it for each group. The base class `Declared` compares the brokers with the
+options and runs `broker-trio group create`, `change` or `delete`; `Group` supplies their options. A
+*lite topic* is a small ordered queue inside a parent topic, and a group can be bound to one such
+parent. An operator *pauses* a group with `broker-trio group pause`, outside the inventory.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_group

@@ -1,9 +1,10 @@
 #!/usr/bin/python
 """Counts messages that would be lost with a broker: unread and delayed ones, dead letters.
 
-The playbook decommission uses it to wait until a pair may be removed. In the output of `cluster
-holdings`, `unowned` are messages that no group reads, and `promised` are topics whose own retention
-has not passed.
+The playbook decommission uses it to wait until a broker may be removed. It polls `broker-trio
+cluster holdings`, whose `reasons` say what is still needed. An older release gives only lists by
+kind: `unread` by a group, `unowned` (no group reads the topic), `dead_letters`, `undecided`
+transactions, and `promised` (the topic's own retention lasts `until_ms`).
 """
 
 DOCUMENTATION = r"""

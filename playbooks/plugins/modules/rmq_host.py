@@ -1,9 +1,18 @@
 #!/usr/bin/python
 """Reads in one round trip the facts of a host, by which preflight and other playbooks decide.
 
-RETURN below lists the facts. An *instance* is one broker process, such as broker-a-1, and a
-*bundle* is the tar file of wheels from which a release is installed. The fact `witness` says that a
-nameserver's file of epoch records, which name each pair's master, is on the host.
+*Preflight* is the playbook that checks all hosts before others change them. `main` builds the
+facts, most of them by a function of the same name. An *instance* is one broker process, such as
+broker-a-1. A *release* is an installed version in a directory below `root`, and a *bundle* is the
+tar file of wheels from which it is installed. RETURN explains many facts, and these are the others:
+
+    release, previous   the releases that the links `current` and `previous` name
+    clock, asked_at     this host's time, and the controller's when it started the task
+    listening           those of `ports` on which something listens at `address`
+    has_address         whether this host can listen on `address`
+    has_etc             whether /etc/broker-trio exists; without it the host is new to us
+    has_passed_drill    whether this host has recorded a successful rehearsal of a fault
+    witness             whether it has a nameserver's file that names each broker's master
 """
 
 DOCUMENTATION = r"""
@@ -103,10 +112,11 @@ from ..module_utils.rmq_system import system_facts
 NAMESERVERS_LINE = re.compile(r"^nameservers = (\[.*\])$", re.MULTILINE)
 DRILL_METRICS = "/var/lib/broker-trio-drills/broker-trio-drills.prom"
 PASSED = "\nbrokertrio_drill_last_success_timestamp_seconds{"
+# Endings of the marker files by which an interrupted decommission of a broker is resumed.
 EMPTIED = ".empty"
 DRAINING = ".draining"
 TAR = ".tar"
-STARTED = "/run/broker-trio/%s/started"
+STARTED = "/run/broker-trio/%s/started"  # A unit writes the hashes of its files here at its start.
 OURS = re.compile(r"broker-trio-(nameserver|broker@[^.]+)\.service")
 # Not among `units`: nothing waits for them.
 STATELESS = {"broker-trio-%s.service" % kind: kind for kind in ("console", "proxy", "canary")}
@@ -179,7 +189,7 @@ def sockets():
         except OSError:
             continue
         for row in rows:
-            if row[3] == "0A":
+            if row[3] == "0A":  # the state LISTEN
                 address, port = row[1].split(":")
                 words = (struct.pack("=I", int(word, 16)) for word in re.findall(".{8}", address))
                 yield socket.inet_ntop(family, b"".join(words)), int(port, 16), row[9]
@@ -258,7 +268,11 @@ def floating(pattern="/etc/systemd/system/broker-trio-address@*.service"):
 
 
 def jobs(prefix="/etc/systemd/system/broker-trio-"):
-    """The hooks, backups and restore drills, each as KIND@INSTANCE."""
+    """List the helper units beside brokers, each as KIND@INSTANCE.
+
+    They take scheduled backups, upload backups to S3, run an operator's command on a new master,
+    and test a restore.
+    """
     kinds = ("backup", "ship", "hook", "restore-drill")
     paths = [path for kind in kinds for path in glob.glob(prefix + kind + "@?*.service")]
     return sorted(path[len(prefix) : -len(".service")] for path in paths)

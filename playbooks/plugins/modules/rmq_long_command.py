@@ -1,5 +1,10 @@
 #!/usr/bin/python
-"""Runs a command that only reads and may take hours, and shows its progress."""
+"""Runs a command that only reads and may take hours, and shows its progress.
+
+The playbooks use it to verify a backup, and to try restoring one. The command runs in a detached
+process. Ansible shows nothing until a module exits, so this one exits from time to time with the
+progress, and the action rmq_progress runs it again.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_long_command

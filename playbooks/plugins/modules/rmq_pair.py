@@ -1,5 +1,10 @@
 #!/usr/bin/python
-"""Runs a command that changes a pair, such as `switchover`, and returns its plan and verdict."""
+"""Runs a command that changes a pair, such as `switchover`, and returns its plan and verdict.
+
+A *pair* is a broker's master and its slave. Playbooks such as switchover, failback and rejoin use
+this module. The command first makes a *plan*, with its safety checks, its steps and what may be
+lost. The *verdict* is one word for the outcome, such as `done`.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_pair
@@ -80,7 +85,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ..module_utils.rmq_cli import OPTIONS, Cli
 
 VERBS = ["switchover", "promote", "fence", "rejoin", "degrade", "restore", "adopt"]
-OF_PAIR = ("rejoin", "adopt")
+OF_PAIR = ("rejoin", "adopt")  # These are subcommands of `broker-trio pair`.
 
 
 def words_of(params):

@@ -1,5 +1,9 @@
 #!/usr/bin/python
-"""Pauses or resumes the automatic actions of a pair, around work on both of its replicas."""
+"""Pauses or resumes the automatic failover of a pair, which is a broker's master and its slave.
+
+Playbooks such as decommission and destroy pause it before they stop both replicas. Otherwise the
+slave would promote itself as soon as the master stopped.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_pause

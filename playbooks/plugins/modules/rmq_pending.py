@@ -6,6 +6,8 @@ The playbook rollback runs three checks through this module:
     pending messages   acknowledged, but delivered later, such as timers and open transactions
     lite topics        small ordered queues inside a parent topic
     damage             parts of a commit log that await a repair, or were declared lost (*given up*)
+
+Each check asks the installed `broker-trio`, and returns the text of a refusal, or "".
 """
 
 DOCUMENTATION = r"""
@@ -134,7 +136,10 @@ def damage_refusal_of(cli: Cli, warn: Callable[[str], None], release: str) -> st
 
 
 def refusal_of(cli, warn, release):
-    """Why the rollback to a release must wait, or ""."""
+    """Say which pending messages the release could not deliver, or return "".
+
+    Each count of `cluster pending` has a `kind`, and in `since` the first release that handles it.
+    """
     ask = partial(query, cli, warn)
     pending = Counter()
     for counts in ask("cluster", "pending").get("brokers", {}).values():

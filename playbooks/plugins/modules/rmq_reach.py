@@ -1,5 +1,11 @@
 #!/usr/bin/python
-"""Opens connections to other hosts, and listens for theirs where no server runs yet."""
+"""Opens connections to other hosts, and listens for theirs where no server runs yet.
+
+The playbook preflight uses it to find firewalls between the hosts before anything is installed. It
+calls the module three times: a new host starts to listen on the ports of its future servers, every
+host connects to its `targets`, and the listeners are stopped. The playbook hosts tries further
+ports after it has opened them.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_reach
@@ -55,7 +61,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from ansible.module_utils.basic import AnsibleModule
 
-NAME = "broker-trio-try"  # rmq_host knows it
+NAME = "broker-trio-try"  # The listener's process name; rmq_host does not count its ports as taken.
 CONTROL = "\0broker-trio-try "  # an abstract socket, which leaves no file
 THREADS_MAX = 64
 

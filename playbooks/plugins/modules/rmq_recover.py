@@ -1,5 +1,11 @@
 #!/usr/bin/python
-"""Runs one step of a recovery from the bucket whose settings this host has."""
+"""Runs one step of rebuilding a cluster from its backups in an S3 bucket.
+
+The playbook recover uses it after a site is lost. It downloads each broker's store, restores the
+accounts, and *claims* the backups: the new brokers begin a new series of them, a *lineage*, which
+locks the old site out. Each step is a `broker-trio backup` command, which reads the bucket's
+address and key from this host's settings. It may take hours, so the module shows its progress.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_recover

@@ -1,5 +1,11 @@
 #!/usr/bin/python
-"""Installs a release from a bundle on the host, and switches to it."""
+"""Installs a release from a bundle on the host, and switches to it.
+
+A *bundle* is a tar file with the wheels of broker-trio and its dependencies, and a manifest of
+their hashes. A *release* is a virtual environment made from it, in ROOT/VERSION-DIGEST. Servers
+start from the link ROOT/current. The roles install a release beside the running one, without any
+network, so that an upgrade or a rollback only switches that link and restarts the servers.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_release
@@ -60,7 +66,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ..module_utils.rmq_bundles import served, wheels_for
 from ..module_utils.rmq_links import VERSION, current, installed, on_disk, runs, switch
 
-UNUSED = "/pygments/lexers/[^_]"  # half of all the time for compiling
+UNUSED = "/pygments/lexers/[^_]"  # Not compiled to bytecode: they would take half of the time.
 MODULE = "broker_trio.cli.main"
 ADVICE = "next: ansible-playbook -i INVENTORY broker_trio.cluster.site"
 PROGRAM = """#!%s/bin/python
@@ -78,7 +84,7 @@ sys.exit(main())
 
 
 def unpack(module, bundle, house):
-    """Unpack a bundle, and refuse files that differ from its manifest."""
+    """Unpack a bundle into the temporary directory `house`, check it, and return its manifest."""
     if not os.path.exists(bundle):
         module.fail_json(msg="%s does not exist: its bundle was not copied to this host" % bundle)
     with tarfile.open(bundle) as tar:

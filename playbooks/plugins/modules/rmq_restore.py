@@ -1,5 +1,10 @@
 #!/usr/bin/python
-"""Writes a backup into a data directory that has no store."""
+"""Writes a backup into a data directory that has no store.
+
+The playbook restore runs it on a broker's host, with a backup directory that rmq_backup has made.
+The playbook recover uses it to see what a data directory holds. A restored store keeps a marker
+file that identifies its backup, by which a repeated run knows that nothing is left to do.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_restore

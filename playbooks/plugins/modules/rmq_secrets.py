@@ -1,5 +1,10 @@
 #!/usr/bin/python
-"""Reads the secrets that the playbooks have put on a host."""
+"""Reads the secrets that the playbooks have put on a host.
+
+The playbook recover_secrets runs it when an operator has lost the inventory's Ansible vault.
+`inner` is the cluster secret, with which servers authenticate to each other. A *pair key* does the
+same for a master and its slave.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_secrets

@@ -4,6 +4,10 @@
 These three are the *live* settings. Stricter values can delete unread messages, so a playbook calls
 the module twice: `compared` before it writes the new file, to count that loss, and `reloaded`
 afterwards.
+
+Both steps run `broker-trio cluster config`. Its comparison has, for each replica, the `changes`, a
+`refusal` if the file is invalid, and whether it `needs_restart`. `losses` are sentences on what
+would be deleted, and `unread` is the number of those messages.
 """
 
 DOCUMENTATION = r"""

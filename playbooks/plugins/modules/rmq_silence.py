@@ -1,5 +1,9 @@
 #!/usr/bin/python
-"""Sets or removes the silences of planned work in an Alertmanager."""
+"""Sets or removes the silences of planned work in an Alertmanager.
+
+Playbooks that restart, patch or remove servers call it before and after that work, through
+tasks/silence.yml, so that the expected alerts notify nobody.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_silence

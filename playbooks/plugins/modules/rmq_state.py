@@ -1,5 +1,15 @@
 #!/usr/bin/python
-"""Waits until a broker or nameserver serves, or until it is safe to stop it."""
+"""Waits until a broker or nameserver serves, or until it is safe to stop it.
+
+Rolling restarts call it around each server: with `removable` before they stop it, and with
+`serving` before they go on to the next. The playbooks health and status use it to find servers that
+do not serve. A *pair* is a broker's master and its slave.
+
+Each poll makes an `Inspection` of each server, from its `/readyz` page and the output of the
+installed `broker-trio`. The module fails when nothing has progressed for `patience` seconds. During
+long work it exits from time to time to show the progress, and the action rmq_progress runs it
+again.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_state
@@ -120,7 +130,7 @@ class Inspection:
         self.causes = []
         self.has_timed_out = False  # Where a server is only down, its kernel refuses at once.
         self.role = ""
-        self.seen = {}
+        self.seen = {}  # the pair's status, or the row of each nameserver
 
     def add(self, cause, text):
         self.causes.append(cause)

@@ -1,5 +1,9 @@
 #!/usr/bin/python
-"""Collects logs, settings, metrics and facts of a host in a tar file, without secrets."""
+"""Collects logs, settings, metrics and facts of a host in a tar file, without secrets.
+
+An operator runs the playbook support_bundle to get one file for a problem report. It calls this
+module on each host, and once more on the controller to join the results.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_support
@@ -86,7 +90,8 @@ SECRET = re.compile(
 )
 HIDDEN = "[redacted]"
 TEXT_BYTES_MAX = 64 << 20
-SHORT = 8  # a credential shorter than this would hide half of every text
+SHORT = 8  # A shorter credential is not redacted, since it would match all over ordinary text.
+# The files that are copied.
 KEPT = [
     "/etc/broker-trio/*.toml",
     "/etc/broker-trio/console/console.toml",
@@ -98,6 +103,7 @@ KEPT = [
     "/etc/sysctl.d/60-broker-trio.conf",
     "/run/broker-trio/*/started",
 ]
+# The commands that are run, by the name of their output in the tar file.
 ASKED = {
     "host/uptime.txt": ["uptime"],
     "host/date.txt": ["date", "-Is"],

@@ -1,5 +1,10 @@
 #!/usr/bin/python
-"""Counts the messages that a returning broker cut off its log and saved."""
+"""Counts the messages that a returning broker cut off its log and saved.
+
+After a failover, the old master may have a *tail* of messages that the new one never got. It saves
+them as a file of raw commit log records before it truncates its log. The playbook rejoin runs this
+module after that replica has returned, to tell the operator about these files.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_tails
@@ -43,7 +48,7 @@ HEAD = struct.Struct(">iI")  # size of the whole record, magic code
 
 
 def count(path):
-    """Count the messages in a piece of a commit log that begins at a record, without fillers."""
+    """Count the messages in a saved tail, leaving out the padding at the end of a segment."""
     found = 0
     with open(path, "rb") as log:
         while True:

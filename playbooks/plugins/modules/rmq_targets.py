@@ -1,5 +1,10 @@
 #!/usr/bin/python
-"""Removes scrape targets from Prometheus' target files."""
+"""Removes scrape targets from Prometheus' target files.
+
+The playbooks decommission, destroy and proxies run it for servers that they remove, so that those
+raise no alerts. Each file is a JSON list of groups with `targets` and `labels`, for Prometheus'
+file_sd.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_targets

@@ -4,6 +4,11 @@
 A broker deletes all messages after one retention time. So a topic with a retention of its own is
 placed on brokers that keep messages at least that long. A *lite topic* is a small ordered queue
 inside a parent topic. The comparison with the inventory is in module_utils/rmq_declared.py.
+
+The playbook topics runs this module for each topic. The base class `Declared` reads the brokers and
+runs `broker-trio topic create`, `change` or `delete`; `Topic` supplies their options. In its
+methods, `before` has the topic's present settings by broker, and `brokers` are those that should
+have it.
 """
 
 DOCUMENTATION = r"""
@@ -236,7 +241,7 @@ class Topic(Declared):
             return
         name = self.params["name"]
         result = self.cli.ask("topic", "delete", name, "--dry-run")
-        if result.code != 3:
+        if result.code != 3:  # 3 is a refusal, whose output counts the loss.
             self.cli.checked(result, ["topic", "delete", name, "--dry-run"])
             return
         loss = result.data["loss"]

@@ -1,5 +1,9 @@
 #!/usr/bin/python
-"""Downloads or installs the pending updates of the operating system, with apt-get or dnf."""
+"""Downloads or installs the pending updates of the operating system, with apt-get or dnf.
+
+The playbook patch first downloads the updates, and then installs them host by host, as part of a
+rolling reboot.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_updates
@@ -51,7 +55,7 @@ from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.rmq_packages import KEEP, run
 
-PENDING = "/run/broker-trio-patched"
+PENDING = "/run/broker-trio-patched"  # Marks that a reboot is due; the reboot empties /run.
 REQUIRED = "/run/reboot-required"  # of Debian's and Ubuntu's unattended upgrades
 HAS_UPDATES = 100  # an exit code of dnf
 

@@ -1,5 +1,10 @@
 #!/usr/bin/python
-"""Opens a broker for producers at every nameserver, or closes it."""
+"""Opens a broker for producers at every nameserver, or closes (*drains*) it.
+
+A drained broker is read-only in the routes that nameservers give to clients. So producers move to
+other brokers, while consumers read what is left. The playbook decommission drains a broker before
+it removes it. Each nameserver has its own routes, so each is read and changed separately.
+"""
 
 DOCUMENTATION = r"""
 module: rmq_write_perm
@@ -61,7 +66,10 @@ UNKNOWN = "unknown"
 
 
 def shown(cli, name):
-    """The permission at each nameserver, by the topic that each broker has under its own name."""
+    """Return the broker's permission at each nameserver, such as "rw".
+
+    It is read from the route of a topic that every broker has, which is named like the broker.
+    """
     found = {}
     for address in cli.module.params["nameservers"]:
         result = cli.ask("topic", "route", name, nameservers=[address])
@@ -72,7 +80,7 @@ def shown(cli, name):
 
 
 def quiet(cli, name, quiet_for, timeout):
-    """Wait until the broker got no message for `quiet_for` seconds; the seconds waited, or None after `timeout`."""
+    """Wait for `quiet_for` seconds without a send. Return the time taken, or None on a timeout."""
     began = moved = time.monotonic()
     puts = None
     while True:
