@@ -1,5 +1,8 @@
 """Fails over without an operator, under `replication.takeover = "auto"`.
 
+Both the master and its slave run this package. The slave replaces a failed master, and the master
+goes on without a failed slave.
+
 rules.py        decides which action a replica takes by itself, and what keeps it from that
 autopilot.py    collects the facts for these rules, and carries out their actions
 survey.py       asks the other replica and the nameservers for their statuses

@@ -1,20 +1,24 @@
 """Runs automatic failover for one replica: collects facts, asks the rules, and takes the action.
 
-An action is one that an operator could also take. Its `verb` is one of:
+With `replication.takeover = "auto"`, both the master and its slave run an `Autopilot`. Each calls
+the other its *peer*. An action is one that an operator could also take. Its `verb` is one of:
 
     takeover   the slave replaces a failed master
     degrade    the master drops its slave from the in-sync members, and acknowledges without it
     renew      the master starts a new epoch, to supersede an unfinished one
     handover   the master switches over to its slave, because it stops or its disk is full
 
-Each leads to a new epoch record. That is a *proposal* until its master has a lease for it, and then
-*in force*. The *survey* polls the other replica and the nameservers for their statuses.
+Each leads to a new *epoch record*, which names the master and the in-sync replicas under a higher
+number, its epoch. The record is a *proposal* until its master has a *lease* (a time-limited right
+to write) for it, and then *in force*, or *settled*. To *restore* a slave is to count it as in sync
+again. The *survey* polls the peer and the nameservers for their statuses. Facts flow like this:
 
-    survey, probes, slave watch, memory ─▶ Situation ─▶ rules.intent ─▶ replica.propose
+    survey, probes, slave watch, memory ─▶ Situation ─▶ rules.choose_action ─▶ replica.propose
 
 One task decides, after each response of the survey and each change of the replica. It may
 wait for a disk that hangs, so everything that other servers ask of this replica is computed when
-they ask.
+they ask. In a status, `kept` is the replica's state on disk, and `takeover` that of its autopilot.
+An action is *barred* during the cooldown after the last one of its kind.
 
 T1 to T13 are the rules of automatic failover in docs/internals/failover-rules.md.
 """

@@ -1,7 +1,9 @@
 """Lets a helper process request the pair status of the broker on its own host.
 
-The keeper of the floating address is such a helper. It reads the broker's settings file, and takes
-from it the address, the TLS settings and the cluster secret.
+The *pair status* says, among other things, whether the broker is the master or the slave. One such
+helper is broker/address/keeper.py, which holds a floating IP address while its broker is the
+master. A helper reads the broker's settings file, and takes from it the address, the TLS settings
+and the secret with which the cluster's servers sign their requests.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable

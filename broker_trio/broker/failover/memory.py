@@ -1,8 +1,11 @@
 """Keeps in `broker_trio/takeover.cbor` what the failover rules must know after a restart.
 
-The file stands apart from `pair.cbor`, because sends stop while that one is written, and so that
-releases without automatic failover never see it. Without the file a replica takes no action until
-it has heard from the other one.
+The rules decide when a slave replaces its master, or a master drops its slave, without an operator.
+autopilot.py sets the facts as attributes of `FailoverMemory`, whose task saves their changes.
+
+The file stands apart from `pair.cbor`, which has the replica's role. Sends stop while that one is
+written, and releases without automatic failover should not meet these facts. Without this file, a
+replica takes no action until it has heard from the other one.
 """
 
 from typing import Final, final

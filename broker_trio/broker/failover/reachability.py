@@ -1,7 +1,8 @@
 """Collects what a replica knows about whether others can connect to the master's port.
 
-A master behind a blocked port still renews its lease, because it opens those connections itself.
-Automatic failover replaces such a master too (rule T13 in docs/internals/failover-rules.md).
+A master whose port a firewall blocks still looks healthy: it keeps renewing its *lease* (its right
+to write) at the nameservers, because it opens those connections itself. Automatic failover
+(autopilot.py) replaces such a master too, by rule T13 in docs/internals/failover-rules.md.
 
 A *probe* opens a TCP connection to the port, and closes it. A slave probes its master itself. A
 master cannot test its own port from outside, so it keeps what the nameservers' probes have found.

@@ -1,5 +1,8 @@
 """Decides which failover action a replica takes by itself. Does no I/O.
 
+A *replica* is the master or the slave of a pair, and its *peer* is the other one. Each evaluates
+these rules several times a second, on what it knows at that moment:
+
     Situation ─▶ choose_action ─▶ Intent         carried out if it names no obstacle
               └▶ against_announcing              checked each time before a proposal is sent
 
@@ -16,7 +19,13 @@ Each action creates an epoch record, which names the master and the in-sync memb
 `state` has its *proposed* record, which has no lease yet, and its *settled* one, the last that was
 in force. A record's `min` is the number of copies that SEND_OK needs, and its `floor` the oldest
 epoch whose members are sure to have every acknowledged message. A nameserver *hears* a master while
-that master's lease requests arrive, and report a working disk and a fresh lease.
+that master's lease requests arrive, and report a working disk and a fresh lease. A *lease* is the
+master's time-limited right to write.
+
+A `MemberStatus` is what the peer or a nameserver last reported. Of the peer, `kept` is its `state`,
+and `takeover` the state of its automatic failover. Of a nameserver, `record` is the epoch record
+that it holds, `forgot` says that it has lost its records, `hearing.owners` has what it heard from
+each master, and `probes` whether it can connect to the replicas' ports.
 """
 
 from typing import Final, NamedTuple
@@ -40,10 +49,10 @@ from broker_trio.store.space import SpacePolicy
 
 BEAT_S: Final = 0.25  # the interval of lease requests, and of polls of the other replica
 CLOSED_S: Final = 2 * BEAT_S  # A live master whose connection closed has reconnected by then.
-LOST_S: Final = 1.0
+LOST_S: Final = 1.0  # A slave that has seen no working master for this time has lost it.
 SLAVE_SILENT_S: Final = 2.0
-IN_SYNC_S: Final = 10.0
-BARRED_S: Final = 60.0
+IN_SYNC_S: Final = 10.0  # The cooldown ends early once the slave has kept up for this time.
+BARRED_S: Final = 60.0  # the cooldown after a failover, or after a switchover for space
 UNREACHABLE_MARGIN_S: Final = 2.0  # a master that is silent too is replaced sooner, by T3
 VOTING_MARGIN_S: Final = 12.0
 
@@ -51,7 +60,7 @@ VOTING_MARGIN_S: Final = 12.0
 class FailoverSettings(NamedTuple):
     """Holds the settings of the rules. A `lag_max_messages` below 0 means that none is set."""
 
-    after_s: float = 3.0
+    after_s: float = 3.0  # how long a master may be silent before it is replaced
     may_degrade: bool = True
     lag_max_messages: int = -1
     slave_silent_s: float = SLAVE_SILENT_S
@@ -87,13 +96,13 @@ class Situation(NamedTuple):
     peer: MemberStatus | None = None
     peer_is_auto: bool = True
     peer_refuses: bool = False  # the other replica's host refused a new connection
-    master_lost_s: float = 0.0
+    master_lost_s: float = 0.0  # the time since this slave last saw a working master
     peer_unreachable_s: float = -1.0  # how long our probes have failed; negative if they succeed
     probes: tuple[ProbeReport, ...] = ()  # what the nameservers' probes of this master found
     is_peer_due: bool = False  # the slave has lately said that it is about to take over
     slave_silent_s: float = 0.0
     slave_left: Cause | None = None  # why it is known that waiting for the slave is useless
-    send_waits: bool = False
+    send_waits: bool = False  # a send or a change of a table waits for the slave's copy
 
     disk: DiskStatus | None = None
     is_slave_in_sync: bool = False
@@ -359,7 +368,11 @@ def _against_dropping_slave(situation: Situation) -> str:
 
 
 def may_be_replaced(situation: Situation) -> bool:
-    """T13: return whether the slave's silence may be a symptom of this master's blocked port."""
+    """T13: return whether the slave's silence may be a symptom of this master's blocked port.
+
+    A nameserver *votes* against a master to which it cannot connect. While a majority may still do
+    so, the master must not degrade, because its slave could then no longer replace it.
+    """
     if situation.is_peer_due:
         return True
     voting_s = situation.settings.voting_s
@@ -418,7 +431,11 @@ def _against_leaving(situation: Situation) -> str:
 
 
 def choose_space_policy(situation: Situation) -> SpacePolicy:
-    """T12: return the policy for a full disk. A master holds off while its slave may take over."""
+    """T12: return how a master deals with a full disk, given that its slave may take over.
+
+    `LEAVING` deletes nothing, because a switchover is due. `WAITING` deletes only enough to keep
+    taking sends, because one may follow. `MASTER` frees space as a single broker does.
+    """
     intent = choose_action(situation)
     if intent.verb == "handover" and not intent.obstacle:
         return SpacePolicy.LEAVING

@@ -1,10 +1,12 @@
 """Keeps fresh statuses of the other replica and, while they matter, of the nameservers.
 
 Automatic failover (autopilot.py) decides from these responses to PAIR_STATUS. The nameservers
-matter while a slave misses its master, or while a proposed epoch record waits for its lease.
+matter while a slave misses its master, or while a proposed change of roles waits for their consent.
+A status with `witness` set is a nameserver's.
 
 Each address has its own task, so one that hangs delays no other. The survey drops a connection that
-times out, so it cannot share the registrar's: a nameserver forgets a broker when that one closes.
+times out. So it cannot use the connections on which the broker registers, because a nameserver
+forgets a broker when such a connection closes.
 """
 
 from collections.abc import Callable
@@ -33,7 +35,7 @@ class Surveyed(NamedTuple):
 
     sent: float = NEVER
     status: MemberStatus | None = None
-    refused: bool = False
+    refused: bool = False  # the host refused the connection, so no process listens there
 
 
 @final
@@ -105,7 +107,10 @@ class Survey:
 
 
 async def ask_log_range(client: RemotingClient, settings: PairSettings) -> range | None:
-    """Return the commit-log offsets that the other replica has, or None if it reports none."""
+    """Return the commit-log offsets that the other replica has, or None if it reports none.
+
+    Retention asks before it deletes segments for space, to log whether another copy of them exists.
+    """
     naming = bodies.Naming(broker_name=settings.broker_name)
     try:
         with trio.fail_after(BEAT_S):  # The disk is filling meanwhile.

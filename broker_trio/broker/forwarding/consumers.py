@@ -1,5 +1,10 @@
 """Forwards the offset commits and queue locks of consumers with an old route to the master.
 
+After a change of master, consumers still send these requests to the former one, which is now the
+slave. router.py passes them to `ConsumerForwarder`. A *switchover* is a planned change of master,
+and a replica *leads* once it has proposed to be the master. What a request gets depends on where it
+arrives:
+
                            a slave with a master           a new master after a switchover
     commit, also in a pull stored here, and forwarded      stored
     lock, unlock, query    forwarded, behind the commits   held until the former master attaches

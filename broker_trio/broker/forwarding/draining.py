@@ -60,7 +60,10 @@ class Draining:
             self._put_at = self._clock.monotonic()
 
     def is_needed(self) -> bool:
-        """Return whether clients used this replica lately, and it has a master to forward to."""
+        """Return whether clients used this replica lately, and it has a master to forward to.
+
+        The autopilot, which runs automatic failover, knows the state of that master (the *peer*).
+        """
         now = self._clock.monotonic()
         found = self._autopilot.describe_situation(now)
         has_master = not found.leads and not found.peer_refuses and found.master_lost_s < HOLD_S

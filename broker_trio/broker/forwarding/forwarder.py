@@ -1,5 +1,8 @@
 """Queues the sends that the replica's role forbids, and then stores, forwards or refuses them.
 
+A *replica* is the master or the slave of a pair. The send path raises `MustForward` on a slave, and
+on a master while the roles change. The send then takes one of three ways:
+
     MustForward ─▶ queue_request ─┬─ this replica may write again ─▶ stored here
                                   ├─ the other one is the master ──▶ forwarded, with its response
                                   └─ neither within HOLD_S ────────▶ refused
@@ -43,13 +46,17 @@ from broker_trio.wire.sends.forwarded import FORWARDED
 
 RETRY_S: Final = 0.01
 POLL_S: Final = 0.1  # between two checks for overdue sends, or for a missing master
+# What became of a send: it was stored here, forwarded, refused, forwarded without a response, or
+# dropped because its client had stopped waiting.
 OUTCOMES: Final = ("handled", "passed_on", "refused", "unknown", "abandoned")
 STATES_THAT_REFUSE: Final = frozenset({PairState.FENCED, PairState.NO_LEASE})
 """In these states a replica expects neither to write nor to reach a master soon."""
 
+# The handlers of these requests read the log before they check whether this replica may write.
 READ_BEFORE_ADMISSION: Final = frozenset(
     {RequestCode.CONSUMER_SEND_MSG_BACK, RequestCode.RECALL_MESSAGE}
 )
+# All requests that read the log before they append. They use the second lane.
 READING_CODES: Final = READ_BEFORE_ADMISSION | {
     RequestCode.END_TRANSACTION,
     RequestCode.RESUME_CHECK_HALF_MESSAGE,

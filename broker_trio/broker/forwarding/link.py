@@ -1,6 +1,8 @@
 """Forwards clients' requests from a replica to its master, in batches called *rounds*.
 
-Only one round is under way at a time, which keeps the requests in order.
+After a change of master, clients with an old route still send to the former one. Its forwarder.py
+and consumers.py use a link to relay their requests to receiver.py at the new master. Only one round
+is under way at a time, which keeps the requests in order.
 
 Each round carries a *proof* that its sender has the pair's key: an HMAC of the *challenge* that the
 master has chosen for this connection. The master sends the challenge when it refuses a round
@@ -23,6 +25,8 @@ from broker_trio.wire.sends.forwarded import CHALLENGE, PROOF, decode_round, pro
 TRUST_S: Final = 1.0  # A round within this time of the last success needs no probe first.
 ROUND_S: Final = 10.0  # longer than the master's own timeouts for its disk and its slave
 DEPOSED_S: Final = 0.5  # how long a new master still waits for the former master's response
+# With these codes the master refuses a round before it handles any of its requests: the proof is
+# wrong, it may not write now, or its release does not know the request.
 NOTHING_STORED: Final = frozenset(
     {
         ResponseCode.NO_PERMISSION,

@@ -1,10 +1,12 @@
 """Receives at the master the batches (*rounds*) of requests that the other replica forwards.
 
+After a change of master, the former one relays what clients with an old route still send to it.
 PAIR_PASS (26006) carries sends, and PAIR_PASS_CONSUMERS (26007) the offset and lock requests of
 consumers. The requests go through the ordinary handlers, and their responses return together.
 
 A round is handled as a whole or refused as a whole, so that no send overtakes a refused one. Its
-sender names the clients' addresses, and must therefore prove that it has the pair's key.
+sender names the clients' addresses, and must therefore prove that it has the pair's key, the secret
+that master and slave share. The proof is an HMAC of a challenge that is unique to the connection.
 The response to a round does not wait for its one-way requests.
 """
 

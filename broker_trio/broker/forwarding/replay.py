@@ -3,6 +3,10 @@
 A request from a socket reaches its handler through broker/pipeline.py. These requests come from
 elsewhere: they have waited during a change of master, or a slave has relayed them for a client with
 an old route. To *replay* one is to call its ordinary handler now.
+
+A handler returns a `Response`, or `Parked` if something else will respond later, or an async
+function (`Later`) that produces the response. It raises `MustForward` if this replica may not
+write, and the request is then queued again.
 """
 
 from collections.abc import Iterable

@@ -1,10 +1,14 @@
 """Decides by the replica's role whether a request is handled here, refused or forwarded.
 
-    the request                       on a slave, or while the role changes
-    changes topics, groups, offsets   it is refused
-    commits an offset                 it is handled here, and the offset is forwarded
-    locks a queue, asks for an offset it is forwarded, so that all consumers get the master's view
-    reads the log before it appends   it is queued like a send
+A *replica* is the master or the slave of a pair, and to *forward* a request is to relay it to the
+master. Each route's `effect` says what its request does. On a slave, or while the roles change:
+
+    "changes"       changes topics, groups or offsets: refused
+    "commits"       commits an offset: handled here, and the offset is forwarded
+    "coordinates"   locks a queue or asks for an offset: forwarded, so that all consumers agree
+
+A request that reads the log before it appends, such as a consumer's send-back, is queued like a
+send. Its handler raises `MustForward` if this replica has lost the right to write during the read.
 
 Sends and pulls from a socket do not come here, because broker/pipeline.py calls their handlers.
 """

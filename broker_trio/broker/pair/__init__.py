@@ -1,5 +1,7 @@
 """A pair is a master and its slave: this package decides who writes, and when a send is copied.
 
+The package's files use these terms:
+
 record    an epoch record: names the master, the in-sync replicas, and the copies that SEND_OK needs
 epoch     numbers a record: each change of the master or of the copies has a higher one
 master    the replica that made the record which is in force

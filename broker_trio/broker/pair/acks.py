@@ -1,4 +1,7 @@
-"""Decides when a send is confirmed and how much consumers may read (failover rules 6 and 7).
+"""Decides when a send is confirmed and how much consumers may read on a master with a slave.
+
+A send is *confirmed* once it has enough copies for SEND_OK. The send path calls `check` before an
+append and `wait_burst` after it. broker/pipeline.py calls `release` whenever a copy has advanced:
 
     append ─▶ wait_burst ─▶ waiters, in the order of the log
     own copy ────────┐
@@ -8,6 +11,11 @@
 With `min_copies` 2 a message is confirmed when both replicas hold it. With 1 it is confirmed when
 this replica holds it and still has its lease. The flush mode says whether a copy must be on disk.
 A *lease* is the master's time-limited right to write. Consumers read up to the *confirm offset*.
+Unconfirmed messages of a previous master are kept, and become visible once they are confirmed here.
+
+A replica *leads* from the moment that it proposes itself as the master, and `is_master` once that
+is in force. To *degrade* is to go on with `min_copies` 1, because the slave is lost. Rule numbers
+are those of docs/internals/failover-rules.md.
 
 Waiters are in log order and have equal timeouts, so only the first one needs to be checked. A
 *burst*, the sends that were appended together, has one waiter. If an ack covers only a part of the
@@ -80,7 +88,12 @@ class MustForward(Refused):
 
 
 class Copy(Protocol):
-    """The part of the store that `Acks` needs."""
+    """The part of the store that `Acks` needs.
+
+    `own_end` is how far this replica holds the log: on disk with SYNC_FLUSH (`is_sync`), and else
+    in the page cache. `bound` hides the messages that the slave lacks, and is `NO_BOUND` if one
+    copy suffices. `confirm_offset` is the lower of the two.
+    """
 
     log: CommitLog
     bound: int

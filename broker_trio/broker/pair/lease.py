@@ -6,6 +6,11 @@ one epoch; it is a *proposal* until it gets a lease. A record's *floor* is the o
 members are sure to hold every acknowledged message. To *restore* a slave is to count it as in sync
 again. Rule numbers are those of docs/internals/failover-rules.md.
 
+Each replica runs a `Lease` for as long as it serves. Its *peers* are the nameservers and the other
+replicas, and a *beat* is the interval of its heartbeats. A replica has *promised* the highest epoch
+that it has accepted, and *settled* the last record that took effect on it. `automation` is its
+automatic failover, if that is on. These requests go out at the start and at each beat:
+
     start      PAIR_STATUS of all ─▶ accept a higher record ─▶ or else begin a new epoch (rule 8)
     heartbeat  PAIR_CONFIRM ─┬─ yes ────────────▶ the lease counts from when the request was sent
        to each               ├─ no, it has a lower record ─▶ PAIR_RECORD
@@ -281,7 +286,10 @@ class Lease:
         return await self._announce(target, record)
 
     def _build_probe_request(self) -> bodies.ProbeRequest | None:
-        """T13: ask for probes, unless this broker is still starting and has no port to probe."""
+        """Ask a nameserver to test whether it can connect to the replicas' client ports (T13).
+
+        Return None while this broker is still starting, and has no port to probe.
+        """
         replica = self._replica
         if replica.listener is None:
             return None
@@ -316,10 +324,11 @@ class Lease:
         return False
 
     def _check_floor(self, record: EpochRecord, held: EpochRecord) -> None:
-        """Ask for a new record if a nameserver refuses ours because of a lower record's floor.
+        """Have a new record made if a nameserver can never accept the current one.
 
-        The nameserver holds a proposal that the other member abandoned before it confirmed our
-        epoch. It would never route to a master again. Our next record is above that floor.
+        That happens if the nameserver holds a proposal that the other replica later abandoned. Our
+        record has a higher epoch, but builds on one below that proposal's floor, so the nameserver
+        refuses it and lists no master. Our next record builds on an epoch above that floor.
         """
         machine = self._replica.machine
         if machine.is_master and machine.current == record and record.epoch >= held.floor:

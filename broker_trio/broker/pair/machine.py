@@ -1,5 +1,9 @@
 """Applies the failover rules to one replica, as a state machine without any I/O.
 
+A *pair* is two replicas, a master and its slave. Each replica has a `Machine`, which replica.py
+drives. It changes its role by proposing itself as the master, or by *taking* (accepting) the other
+replica's proposal:
+
                     propose                       first lease (+ wait)
       following ───────────────▶ proposing ─────────────────────────────▶ master
           ▲                          │                                      │
@@ -9,7 +13,10 @@ An *epoch record* names a pair's master, its in-sync replicas (*members*), and t
 send needs (`min`). Each change is a new record with a higher *epoch*. A *lease* is the master's
 time-limited right to write, from the other member or a majority of the nameservers.
 
-The rules of docs/internals/failover-rules.md are methods here. A replica tracks three things:
+Records name a replica by its *store id*, a random id of its data directory. A *fenced* replica is
+one that an operator has forbidden to be the master.
+
+The numbered rules of docs/internals/failover-rules.md are methods here. A replica tracks this:
 
     state.promised   the highest epoch that it has accepted; it takes part in no lower one
     state.proposed   an epoch record of its own that has no lease yet
@@ -201,7 +208,10 @@ class Machine:
         self.following = None
 
     def note_fsynced(self, durable_end: int) -> bool:
-        """Settle the master's record if rule 11 allows it. Return whether that happened now."""
+        """Settle the master's record once this slave has all that was acknowledged before it.
+
+        That is rule 11. Return whether the record was settled by this call.
+        """
         record = self.following
         state = self.state
         if record is None or record.epoch != state.promised or state.settled.epoch == record.epoch:
@@ -301,7 +311,10 @@ class Machine:
             self._writable_until = self.lease_until
 
     def _choose_wait_s(self) -> float:
-        """Return the wait of rule 12: none if the other member agreed or is declared off."""
+        """Return how long a new master waits for its predecessor's lease to expire (rule 12).
+
+        It does not wait if the predecessor has agreed, or an operator has declared its host off.
+        """
         if not self.current.wait or self.agreed or self.unleased is not None:
             return 0.0
         return self.timing.wait_s
@@ -454,7 +467,7 @@ class Machine:
             members=membership.members,
             min=membership.min_copies,
             floor=epoch if raises_floor else self.state.settled.floor,
-            prev=self._previous_epoch(),
+            prev=self._previous_epoch(),  # Others refuse the record if this is below their floor.
             start=log_end,
             wait=self._must_await_old_lease(purpose),
             handover=purpose == "handover",

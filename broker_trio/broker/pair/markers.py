@@ -2,15 +2,17 @@
 
 The *tables* are topics, groups, consumer offsets and the like. A *marker* is a numbered frame that
 follows their changes on the replication stream. The slave echoes it once all changes before it are
-on its disk.
+on its disk. broker/confirming.py makes the response to such a change wait for that echo:
 
     master   change ─▶ SentMarkers.request ─▶ METADATA …, MARKER n ─┐
                               ▲                                     │
     slave                  MARKER n ◀─ ChangeSaver ◀─ ReceivedMarkers ◀┘
 
-A marker is no record of the commit log, so no send waits for a table's file. It counts like the ack
-of a send (failover rules 6 and 11): only if it comes from the in-sync slave, the other *member*. A
-slave that was out of sync counts again only after it has saved the master's whole tables.
+A marker is no record of the commit log, so no send waits for a table's file. Like the ack of a
+send, an echo counts only if it comes from the in-sync slave, the other *member*
+(`Followers.counted`). A slave that was out of sync counts again only after it has saved the
+master's whole tables. With `min_copies` 1, as after a *degrade* (the master goes on without its
+slave), a change needs no echo.
 """
 
 from collections import deque
@@ -107,7 +109,10 @@ class SentMarkers:
         return slave is not None and slave.saved_marker is None
 
     def is_change_waiting(self) -> bool:
-        """Return whether a change lacks a copy, even if its request has had a response (T5)."""
+        """Return whether a change lacks a copy, even if its request has had a response.
+
+        Automatic failover then degrades a master whose slave is lost, as for a waiting send.
+        """
         if self.requested in {self._confirmed, self._sent_to_old_slave}:
             return False
         self._update()

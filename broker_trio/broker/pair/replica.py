@@ -1,5 +1,9 @@
 """Runs the state machine of a replica: saves each decision to `pair.cbor`, then acts on it.
 
+A *replica* is either broker of a *pair*, which is a master and its slave. The send path, the
+replication connections (*streams*), the handlers in requests.py and the tasks in lease.py all go
+through its `PairReplica`. A *lease* is the master's time-limited right to write.
+
     streams, send ─────────▶ PairReplica ──▶ Machine (decides)
     requests, lease ───────▶   │
                                ├──▶ pair.cbor     fsynced before anything that depends on it
@@ -8,7 +12,9 @@
 An *epoch record* names the pair's master and its in-sync replicas (*members*); any other slave is a
 *learner*. A replica has *promised* the highest epoch that it has accepted, and *settled* the last
 record that took effect on it. It *leads* if the newest record is its own, even if only proposed.
-Rule numbers are those of docs/internals/failover-rules.md.
+Records name a replica by its *store id*, a random id of its data directory. A record's `min` is the
+number of copies that a send needs. To *restore* a slave is to make it a member again. Rule numbers
+are those of docs/internals/failover-rules.md.
 
 Sends and streams use it as a `PairRole`. Every epoch record is made by `propose`, which stops
 appends, fsyncs the whole log, and then makes and saves the record.
@@ -191,8 +197,8 @@ class PairReplica:
         self.requested_epoch = NO_EPOCH  # the epoch that the last PAIR_ORDER created
         self.automation: Automation | None = None
         self.listener: Listener | None = None  # of the client port, once that is open
-        self.floating: FloatingStatus | None = None
-        self.balancer: BalancerStatus | None = None
+        self.floating: FloatingStatus | None = None  # of an IP address that moves with the master
+        self.balancer: BalancerStatus | None = None  # of a load balancer in front of the pair
         self.wakes: trio.Event = trio.Event()
         self._progress = trio.lowlevel.ParkingLot()
         self.on_change: list[Callable[[], None]] = []
@@ -376,7 +382,7 @@ class PairReplica:
         await self.save()
 
     async def note_fsynced(self, fsynced_end: int) -> None:
-        """Note how far the log is fsynced, and settle the epoch record if rule 11 allows it."""
+        """Note how far the log is fsynced. Settle the record once nothing older is missing."""
         if self.machine.note_fsynced(fsynced_end):
             await self.save()
 

@@ -1,5 +1,8 @@
 """`PairRole` is the interface through which sends and streams use the replica's state machine.
 
+A *replica* is the master or the slave of a pair, and a *stream* is a replication connection between
+them. `PairReplica` in replica.py implements the interface. Its callers use these parts:
+
     send, flush release ──▶ may_write, min_copies, counted ──┐
     stream to slaves    ──▶ record, epochs, refuse_attach ───┤  PairRole: the replica machine
     stream from a master ─▶ take, entered, note_fsynced … ───┘
@@ -9,7 +12,8 @@ saves them. The streams copy bytes and report their progress. They carry a recor
 
 An *epoch record* names the master and the in-sync replicas (*members*) of one epoch. A replica has
 *promised* the highest epoch that it has accepted, and *settled* the last record that took effect on
-it. Its *epoch list* says at which offset of the commit log each epoch began.
+it. Its *epoch list* says at which offset of the commit log each epoch began. A *store id* is the
+random id of a replica's data directory, and a *lease* the master's time-limited right to write.
 
 An `async` method returns when its change is on disk. Nothing that depends on it may be sent before.
 """
@@ -115,7 +119,7 @@ class PairRole(Protocol):
         ...
 
     async def note_fsynced(self, fsynced_end: int) -> None:
-        """Note how far the log is fsynced, and settle the epoch record if rule 11 allows it."""
+        """Note how far the log is fsynced. Settle the record once nothing older is missing."""
         ...
 
     def note_progress(self) -> None:

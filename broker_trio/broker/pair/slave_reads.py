@@ -1,5 +1,8 @@
 """Decides which requests a slave serves, and whether a consumer reads at the master or a slave.
 
+The handlers of pulls and of admin requests consult `SlaveReads`. A slave is *attached* while it has
+a replication connection to its master. It treats requests as follows (broker 0 is the master):
+
                  master attached                          master away
     pull         what is here is served; nothing here:    served, held, woken like a master's
                  PULL_RETRY_IMMEDIATELY (20) at broker 0
@@ -13,7 +16,8 @@ A slave never corrects a consumer's offset: later messages may be on their way, 
 still have earlier ones. Only a master answers PULL_OFFSET_MOVED (21). On a slave such a pull waits,
 or is redirected after a moment, because a client that knows no master would ask again at once.
 
-The suggested broker depends on the consumer's lag in bytes (`far` = pull.far_behind_bytes):
+Each pull's response suggests a broker for the next pull. A master is *loaded* while its disk or its
+event loop is busy. The suggestion depends on the lag in bytes (`far` = pull.far_behind_bytes):
 
     0 ........ far/32 ............... far/16 .................. far ..............
     master     a slave's consumer     a loaded master           the master sends it

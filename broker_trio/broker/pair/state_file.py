@@ -1,7 +1,8 @@
 """Loads and saves `broker_trio/pair.cbor`, which holds the store id and records of a replica.
 
 The *store id* is a random number that identifies this copy of the data. The *epoch records* say
-which store is the master, and which are in sync.
+which store is the master, and which are in sync. A starting replica calls `open_state`, and
+replica.py calls `save_state` after each decision. Paths are relative to the store's directory.
 
 This file cannot be rebuilt. A store without it may lack acknowledged messages, so it gets a new
 store id. The file has a checksum, is replaced as a whole, and is fsynced.
@@ -124,8 +125,10 @@ def at_start(
 
     If acks are sent before the fsync (`early`) and the host lost its page cache without a clean
     stop, acked messages may be gone. The store then gets a new id, so it no longer counts as in
-    sync (failover rule 9). A log that is older than the pair gets an epoch which no other store
-    has.
+    sync (failover rule 9).
+
+    `epochs` lists which master wrote which part of the log. A log without a state file, as of a
+    former single broker, gets an entry that no other store has, so it never passes for their copy.
     """
     entries: tuple[EpochStart, ...] = ()
     if kept is None:

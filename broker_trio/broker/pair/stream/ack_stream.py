@@ -6,6 +6,10 @@ acknowledged before that epoch (failover rule 11).
 
 With SYNC_FLUSH the ack is sent after the fsync, and else after the write, without a switch of
 tasks. The task `run` is needed only until the slave has settled, and while the socket is full.
+
+slave.py creates an `AckStream` for each connection. An *epoch* is one term of a master with one set
+of in-sync replicas. The stream also echoes *markers*, the numbered frames by which the master asks
+whether its changes of topics, groups and offsets (the *tables*) are saved here.
 """
 
 from collections.abc import Callable, Iterator

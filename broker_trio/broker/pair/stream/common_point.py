@@ -1,5 +1,7 @@
 """Finds the last offset up to which the commit logs of two replicas are identical.
 
+In this example, "1 by a" is the part of a log that the master a wrote in epoch 1:
+
     mine    |--- none ---|--- 1 by a ---|------ 2 by b ------|  end
     theirs  |--- none ---|--- 1 by a ---------|- 3 by a -|
                                         ^ common: the earlier end of the newest shared epoch

@@ -1,5 +1,8 @@
 """Tracks how far each slave of a master has copied the commit log, and whether it is in sync.
 
+master.py applies each ack here. The send path and automatic failover read the results.
+An ack updates the slave's offsets, and is compared with a *mark*:
+
     ack ─▶ written, fsynced, settled          log end at an earlier ack ─▶ mark
                                               ack ≥ mark: it had caught up when the mark was made
 
@@ -7,9 +10,10 @@ Under load a slave never quite reaches the log's end. To tell whether it has *ca
 compared with where that end was at an earlier ack. It is *in sync* while it is a settled member in
 this epoch, had caught up within the last `slave_timeout_s`, and lacks less than `gap_bytes_max`.
 
-A *member* is a slave that the pair's epoch record names; any other is a *learner*. A member has
-*settled* once it has everything that was acknowledged before the epoch. Only then do its acks count
-towards SEND_OK.
+An *epoch* is one term of a master with one set of in-sync replicas, which its *epoch record* lists.
+A *member* is a slave that this record names, by its store id; any other is a *learner*. A member
+has *settled* once it has everything that was acknowledged before the epoch. Only then do its acks
+count towards SEND_OK.
 
 This module does no I/O. `now` is the monotonic clock.
 """
@@ -45,15 +49,17 @@ class Follower:
         self.fsynced = 0
         self.settled = False
         self.attached_at = now
-        self.seen_at = now
-        self.moved_at = now
+        self.seen_at = now  # the time of its last ack
+        self.moved_at = now  # the time of its last ack that showed progress, or the whole log
         self.caught_up_at = NEVER
         # Since when the slave has stayed within `CAUGHT_UP_BYTES` of the log's end.
         self.caught_up_since: float | None = None
         self.sent_offset = 0
         self.window = ChunkWindow()
         self.acks = 0
-        self.saved_marker: int | None = None  # A slave before 0.10.0 knows no markers.
+        # The number of the last change of topics, groups or offsets that the slave has saved. It is
+        # None for a slave before 0.10.0, which does not report that.
+        self.saved_marker: int | None = None
         self._mark_end = -1  # The master's log ended here at `_mark_at`.
         self._mark_at = now
         self._moved_to = -1

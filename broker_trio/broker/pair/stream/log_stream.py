@@ -1,5 +1,9 @@
 """Sends one slave the master's commit log, its tables and heartbeats.
 
+master.py creates a `LogStream` for each slave that connects. The *tables* are topics, groups and
+offsets; a numbered *marker* follows their changes, and the slave echoes it once it has saved them.
+The log has a fast path, `send_written`, and a task for everything else:
+
     a write of the log ─▶ send_written ─┬─ all is in memory, and the socket takes it ─▶ slave
                                         └─ else ─▶ run: disk reads, a full socket, tables, timers
 

@@ -1,11 +1,17 @@
 """Decides at the master whether a slave may attach, and from which offset it follows.
 
+A slave that has connected sends ATTACH, which describes its log. master.py then takes these steps:
+
     ATTACH ─▶ check_slave: role, ids, epoch, log ─▶ build_attached: common point ─▶ ATTACHED
            ─▶ send_queue_starts
 
 The *common point* is the offset up to which both commit logs are identical. A *queue start* is a
 queue's first offset at the master, which a slave cannot learn from the log if retention has deleted
 all messages of that queue. slave_attach.py is the other side.
+
+An *epoch* is one term of a master, and a slave has *promised* the highest one that it has accepted.
+A *store id* is the random id of a replica's data directory, and a *replica id* its configured
+number.
 """
 
 from typing import Final, final

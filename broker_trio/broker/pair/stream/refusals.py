@@ -1,4 +1,9 @@
-"""Counts the refused replication peers, and logs each host and reason once."""
+"""Counts the refused replication peers, and logs each host and reason once.
+
+A *peer* is the other end of a replication connection: a slave for a master, and a master for a
+slave. The `reason` is a label of a metric, such as "key" or "timeout", and `text` explains it. A
+refused slave reconnects all the time, which would otherwise flood the log.
+"""
 
 from typing import Final, final
 

@@ -1,5 +1,9 @@
 """Finds the master for a slave, copies its commit log, and acknowledges what is copied.
 
+Each replica runs a `Slave`, which idles while that replica *leads* (is the master, or has proposed
+to become it). To *attach* is to agree with the master from which offset to copy. The first picture
+shows the life of a connection, and the second the way of the bytes:
+
     connect ─▶ authenticate (connection.py) ─▶ attach, cut what diverged (slave_attach.py)
        ▲                                                            │
        └──── wait a little ◀── anything wrong ◀── copy the log ◀────┘
@@ -10,6 +14,10 @@ A full or slow disk stops the reading, and so the master's sending. At most one 
 
 A *chunk* is a frame with the next bytes of the log. It also carries the master's *confirm offset*,
 up to which messages have their required copies. Consumers read only up to there.
+
+A connection belongs to one *epoch*: one term of a master with one set of in-sync replicas. It also
+brings the *tables* (topics, groups and offsets), and numbered *markers*, which this slave echoes
+once it has saved the changes before them.
 """
 
 from collections.abc import Callable, Sequence
@@ -262,8 +270,9 @@ class Slave:
             offsets.stored.epoch, self._role.epochs, self._store.log.max_offset
         )
         await self._attachment.align_log(connection, attached)
-        # Consumer offsets are copied before the master's replace them. Those of an epoch that
-        # continued past the common point are dropped: they mean other messages now (rule 16).
+        # Copy this slave's consumer offsets for the master to merge, before the master's replace
+        # them. They are dropped if their epoch went on past the point where the logs diverge,
+        # because they may then mean other messages (failover rule 16).
         own_tables = (
             contribution(self._tables) if offsets_epoch_end <= attached.common else iter(())
         )

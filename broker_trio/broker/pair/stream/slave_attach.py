@@ -1,12 +1,16 @@
 """Attaches a slave to its master, and makes its commit log a prefix of the master's.
 
+slave.py takes these steps on each new connection, before it copies anything. The names in capitals
+are messages of the replication protocol:
+
     ATTACH ─▶ ATTACHED ─▶ accept the epoch record ─▶ same checksum? ─▶ save the tail, and cut it
            ─▶ QUEUE_STARTS: move empty queues forward, and save that before the first ack
            ─▶ take back the deletions of topics that the master never got
 
 The *epoch record* names the master and the in-sync replicas. The *common point* is the offset up to
 which both logs are identical, and the *tail* is what this log has beyond it. master_attach.py is
-the other side.
+the other side. An *epoch* is one term of a master, and the *epoch list* says where each begins in
+the log. Consumers read only up to `store.bound`, and `Confirmed` saves that limit for a restart.
 """
 
 from typing import Final, final

@@ -1,5 +1,9 @@
 """Connects acks and both sides of the replication stream to a broker's store and role.
 
+broker/pairing.py builds one `Replication` for each broker of a pair (a master and its slave). The
+`role` says which of the two this broker is in the current *epoch*, which is one term of a master.
+It *leads* once it has proposed to be the master. The role reaches the other parts in two ways:
+
     role.on_change ─▶ acks, master, slave, delay levels       who writes, who follows, who delivers
     admission      ─▶ acks.check                              nothing is appended without the right
 

@@ -1,5 +1,8 @@
 """Replicates topics, groups, consumer offsets and delay offsets from a master to its slaves.
 
+These *tables* are not in the commit log, so they travel beside it on the replication connection, in
+frames called *parts*. A *task step* is what runs between two awaits, so no other task interferes.
+
     master   Outbox.collect()   twice a second: what changed since the last time, in small parts
     slave    TableInbox.take()  whole tables and changes; a table is swapped in one task step
 
@@ -33,10 +36,11 @@ A `WholeTable` is a small table that is sent whole after each change, and needs 
 pieces of their file. A master that has none sends nothing.
 
 A slave without a master accepts commits, and sends its offsets back on attaching (`contribution`),
-if their epoch ends before the two logs diverge. They count up to where that epoch ends in the
-master's log (failover rule 16). The larger offset wins, unless the group was reset or deleted
-since, which the *generation* of each key, its count of resets and deletions, shows. The group may
-be new to the master. The slave also sends the queue locks that it gave as a master.
+if their *epoch* (the term of the master that it last followed) ends before the two logs diverge.
+They count up to where that epoch ends in the master's log (failover rule 16). The larger offset
+wins, unless the group was reset or deleted since. The *generation* of each `topic@group`, its count
+of resets and deletions, shows that. The group may be new to the master. The slave also sends the
+queue locks that it gave as a master.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -75,6 +79,7 @@ RESETS: Final = "resets"
 Numbers = dict[Number, Number]
 """Maps queue ids or delay levels to offsets, which are not negative and have at most 63 bits."""
 Barred = dict[str, dict[str, int]]
+"""The denied permission bits by group and topic. They travel as the group with the empty name."""
 
 (TOPICS,) = catalogue.TOPICS.streams
 (GROUPS,) = catalogue.GROUPS.streams

@@ -1,5 +1,7 @@
 """The admin client for pairs does the work of `pair status`, `promote` and similar commands.
 
+A *pair* is a master and its slave. A *view* is the statuses of both and of the nameservers.
+
 pairs.py      `mq.admin.pairs`, which programs and the command line call
 statuses.py   asks every replica and nameserver; view.py: holds their responses, and the checks
 verdict.py    judges a view; plans.py: turns a view into the actions of a command

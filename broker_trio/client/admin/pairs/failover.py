@@ -5,7 +5,10 @@ replicas' statuses (`view`, whose `owner` is the master with a lease) and the ne
 verdict.py recommends (an `Instruction`, whose `verb` names that action).
 
 The playbook `failover` then runs the commands `fence` and `promote`, whose own safety checks may
-still refuse.
+still refuse. A replica is named as NAME/ID, such as `broker-a/1` (`label`). In its status,
+`takeover` is the state of its automatic failover, and `takeover.orders` are the latest automatic
+actions, of which "takeover" and "handover" changed the master. `kept_of(status).settled.master` is
+the store that this replica has on record as the master.
 """
 
 from enum import Enum, auto
@@ -15,7 +18,8 @@ from broker_trio.client.admin.pairs.verdict import Instruction, verdict
 from broker_trio.client.admin.pairs.view import PairView, kept_of, label, successor
 
 DISK_HANGS_MS: Final = 2_000
-# verdicts of a pair that takes no sends although its slave is in sync
+# The verbs for a pair that takes no sends although its slave is in sync: the master refuses them or
+# has no route ("blocked"), a disk is full ("free"), or an operator has drained it ("drained").
 NO_SENDS: Final = frozenset({"blocked", "free", "drained"})
 
 

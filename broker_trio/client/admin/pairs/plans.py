@@ -1,5 +1,7 @@
 """Plans the actions of each pair command from the statuses, and runs its checks, without I/O.
 
+A *pair* is a master and its slave. The `target` of a plan is the replica that the operator named.
+
     statuses of replicas and nameservers ─▶ PairView ─▶ plan_… ─▶ PairPlan: checks, steps, loss
 
 Commands such as `promote`, `degrade` and `switchover` show the plan, and `Pairs.carry_out` runs it.
@@ -15,6 +17,11 @@ counter. `kept_of(status)` is what a replica has on disk:
 A *forced* record is one for which an operator has accepted a possible loss (`Risk`). A replica
 *leads* while it is the master and has a lease; `view.owner` is that replica. In identifiers,
 `witness` is a nameserver, `level` means caught up, and `classic` is a slave of an Apache master.
+
+A *lease* is a master's time-limited right to write, from its slave or a majority of nameservers.
+A *fence* forbids a replica to be the master. In a master's status, `follower` is the id of the
+connected slave's store. In an action, the verb "handover" is a switchover, "degrade" lets a master
+go on without its slave, and "restore" counts the slave as in sync again.
 
 A command holds no state: its steps ask a replica for a record above every counter seen
 (`view.above`), so running it again is always safe. A refused plan has no steps and changes nothing.
@@ -124,6 +131,8 @@ def plan_promote(view: PairView, target: MemberStatus, *, one_copy: bool = False
     name = view.broker_name
     checks = promote_checks(view, target)
     is_master = settled.master == kept.store_id and kept.promised == settled.epoch
+    # An interrupted command may have left another replica with a higher epoch. That replica follows
+    # only after a new record, even if `target` is the master already.
     stuck = any(kept_of(one).promised > kept.promised for one in view.replicas.values())
     steps = []
     if stuck or not (is_master and target.state in LEADING):

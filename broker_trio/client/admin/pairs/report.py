@@ -1,7 +1,8 @@
 """Reads the output of `pair status --json` back into the view from which it was printed.
 
-The playbooks run `pair status` on a host of the cluster, because only such a host can reach the
-pair. That host may have an older release, with an older verdict. But every release also prints the
+That command judges the health of a *pair* (a master and its slave), and its result is the
+*verdict*. The Ansible playbooks run it on a host of the cluster, because only such a host can reach
+the pair. That host may have an older release, with older rules. But every release also prints the
 raw statuses of the replicas and nameservers (`witnesses`). `read_view` returns those as a
 `PairView`, which the playbooks then judge by the rules of their own release.
 """
@@ -18,7 +19,12 @@ from broker_trio.wire.integrity import IntegrityReport
 
 
 class _Report(msgspec.Struct):
-    """The raw statuses in `pair status --json`. The verdict that the host added is not read."""
+    """The raw statuses in `pair status --json`. The verdict that the host added is not read.
+
+    Each dict is keyed by host:port. `classic` has the slaves of an Apache master, and `integrity`
+    the damage in each replica's store. `silent` says why an address gave no status, and
+    `tls_refused` and `timed_out` are subsets of its keys.
+    """
 
     broker_name: str
     replicas: dict[str, MemberStatus] = {}

@@ -1,5 +1,7 @@
 """Asks the replicas and nameservers of a pair for their statuses, and replicas to take actions.
 
+A *pair* is a master and its slave, the two *replicas*. `ask_pair` finds its servers in this order:
+
     nameservers ─▶ registered replicas ─▶ their peers and their own list of nameservers
                           └──────── STATUS of each ────────┘ ─▶ PairView
 
@@ -123,6 +125,8 @@ async def ask_pair(
     for _ in range(ROUNDS_MAX):
         found |= await ask(sorted(wanted - found.keys() - silent.keys()))
         wanted |= {status.peer for status in found.values() if status.peer}
+    # Only a replica of a pair reports `kept`, its state on disk. A slave of an Apache master
+    # reports `classic` instead.
     members = {a: s for a, s in sorted(found.items()) if s.kept is not None}
     known = {address for status in members.values() for address in status.witnesses}
     known = known or set(nameservers)

@@ -1,5 +1,9 @@
 """Finds out from a pair's statuses which replicas still have the stores that it counts on.
 
+A *pair* is a master and its slave, and a *store* is the data directory of one of them. In the
+`view`, `owner` is the working master, and `kept_of(replica)` what a replica has on disk. A replica
+is *silent* if it gave no status. A master is *degraded* while it goes on without its slave.
+
 Each store gets a random *store id* when it is created. A pair's *epoch record*, which its replicas
 and the nameservers (`witnesses`) keep, lists the ids of the in-sync stores as its `members`. A
 replica's `settled` record is the one in force, and a `proposed` one is not in force yet.
@@ -67,7 +71,11 @@ def find_complete_copy(view: PairView) -> MemberStatus | None:
 
 
 def is_silent_replica_heard(view: PairView) -> bool:
-    """Return whether a replica that gave us no status replicates, or asks a nameserver."""
+    """Return whether a replica that gave us no status is nevertheless running.
+
+    It is if a master reports a connected slave (`follower`), or if a nameserver has an open
+    connection (`closed_ms` below 0) on which that replica, as a master, has just asked for a lease.
+    """
     responding = {kept_of(one).store_id for one in view.replicas.values()}
     return any(one.follower for one in view.replicas.values()) or any(
         store not in responding and heard.closed_ms < 0 and heard.asked_ms <= HEARD_MS_MAX

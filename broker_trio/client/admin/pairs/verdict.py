@@ -1,5 +1,6 @@
 """Judges a pair from the statuses of its replicas and nameservers: master, problem, next command.
 
+A *pair* is a master and its slave, and a `PairView` holds the statuses that were just polled.
 The CLI, `up`, `doctor`, the console, drills, the simulator and the playbooks all read this one
 verdict, and the runbooks explain it. Its `verb` says what an operator should do now:
 
@@ -22,6 +23,11 @@ yet, and `promised` is the highest epoch that the replica has accepted or made.
 A master may write only with a *lease*, which its slave or a majority of the nameservers renews;
 `view.owner` is that master. A *degraded* master acknowledges with one copy. A *fence* forbids a
 replica to be the master.
+
+A server is *silent* if it gave no status. In a master's status, `follower` is the store id of the
+connected slave, `refusal` says why it refuses sends, and `unanswered` why its own requests to each
+address fail. In a nameserver's, `record` is the epoch record that it holds, and `forgot` says that
+it has lost its records.
 """
 
 from typing import NamedTuple
