@@ -2,6 +2,7 @@
 
 A *balance* puts each stored message into one state for the group, such as waiting, in flight,
 retrying, dead or done. The *copies* of a failed message are its retries and its dead letter.
+Two sources feed a balance (a *tally* is the saved account of what a group has passed in a queue):
 
     queues, offsets, leases, tallies ──▶ queues.py: one queue ───┐
     delay levels, timers, retry and                              ├─▶ balances.py ─▶ lag, overview,

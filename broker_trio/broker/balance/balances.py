@@ -7,6 +7,10 @@ The *copies* of a failed message are its retries and its dead letter. A copy cou
 of the topic that it came from, its *origin*. The retry topic has a balance of its own too, which
 shows its lag and its skipped messages.
 
+A count is an *estimate* if it may be off, and `mark_estimates` notes by how many messages at most.
+A dead letter counts until an operator sends it back; the offsets of `TOOL_GROUP` in the dead-letter
+topic and `ReturnedLetters` record that. A *dismissed* one was marked as needing no attention.
+
 A copy whose origin is not known belongs to the group's only topic. With several topics it is given
 to the first, and the affected states of all are marked as estimates. A dead letter that retention
 has deleted is always an estimate: it may have come from a topic that was deleted since. So are the

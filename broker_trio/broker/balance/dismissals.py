@@ -1,6 +1,7 @@
 """Keeps which dead letters an operator has dismissed, that is, marked as needing no attention.
 
-Dismissed letters stay stored and count as dead, but no longer as waiting.
+Dismissed letters stay stored and count as dead, but no longer as waiting. returned_requests.py
+stores each dismissal as a message in a system topic, so that it is replicated like a send:
 
     request ─▶ a record in rmq_sys_dismissals ─▶ confirmed as a send is ─▶ read into the table
 

@@ -6,6 +6,8 @@ wait for the disk. So a task caches:
     every second   a mark: the end of the commit log and its time (store_times.py)
     every 10 s     the store time of each group's next message in each queue (unread_times.py)
 
+A scrape then finds the store time of a group's next message in one of these ways:
+
     the next message is         its store time comes from               the age is too high by
     the cached one              the cache                               nothing
     a recent one                its commit-log offset, and the marks    1 s at most

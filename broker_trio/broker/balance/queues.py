@@ -1,5 +1,7 @@
 """Counts one queue's messages by their state in a consumer group: its *balance*. No I/O.
 
+The states lie along the queue's offsets as follows, for a group that pulls and one that pops:
+
     pull   … skipped, filtered, done │ in flight │ deleted by retention │ waiting │
                                   offset       pulled                 first      end
 
@@ -69,7 +71,7 @@ def find_progress(offsets: ConsumerOffsets, group: str, queue: ConsumeQueue) -> 
     offset = max(offset, tally.origin)
     offset = min(offset, end)  # a slave's offsets may be ahead of its log
     pulled = offset
-    if popped is None and reads is not None and reads.is_held:
+    if popped is None and reads is not None and reads.is_held:  # Its puller is still connected.
         pulled = min(max(reads.end, offset), end)
     waiting_from = max(pulled, first)
     is_read_here = popped is not None or reads is not None
@@ -104,7 +106,12 @@ def queue_balance(
 
 
 def _add_tally(balance: Balance, progress: QueueProgress) -> None:
-    """Add the messages before the offset, without the leased ones."""
+    """Add the messages before the offset, without the leased ones.
+
+    In a tally, offsets before `origin` belong to a deleted topic of the same name, and nobody
+    counted those from `start` to `unknown_to`. A message is *seen* if a broker read it for the
+    group, and *unseen* if a commit passed it without such a read, as after a restart.
+    """
     tally = progress.tally
     offset = progress.offset
     balance.stored -= min(tally.origin, offset)

@@ -1,6 +1,9 @@
 """Finds a group that has not consumed the oldest part of the commit log, for retention.
 
-Such messages are kept by `cluster free`, and on a full disk with `when_disk_full = "refuse"`.
+Unconsumed messages are spared in two cases: by the command `cluster free`, which deletes old
+segments for space, and on a full disk with `when_disk_full = "refuse"`. Both ask `UnreadFinder`. A
+*reader* (`UnreadBy`) is one group in one topic.
+
 wanted.py decides which messages count as unconsumed. Dead letters do not count, nor do topics that
 no group reads.
 """

@@ -1,5 +1,7 @@
 """Caches the store time of each group's next unread message, so that a scrape never reads the disk.
 
+A *scrape* is Prometheus's request for the metrics. The cache is filled in the background:
+
     consumer offsets ─▶ poll: the next `QUEUES_PER_POLL` queues ─▶ store times by group and queue
 
 message_ages.py calls `poll` every 10 s, and computes the age of each group's lag from the cache.

@@ -1,5 +1,7 @@
 """Decides which stored messages a group still wants. No I/O.
 
+Three modules use this one answer, so that the lag, its age and retention agree:
+
                           ┌─▶ balances.py ─▶ lag, metrics, alerts, `group why`, safety checks
     heartbeats, offsets ─▶┼─▶ unread_times.py ─▶ the age of the lag
                           └─▶ unread.py ─▶ `when_disk_full`
@@ -28,7 +30,12 @@ def is_tool_group(group: str) -> bool:
 
 
 def find_first_wanted(offsets: ConsumerOffsets, group: str, queue: ConsumeQueue) -> int:
-    """Return the offset of the group's first unconsumed message, which may have been deleted."""
+    """Return the offset of the group's first unconsumed message, which may have been deleted.
+
+    That is its committed offset, moved past the messages that the queue's *tally* (the account of
+    what the group has read) shows as filtered out. Without a commit it is where a connected member
+    began to pull, or else the queue's start.
+    """
     key = f"{queue.topic}@{group}"
     offset = offsets.query_chosen(group, queue.topic, queue.queue_id)
     if offset != NONE:
@@ -79,6 +86,7 @@ class WantedMessages:
             has_retries = any(queue.min_offset < queue.max_offset for queue in queues)
             return has_retries and self._groups.get(group) is not None
         online = self._sessions.consumer_group(group)
+        # A variant is one set of subscriptions among the members, which need not all have the same.
         return online is not None and any(topic in variant.topics for variant in online.variants)
 
     def has_left(self, group: str, topic: str) -> bool:

@@ -4,6 +4,9 @@ A *lite topic*, or *name*, is an ordered stream of messages within a *parent* to
 each chat session. A name is *in work* for a group while it has a queue in the lease table, and
 *idle* otherwise. A *wildcard group* consumes all names of its parent.
 
+The *lease table* (broker/pop/) has the unacknowledged messages in memory, and a *cursor* is a
+group's offset in a name. Subscriptions and pops pass through the modules as follows:
+
     subscribing ─▶ subscriptions ─▶ ready: the names that a client can pop now
     popping ─▶ ready ─▶ cursors: a name in work is an ordered queue of the lease table
                           │ once it is idle: a record of its cursor

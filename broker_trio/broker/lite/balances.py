@@ -1,7 +1,14 @@
 """Counts a group's messages in lite topics by state, such as waiting or done. No I/O.
 
-A *name* is one lite topic. It is *in work* while the group is consuming it, and its *cursor* is the
-group's offset there. The counts come from running totals in the store's index.
+The result is the group's *balance* in the parent topic, from which its lag is computed. A *name* is
+one lite topic: a small ordered queue inside that parent. It is *in work* while the group is
+consuming it, and its *cursor* is the group's offset there. A name's offsets run like this:
+
+    origin ── deleted by retention ── first ── consumed ── cursor ── waiting ── end
+
+The store's index keeps running totals over all names. For the parent, `stored` sums end - origin,
+`live` sums end - first, and `expired` counts the live messages of names that expired. For a group,
+`passed` sums cursor - origin, and `passed_live` the part of that from `first` on.
 
 The totals are based on the cursors saved in the index. A name in work has a newer cursor in the
 lease table, which tracks popped messages in memory, so only those names are visited to correct the

@@ -3,7 +3,8 @@
 A *lite topic*, or *name*, is a small ordered queue inside a parent topic, and the *cursor* is the
 group's offset there. There may be millions of names, so only those that a group is consuming (*in
 work*) are in memory. They are in the *lease table*, which tracks *leases*: messages that are
-delivered and not yet acknowledged. The cursors of all others are only in the index, on disk.
+delivered and not yet acknowledged. The cursors of all others are only in the index, on disk. A
+name moves between the two states like this:
 
     idle: a row of the index ── a pop, a reset ──▶ in work: an ordered queue of the lease table
               ▲                                       │ has no lease
@@ -12,6 +13,12 @@ delivered and not yet acknowledged. The cursors of all others are only in the in
 While the queue exists its cursor counts, and the row may be older. A row is updated by a record in
 the commit log. That record comes after all messages that the cursor has passed, so retention
 deletes those messages first, and the record never has to be written again.
+
+In the index, a `LiteTopic` has three offsets: `origin` is the first that it ever saw, `first` the
+first that retention has kept, and `end` the next to be written. In a queue, `lowest` is the first
+unacknowledged offset, and `count` the number of leases. `skipped` counts, by cause, the messages
+that the group passed without getting them. popping.py opens names, and service.py retires the idle
+ones every second.
 """
 
 from collections.abc import Iterable

@@ -2,7 +2,8 @@
 
 A *lite topic* is a small ordered queue inside a *parent* topic. A lite group is *bound* to one
 parent by its attribute `lite.bind.topic`. Pops and subscription requests both call `check_access`.
-A client that sends neither for `FORGOTTEN_AFTER_S` is dropped, with its subscriptions.
+A client that sends neither for `FORGOTTEN_AFTER_S` is dropped, with its subscriptions. A
+*wildcard* group gets all lite topics of its parent without subscribing to them.
 
 Every refusal names its cause and the remedy, since clients show the remark to their users.
 """

@@ -83,7 +83,8 @@ class LiteParents:
     def _find_parent(self, topic: str) -> TopicConfig | None:
         """Return the parent that a topic is, or belongs to.
 
-        `%RETRY%group+parent` has the lite topics of a group's returned dead letters.
+        The retry topic `%RETRY%group+parent` belongs to `parent`. It has lite topics too, for the
+        dead letters that an operator has sent back to the group.
         """
         config = self._topics.get(topic.rpartition("+")[2])
         return config if config is not None and is_lite_parent(config) else None

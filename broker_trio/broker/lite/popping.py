@@ -5,7 +5,11 @@ the names with a message for it. A request that finds nothing waits in a *line*,
 polls. Each client has its own, except that a wildcard group, which gets all names, shares one.
 
 A lite pop is an ordered pop whose queues are the first names of its client's ready list. One batch
-may have messages of many names, and one record of the lease journal covers them all.
+may have messages of many names. Each gets a *lease*, which blocks its name until the ack or a
+timeout. The response waits for one record in the commit log that has all these leases.
+
+A *notification* only asks whether a pop would find a message. A `PopWish` holds the fields of a
+pop. `Unfinished` is raised when a pop must wait, as for a read from disk, and be tried again.
 """
 
 from dataclasses import dataclass

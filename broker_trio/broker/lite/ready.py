@@ -1,5 +1,7 @@
 """Keeps the lists of the lite topics that a client can pop now, so that no pop has to search.
 
+popping.py takes names from the lists with `find_next`. Events fill the lists in this way:
+
     a message arrives, a lease ends or is due, a client subscribes, a cursor is reset
         ─▶ offer: does the name have a message for the group, and no running lease?
         ─▶ the list of each subscriber ─▶ its waiting pops are woken
@@ -11,6 +13,9 @@ A pop applies the same test again, and drops the names that fail it. A name that
 is listed untested. A wildcard group, which gets all names of its parent topic, has one list for all
 its clients. That list has a limited length, and a search of the index refills it: once when the
 group gets its first member, and again if the list has overflowed.
+
+A list has two parts: `repeats`, the names with a redelivery that is due, go before `fresh`. A
+group's `retry_parent` is the topic with the lite topics of dead letters that were sent back to it.
 """
 
 from collections import OrderedDict

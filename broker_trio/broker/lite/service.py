@@ -2,7 +2,10 @@
 
 A *lite group* consumes lite topics (*names*): small ordered queues inside one parent topic. The
 rest of the broker reaches this package through `BrokerLite`. A name is *in work* while a group's
-state for it is in memory, and a *lease* is a popped message that is not yet acknowledged.
+state for it is in memory, and a *lease* is a popped message that is not yet acknowledged. A
+*cursor* is a group's offset in a name, and a group's *binding* names its parent and its mode.
+
+On the master, two tasks do the housekeeping:
 
     every second    names without a lease leave the memory
     every 5 s       silent clients are forgotten, leases of deleted messages and groups end, and

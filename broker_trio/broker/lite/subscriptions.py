@@ -5,7 +5,8 @@ is bound. The clients of a *wildcard* group get all names of the parent without 
 *exclusive* group, each name has at most one subscriber.
 
 Subscriptions live in the master's memory only. After a restart or a failover clients send their
-complete sets again.
+complete sets again. subscribing.py changes the subscriptions, and ready.py fills each client's
+`ReadyNames`, from which its pops choose.
 """
 
 from collections import OrderedDict
@@ -101,7 +102,7 @@ class LiteGroup:
 
     name: str
     binding: GroupBinding
-    retry_parent: str
+    retry_parent: str  # the topic that has the dead letters which were sent back to this group
     shared_ready: ReadyNames | None  # of a wildcard group
     clients: dict[str, LiteClient] = field(default_factory=dict)
     subscribers: dict[str, list[LiteClient]] = field(default_factory=dict)  # by lite topic

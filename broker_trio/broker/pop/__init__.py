@@ -1,5 +1,7 @@
 """Pop consumption: the members of a group share messages instead of queues.
 
+A pop and an ack pass through the modules of this package as follows:
+
 popping ─▶ waiting ─▶ choosing ─▶ taking ─▶ table: a cursor for each queue, a lease for each message
 acking ───────────────────────────────────▶   │ journal: records of its changes, in the commit log
                                               ▼

@@ -4,6 +4,9 @@ A *lease* hides a popped message from the group's other members. The consumer na
 *handle*, a text that came with the message. A queue's *cursor* is the first offset that was never
 delivered.
 
+A *lite topic* is a small ordered queue inside a *parent* topic, and a request names it in place of
+a queue id. `revive_qid` is a field of the handle that here only marks an ordered pop.
+
 A lease is found by the request's group, topic, queue and offset, so a forged handle reaches nothing
 that its sender has no right to. Of the handle only `popTime` counts: a crash may have given the
 offset to another message, and an ack from before must not acknowledge that one.
@@ -125,7 +128,11 @@ class AckRequests:
         return queue
 
     def _find_cursor(self, target: AckTarget, queue: QueueLeases | None) -> int:
-        """Return the offset below which the target's handle is valid. Raises `Refused`."""
+        """Return the offset below which the target's handle is valid. Raises `Refused`.
+
+        A handle from before this broker became the master is valid only below the cursor that the
+        queue had then (`restored_cursor`), because later offsets may now hold other messages.
+        """
         state = self._state
         if queue is not None:
             is_old_handle = 0 < target.pop_time < state.find_oldest_pop_time(queue)
@@ -276,6 +283,8 @@ class AckRequests:
         if not header.suspend and not header.extend:  # the consumer reports a failure
             queue.lapsed.discard(offset)
         wait_ms = self._choose_wait_ms(header, lease)
+        # `WAITING`: no consumer works on the message. `extend` says that one still does, and
+        # `suspend` that this delivery must not count as an attempt.
         state = lease.state | WAITING
         if header.extend and wait_ms > 0:
             state &= ~WAITING
@@ -306,7 +315,7 @@ class AckRequests:
         self._find_delivered(target, offset)
 
         async def later() -> Response:
-            opening = state.store.log.openings
+            opening = state.store.log.openings  # It changes if the log is truncated meanwhile.
             record = await self._read_record(target, offset)
             state.check_leads()
             queue = self._find_delivered(target, offset)

@@ -1,7 +1,9 @@
 """Builds the lease table from the records in the commit log, at a start and on a slave.
 
 That table has the popped messages that are not acknowledged yet (*leases*), and each queue's first
-offset that was never delivered (its *cursor*).
+offset that was never delivered (its *cursor*). The master writes each change of the table as a
+*record*: a message in queue 0 of the system topic `LEASES_TOPIC`. From time to time it writes the
+whole table, a *snapshot*. journal.py does that writing, and calls `follow` to read.
 
 Each record names its *base*: the first record that a reader needs, where the last snapshot began.
 If a record between the base and the last one is gone or unreadable, the others might move a cursor
@@ -42,7 +44,7 @@ class LeaseFollower:
     def restart(self) -> None:
         """Forget the table, and read it again."""
         self._table.clear()
-        self._opening = self._store.log.openings
+        self._opening = self._store.log.openings  # It changes when the log is truncated.
         self._bad = -1  # the queue offset of a record that is missing
         self._next: int | None = None  # None while the table is built from no record
         self.end = 0  # the table is as the records before this queue offset say

@@ -5,6 +5,9 @@ survive a restart or a failover. A record is *confirmed* once it is as durable a
 is the record at which the last snapshot of the table began. As *pending work*, the leases make
 retention keep the log from there on.
 
+The task `LeaseJournal.run` does the following. The table `is_logged` on the master, where `dirty`
+and `dropped` list the queues with changes that no record has yet.
+
     master   every 100 ms: a record of the changes ─▶ once it is confirmed: the table of offsets
              when the records outweigh the table: a snapshot, in slices
     slave    follows the records
@@ -112,6 +115,7 @@ class LeaseJournal:
         self._alarm.within(0)
 
     def arrived(self) -> None:
+        """On a slave, read soon if the log has new lease records."""
         if not self._table.is_logged and self._follower.has_unread:
             self._alarm.within(FOLLOW_S)
 
@@ -303,9 +307,11 @@ class LeaseJournal:
             await self._write_snapshot()
 
     def _lead(self) -> None:
-        """Take the table over, and add what happened to the offsets without a record.
+        """Take the table over as the new master, and reconcile it with the consumer offsets.
 
-        An older release may have been the master, or a crash may have lost the newest records.
+        The offsets may have moved without a record: an older release may have been the master, or a
+        crash may have lost the newest records. Both sides count the resets of each group's offsets,
+        and the side with the higher count is the newer one.
         """
         table = self._table
         offsets = self._offsets

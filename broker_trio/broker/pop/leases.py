@@ -1,5 +1,9 @@
 """Tracks which messages of one queue a group has popped and not yet acknowledged: its *leases*.
 
+Under pop, the members of a group share a queue, and acknowledge its messages one by one. A lease
+hides a message from the other members until its deadline. Then it is *ready* for redelivery.
+table.py keeps a `QueueLeases` for each group and queue. For example:
+
     offset   0 1 2 3 4 5 6 7 8 9
     lease        x     x x     │      2, 5 and 6 were delivered and are not acknowledged
                                cursor: the first offset that was never delivered
@@ -125,7 +129,7 @@ class QueueLeases:
         self.waiting = 0
         self.ready = 0  # leases that are `READY`; those without an early ack are in `waiting` too
         self.early_acks = 0
-        self.logged_cursor = cursor
+        self.logged_cursor = cursor  # as last saved in a record of the commit log
         self.changed: set[int] = set()  # offsets below `logged_cursor` that the next record needs
         self.lapsed: set[int] = set()  # leases that ran out with no failure reported; not stored
         self.restored_cursor = 0  # the cursor when this broker became the master

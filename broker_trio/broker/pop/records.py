@@ -1,7 +1,8 @@
 """Encodes the changes of the lease table as records, and applies such records. No I/O.
 
 That table has the popped messages that are not acknowledged yet (*leases*), and each queue's first
-offset that was never delivered (its *cursor*).
+offset that was never delivered (its *cursor*). journal.py appends the records to the commit log on
+the master. follower.py applies them on a slave and after a restart. A record's body is:
 
     record   [format, the table's clock, base, [entry, …]]                        in CBOR
     entry    [topic@group, queue id, resets, cursor, leases, removed offsets, grants]

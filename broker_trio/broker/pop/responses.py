@@ -3,8 +3,18 @@
 A *handle* identifies one delivery, and the consumer sends it back with its ack. A `PopWish` is the
 request, and a `PopBatch` the messages that it got.
 
-A first delivery is the stored record. A redelivery gets a raised `reconsumeTimes` and a handle that
-starts at its own offset, or a batch ack would need a bit for each offset up to the newer messages.
+Clients build most handles themselves, from these lists in Apache's format. `t` is the *retry
+marker*: 0 if the message is in the popped topic, and 1 or 2 if in one of the group's retry topics.
+
+    startOffsetInfo   t queueId start;…
+    msgOffsetInfo     t queueId offset,offset,…;…
+    orderCountInfo    t qo<queueId>%<offset> earlier deliveries;t queueId their minimum;…
+
+A first delivery is the stored record, unchanged. In an unordered pop, a redelivery gets a raised
+`reconsumeTimes` and a ready-made handle whose `start` is its own offset. A batch ack has a bit for
+each offset from `start` on, so sharing a `start` with much newer messages would make it huge.
+
+A *lite pop* reads lite topics, which are small ordered queues inside one *parent* topic.
 """
 
 from typing import Final, NamedTuple

@@ -5,12 +5,17 @@ A *lease* hides a popped message from other consumers until it is acknowledged o
 leases of one pop, together with their holder. A queue's *cursor* is the first offset that was never
 delivered. The *journal* saves the table's changes as records of the commit log.
 
-A holder's lease may last for hours, and a crash may have lost its ack. So after a crash or a
-failover, but not after a clean stop or a switchover, the master shortens these leases:
+All handlers of pop share one `PopState`. A *lite* queue is a lite topic, a small ordered queue
+inside a parent topic, and its events go to broker/lite/.
 
-    any                                           ─▶ 60 s at most
-    ordered, in a mode that may lose durable acks ─▶ 5 s after the start, or the queue's last ack
-    ordered, and not confirmed before a failover  ─▶ the same: its response may never have left
+A holder's lease may last for hours, and a crash may have lost its ack. So after a crash or a
+failover, but not after a clean stop or a switchover, the master cuts these leases to at most 60 s.
+
+In an ordered group such a lease blocks its whole queue, so it is cut to 5 s if it is *doubted*.
+Each ack in the queue restarts the 5 s. A lease is doubted in two cases:
+
+* the flush or replication mode is asynchronous, so even an ack that succeeded may be lost;
+* the record of its pop was not confirmed before a failover, so the response may never have left.
 """
 
 from collections.abc import Iterator

@@ -1,7 +1,8 @@
 """Keeps the cursors and leases of all groups, and notes what the next record must say. No I/O.
 
 A *lease* hides a popped message from other consumers. A queue's *cursor* is the first offset that
-was never delivered. Changes of both are saved as records of the commit log.
+was never delivered. Changes of both are saved as records of the commit log, by journal.py. The
+handlers of pops and acks move a lease through these states; a *change* sets a new invisible time:
 
     pop ─▶ in flight ── ack ─▶ gone
               │ change ─▶ waiting ─┐
@@ -17,6 +18,9 @@ response it has lost, and gets the same messages.
 
 In an ordered queue, an ack is *early* while a message before it has none. Its lease stays until
 then, because a redelivery of the earlier message must repeat this one too.
+
+A *lite topic*, or *name*, is a small ordered queue inside a *parent* topic. It has a `QueueLeases`
+like any queue, and is also listed in `LeaseTable.lite`.
 """
 
 from collections import Counter

@@ -9,7 +9,11 @@ an ack. A queue's *cursor* is the first offset that was never delivered. A pop t
 
 An ordered queue gives nothing while one of its leases is not ready. If messages are not in memory,
 the pop returns what it has. If it has none, it reads them off the event loop and begins again with
-that result at hand, so no decision rests on a state from before a wait.
+that result at hand, so no decision rests on a state from before a wait. Such a read is *cold*, and
+`Unfinished` is raised to ask for it. A *task step* is what runs between two awaits.
+
+popping.py calls `PopTaker.take` at each try of a pop, and broker/lite/popping.py uses its parts. A
+client chooses an *attempt id* so that it can repeat a pop whose response it has lost.
 """
 
 from dataclasses import dataclass, field

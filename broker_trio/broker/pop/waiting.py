@@ -2,6 +2,7 @@
 
 A *notification* asks only whether a pop would find something. Both wait in a *line*, of which there
 is one for each group and topic. A *ready* lease is a popped message that may be delivered again.
+The handlers pass each request to `WaitingPops.take` as a `Poll`. Three events wake a line:
 
     a message arrives, a lease is ready, an ordered queue is free ─▶ wake ─▶ a task serves the line
 
@@ -60,7 +61,7 @@ class Poll:
     until: float
     attempt: Callable[[], Response | Parked | None]  # returns None if there is no message
     respond_empty: Callable[[bool], Response]  # the argument says whether a limit forbade waiting
-    attempt_id: str = ""
+    attempt_id: str = ""  # A repeated pop with the same one replaces this poll.
     client_id: str = ""  # of a lite consumer
     filter_chars: int = 0
     was_tried: bool = False
