@@ -1,5 +1,8 @@
 """Chooses the content with which a start replaces a damaged or deleted table.
 
+A starting broker takes the first of these that it can get. The *other replica* is its master or its
+slave, if it has one.
+
     the file with its flipped bit corrected
     else the other replica's table or the own `.bak`, whichever has seen more changes
     else nothing: `MetadataFile.load` then starts empty or refuses
@@ -69,6 +72,7 @@ class LostTables:
             copies.append(fetched)  # `max` takes the first of equals.
         if backup is not None:
             copies.append(TableCopy(backup, "its previous version, from .bak"))
+        # `TABLE_RANKS` decodes a copy and returns a key by which the newer one sorts higher.
         return max(copies, key=lambda copy: TABLE_RANKS[path](copy.data), default=None)
 
     async def _wait_for_copy(
@@ -76,6 +80,8 @@ class LostTables:
     ) -> TableCopy | None:
         if self._state is None:
             return None
+        # Each table declares whether a start waits without limit: even with a `.bak` (`WAITS`),
+        # only without one, or never (`WAITS_BRIEFLY`).
         repair = TABLES[path].repair
         if has_backup:
             is_needed = repair is TableRepair.WAITS and len(self._state.settled.members) > 1

@@ -5,6 +5,10 @@ source.py responds at the other end.
 
 Each request has a connection of its own to the replication port. So it needs no role and no
 attached slave, and works before this store is open.
+
+The *replicas* are a master and its slave. An *epoch* is one term of a master, and each replica
+lists where the epochs begin in its log. Comparing the two lists shows up to which offset both logs
+hold the same records, and only bytes before that offset may be used for a repair.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -53,7 +57,7 @@ class LogEnds(NamedTuple):
 
     common: int  # Both logs have the same records up to here.
     shared_epochs: int  # The other log stays in this log's epochs up to here.
-    other: int
+    other: int  # the end of the other log
 
 
 @final

@@ -1,4 +1,9 @@
-"""Handles the requests of `verify`, which report this store's damage or start a check of it."""
+"""Handles the requests of `verify`, which report this store's damage or start a check of it.
+
+The command `broker-trio verify` sends them. VERIFY starts a background pass that reads the store
+and repairs what it can. With `gives_up`, damage that cannot be repaired is declared lost. Both
+requests respond with the report: the progress of that pass, and the repairs and losses so far.
+"""
 
 from typing import Any, final
 

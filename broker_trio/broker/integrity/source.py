@@ -1,5 +1,10 @@
 """Sends the other replica the parts of this store that it needs for a repair.
 
+The *replicas* are a master and its slave, and either may ask the other (other_replica.py). The
+requests come through the replication port: `FetchLog` for a range of the commit log or only its
+checksums, and `FetchFile` for a table such as that of the topics. With `differs`, the sender has
+seen that the two logs differ, and this store first fetches the sender's better records.
+
 The log is sent unrepaired, with its checksums, and the receiver verifies it. Waiting here for a
 repair would deadlock two replicas that have damage in the same page.
 """
@@ -75,7 +80,7 @@ class RepairSource:
     async def read_part(self, request: FetchLog) -> LogPart:
         """Return the response to a valid request."""
         commit_log = self._log
-        openings = commit_log.openings
+        openings = commit_log.openings  # 0 until the log is open; it rises with each truncation
         if request.differs and openings:
             await self._store.integrity.repair.repair_now(
                 suspect_difference(request.begin, request.end)

@@ -1,5 +1,7 @@
 """Finds damage in a store and repairs it. docs/internals/integrity.md has the reasons.
 
+Damage in the commit log takes this way from its discovery to its report:
+
     a read, a start, scrubber.py, segment_files.py, comparison.py
         │ suspect bytes of the log
         ▼

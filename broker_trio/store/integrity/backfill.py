@@ -1,5 +1,8 @@
 """Fetches the segments that this replica deleted for space, once it has room for them again.
 
+The *replicas* of a pair are a master and its slave, which hold the same commit log. One whose disk
+was full may have deleted old segments (numbered here) that the other, its `peer`, still has:
+
     the other replica   | 0 | 1 | 2 | 3 | 4 |
     this one                  ◀── | 3 | 4 |       the newest first, so that the log has no gap
 

@@ -1,6 +1,7 @@
 """Compares the checksums of a log with the other replica's, and lets both take the better records.
 
 The scrubber (the background check for damage) does this for each segment that it has verified.
+The two *replicas* are a master and its slave. A *page* holds the checksums of 60 KiB of their log.
 Each replica verifies its bytes by its checksums, so equal checksums mean equal logs. They differ
 in two cases:
 

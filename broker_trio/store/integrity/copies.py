@@ -3,7 +3,8 @@
 A repair (`salvage.py`) keeps the copy of each record that has the higher `Grade`. A *placeholder*
 stands in for lost records. Checksums are *adopted* if they were computed from the disk, and not at
 the append, so they may vouch for damage. A *page* is the 60 KiB of log whose checksums are stored
-together.
+together. A *filler* (`Blank`) pads the end of a segment, and a *head* is the offset at which a
+record begins. A *chunk* is the bytes of a page with their checksums.
 
 Each 512-byte sector has one checksum, which does not say which of the sector's records is wrong. A
 record in a bad sector is still good if it passes its own checks, and the damage is elsewhere:
@@ -29,7 +30,7 @@ from broker_trio.wire.records.record import Blank, Damage, Flaw, RecordInfo, che
 
 CACHED_CHUNKS_MAX: Final = 128
 FILLER_PREFIX: Final = filler(0)[MAGIC_AT:]
-POSITION_AT: Final = slice(28, 36)
+POSITION_AT: Final = slice(28, 36)  # the bytes of a record that hold its own commit-log offset
 FOREIGN_SECTORS_MIN: Final = 4
 
 

@@ -2,7 +2,9 @@
 
 A *finding* is the report of one repair or loss, which `broker-trio verify` shows. The *scrubber* is
 the background check for damage, and a *pass* is one run of it over the store. To *give up* bytes is
-to declare them lost. A *hole* is a zero-filled stand-in for a deleted file.
+to declare them lost, and to overwrite them with *placeholders*, dummy records that keep all offsets
+valid. A *hole* is a zero-filled stand-in for a deleted file. In a pair (a master and its slave),
+repairs take good bytes from the *other replica*.
 
 The damaged bytes themselves go to `damaged/`, where the oldest make room for new ones.
 """
@@ -25,7 +27,8 @@ DAMAGED_DIRECTORY: Final = "damaged"
 KEPT_BYTES_MAX: Final = 64 << 20
 KEPT_FILES_MAX: Final = 256
 FINDINGS_MAX: Final = 50  # Losses and repairs each have this limit, so neither displaces the other.
-# A finding lists lost messages as runs of consecutive offsets. The broker's log has all its runs.
+# A finding lists lost messages as runs of consecutive offsets. The saved one is cut to this number
+# of runs, but `_add_loss` writes all of them to the logging output.
 RUNS_LISTED_MAX: Final = 200
 JOINED_WITHIN_BYTES: Final = 4_096
 JOINED_WITHIN_MS: Final = 60_000
@@ -34,29 +37,35 @@ log = structlog.get_logger()
 
 
 class IntegrityState(msgspec.Struct, kw_only=True):
-    """The file's content. wire/integrity.py explains the fields that a report has too."""
+    """The file's content. Times are by the wall clock, and offsets are those of the commit log."""
 
     since_ms: I64 = 0  # when this state was created
     verified_ms: I64 = 0  # the end of the last full pass that left no damage
     scheduled_from_ms: I64 = 0  # The next pass is due one interval later.
-    is_pass_due: bool = False
-    running: PassProgress | None = None
+    is_pass_due: bool = False  # An extra pass is needed, to find known damage again.
+    running: PassProgress | None = None  # the pass that is under way
     scrubbed_to: I64 = 0  # The running pass resumes at this segment.
-    last: PassProgress | None = None
-    repaired_count: I64 = 0
-    repaired_ms: I64 = 0
-    lost_count: I64 = 0
-    lost_ms: I64 = 0
-    # Paths of files that have existed, so a start that misses one knows that it is lost.
+    last: PassProgress | None = None  # the last pass that ended
+    repaired_count: I64 = 0  # all repairs so far
+    repaired_ms: I64 = 0  # the time of the last one
+    lost_count: I64 = 0  # all lost messages so far; a loss of unknown messages counts as one
+    lost_ms: I64 = 0  # the time of the last loss
+    # The tables and state files that have existed, such as config/topics.json. A start that misses
+    # one of them knows that it was deleted.
     small_files: list[str] = []
-    first_owner: tuple[str, I64] = ("", 0)  # a store id, and the replica id that first used it
+    # The store id (the random name of this data directory), and the replica id under which it was
+    # first used. If the other replica starts with a copy of the directory, this reveals it.
+    first_owner: tuple[str, I64] = ("", 0)
     repairs: list[DamageFinding] = []
     losses: list[DamageFinding] = []
-    # Ranges of the log that were given up while the other replica could not be asked.
+    # Ranges that were given up while the other replica could not be asked. It is asked later.
     unasked: list[tuple[I64, I64]] = []
-    backfilled_base: I64 = -1  # This segment was fetched, but the derived files may lack it.
+    # A segment is named by its first offset, its *base*. This one was fetched from the other
+    # replica, and its records may not be in the consume queues and indexes yet. -1: none.
+    backfilled_base: I64 = -1
     deleted_bases: list[I64] = []  # Holes stand in for the deleted files of these segments.
-    pending_from: I64 = 0  # No pending work needs a segment before this one.
+    # No undelivered delayed message, timer or open transaction lies before this offset.
+    pending_from: I64 = 0
     freed_to: I64 = 0  # An operator has asked to delete the segments before this offset.
 
 
@@ -95,7 +104,7 @@ class Findings:
         return True
 
     def note(self, finding: DamageFinding) -> None:
-        """Count, list and log a repair or a loss. It is saved within seconds."""
+        """Count, list and log a repair or a loss. service.py calls `save` every few seconds."""
         finding = replace(finding, time_ms=self._clock.wall_ms())
         is_new = self._add_loss(finding) if finding.outcome == "lost" else self._add_repair(finding)
         if is_new:
@@ -136,9 +145,9 @@ class Findings:
             position=finding.position,
             bytes=finding.size,
             messages=finding.message_count,
-            unnamed_bytes=finding.unnamed_bytes,
+            unnamed_bytes=finding.unnamed_bytes,  # lost bytes whose messages are not known
             problem=finding.problem,
-            other_copy=finding.obstacle,
+            other_copy=finding.obstacle,  # why the other replica could not supply the bytes
         )
         for run in finding.messages:
             log.error("integrity.lost_messages", **msgspec.structs.asdict(run))
@@ -165,7 +174,9 @@ class Findings:
             log.warning("integrity.not_kept", path=kept_path, problem=error.strerror)
 
     def _make_room(self, size: int) -> None:
-        names = self._disk.list(DAMAGED_DIRECTORY)
+        """Delete the oldest saved files, so that a new one of `size` bytes fits the limits."""
+        names = self._disk.list(DAMAGED_DIRECTORY)  # They begin with a time, so the newest is last.
+        # The new file counts as the first.
         for count, name in enumerate(reversed(names), 2):
             path = f"{DAMAGED_DIRECTORY}/{name}"
             size += self._disk.stat(path).size

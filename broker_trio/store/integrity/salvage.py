@@ -1,5 +1,8 @@
 """Repairs a part of a segment record by record, where no copy matches the checksums as a whole.
 
+It takes the better copy of each record, from this store or the *other replica* (its master or its
+slave). copies.py rates each copy with a `Grade`. For example:
+
     this replica    |  A  |  b  |  C  |  d  |  E  |      lower case: damaged
     the other one   |  A  |  B  |  c  |  d  |  E  |
     the result      |  A  |  B  |  C  |  -  |  E  |      a placeholder, after the loss was reported

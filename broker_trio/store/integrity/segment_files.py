@@ -3,6 +3,10 @@
 A deleted file that is still open has lost nothing, and is copied. Otherwise the missing bytes
 become a *hole*: zeros in a file of full length. The hole is listed as damaged, so that `LogRepair`
 fills it from the other replica, or with placeholders for the lost records.
+
+service.py and the scrubber test each file with `is_file_whole`, and repair.py calls `restore_file`.
+A segment is *orphaned* if the file that this process has open is no longer the one at its path, and
+`dropped` if the log itself has removed it.
 """
 
 from typing import Final

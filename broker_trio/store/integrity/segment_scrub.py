@@ -4,6 +4,9 @@ The scrubber (the background check for damage) runs a `SegmentScrub` for each se
 records to `checks`, which compare the consume queues and the indexes with them. Where checksums are
 missing, it *adopts* them: it computes them from bytes whose records have passed their own checks.
 *Original* checksums date from the append instead.
+
+A *suspect* is a range that may be damaged, for `LogRepair` to repair. A *chunk* is bytes of the log
+with their checksums, and a *filler* (`Blank`) pads the end of a segment.
 """
 
 from collections.abc import Callable, Sequence

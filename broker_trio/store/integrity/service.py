@@ -1,5 +1,7 @@
 """Creates the parts that find and repair damage in a store, runs them, and reports their state.
 
+The parts are these. The *other replica* (`peer`) is this broker's master or slave, if it has one.
+
     scrubber   reads the whole store in the background; one such run is a *pass*
     repair     repairs *suspects*, the ranges of the commit log that were reported as damaged
     deleted    handles segments whose files somebody has deleted
@@ -143,9 +145,10 @@ class StoreIntegrity:
         return sorted({*waiting, *await find_messages(self._disk, begin, end)})
 
     def check_ahead(self, position: int, size: int) -> None:
-        """Have these records checked now if a pass, which may take hours, has yet to reach them.
+        """Have the records that a slave is about to copy checked now, ahead of a pending pass.
 
-        Without checksums a read does not notice their damage, but a slave refuses it.
+        A pass may take hours to reach them. If they have no checksums yet, the master would send
+        their damage unnoticed, and the slave would refuse it.
         """
         state = self.findings.state
         is_unchecked = state.is_pass_due or (state.running and state.scrubbed_to <= position)
