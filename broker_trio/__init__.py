@@ -1,6 +1,7 @@
 """broker_trio: a message broker and nameserver that RocketMQ clients use unmodified.
 
-The names below are the Python client's. Each is imported at its first use, so that `import
+The package also has a Python client for applications, and this module exports the client's public
+names, such as `connect` and `Message`. Each is imported at its first use, so that `import
 broker_trio` costs nothing in brokers and tools. Type checkers read the import statements, Python
 reads `_HOME_OF`; a test checks that the two agree.
 """
@@ -66,7 +67,7 @@ _HOME_OF = {
 
 
 def _import_from(home_of: "dict[str, str]", package: str, name: str) -> object:
-    """Import a public name, and keep it in its package. Raises `AttributeError`."""
+    """Import a public name, and cache it as an attribute of `package`. Raises `AttributeError`."""
     from importlib import import_module  # noqa: PLC0415
 
     if name == "__all__":  # `from … import *` asks for it
@@ -79,13 +80,13 @@ def _import_from(home_of: "dict[str, str]", package: str, name: str) -> object:
 
 
 def _homes() -> dict[str, str]:
-    """The module of each public name. The errors are those that their module lists."""
+    """Return the module of each public name: those of `_HOME_OF`, and the exception classes."""
     from broker_trio.client.errors import __all__ as errors  # noqa: PLC0415
 
     return _HOME_OF | dict.fromkeys(errors, "client.errors")
 
 
-if not TYPE_CHECKING:  # type checkers would take any misspelt name for one that this imports
+if not TYPE_CHECKING:  # A type checker that saw `__getattr__` would accept any misspelt name.
 
     def __getattr__(name: str) -> object:
         return _import_from(_homes(), __name__, name)

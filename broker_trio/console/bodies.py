@@ -1,6 +1,8 @@
-"""Decodes a message's body as JSON, CBOR, text or bytes, within limits whatever it contains.
+"""Decodes a message's body as JSON, CBOR, text or bytes, for display in the web console.
 
-The console's pages show the result: `shown` for one message, and `preview` for a row of a list.
+The pages call `shown` for one message, and `preview` for a row of a list. A body can be anything
+that a producer has sent, so the size, the depth and the lines of the result are all limited. To
+*unpack* a body is to decompress it, and a *document* is a body that parses as JSON or CBOR.
 """
 
 import json
@@ -17,7 +19,7 @@ from broker_trio.model.message import MessageExt
 from broker_trio.ops.text import one_line
 
 UNPACKED_MAX: Final = 4 << 20  # what a broker stores at most
-DECODED_BYTES_MAX: Final = 256 << 10  # the values of a document take 25 times its size
+DECODED_BYTES_MAX: Final = 256 << 10  # As Python objects, a document takes 25 times its size.
 TEXT_BYTES_MAX: Final = 64 << 10
 HEX_BYTES_MAX: Final = 2 << 10
 LINES_MAX: Final = 1_000
@@ -85,7 +87,10 @@ def shown(message: MessageExt) -> ShownBody:
 
 
 def preview(body: bytes, problem: str) -> tuple[str, str]:
-    """The format if it is not text, and the beginning of the body on one line."""
+    """Return two texts for a row: the body's format ("" for text), and its beginning on one line.
+
+    The arguments are the result of `unpack`.
+    """
     if problem:
         return "compressed", "not unpacked"
     kind = ""

@@ -1,7 +1,7 @@
 """Describes one metric family: its name, type, labels and the servers that expose it.
 
-A *family* is one metric name with all its series. The modules families_….py declare each with a
-call of `counter`, `gauge` or `histogram`, and group them with `table`.
+A *family* is one metric name with all its series. catalogue.py and modules such as families_pair.py
+declare each with a call of `counter`, `gauge` or `histogram`, and group them with `table`.
 """
 
 from collections.abc import Iterable
@@ -30,22 +30,29 @@ class FamilyStatus(StrEnum):
 
 
 IDENTITY: Final = ("cluster", "node_type", "node_id")
-"""Labels that say which server a series comes from; series of libraries lack them."""
+"""The *identity* labels, which say which server a series comes from.
 
+Some families have none, such as Prometheus's standard `process_*` and `python_gc_*`.
+"""
+
+# The *roles* of a family are the kinds of process that expose it.
 BROKER: Final = frozenset({"broker"})
 NAMESERVER: Final = frozenset({"nameserver"})
 PROXY: Final = frozenset({"proxy"})
 BOTH: Final = BROKER | NAMESERVER
 SERVERS: Final = BOTH | PROXY
-CANARY: Final = frozenset({"canary"})
-DRILL: Final = frozenset({"drill"})
-WORKER: Final = frozenset({"worker"})
-HOST: Final = frozenset({"host"})
+CANARY: Final = frozenset({"canary"})  # a process that probes the cluster as a client would
+DRILL: Final = frozenset({"drill"})  # a run that causes a fault on purpose, and measures recovery
+WORKER: Final = frozenset({"worker"})  # `broker-trio worker`, which runs a user's message handlers
+HOST: Final = frozenset({"host"})  # jobs on a host, such as backups, through the node exporter
 
 
 @dataclass(frozen=True, slots=True)
 class Family:
-    """One metric family. `labels` are those after the identity's, in the order of samples.
+    """One metric family.
+
+    Each series has the `identity` labels, and then the family's own `labels`. Code that reports a
+    sample gives the values of `labels` in this order.
 
     `name` is the name that people type into a query, with `_total`; the samples of a histogram add
     `_bucket`, `_sum` and `_count`.
@@ -81,7 +88,7 @@ class Family:
         """Label values to expose even before their first event."""
         if self.known or self.labels or self.kind is MetricKind.GAUGE:
             return self.known
-        return ((),)
+        return ((),)  # one series, which has no label values
 
 
 def counter(name: str, text: str, labels: str = "", known: str | Iterable[str] = "") -> Family:

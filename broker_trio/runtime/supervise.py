@@ -1,5 +1,8 @@
 """Starts a server's services in order, stops them in reverse, and turns a crash into an exit code.
 
+The commands in cli/servers/ call `run_role` with a *role*, which is a whole server such as a
+broker, and exit with the result. A role groups its services into *stages* for `run_stages`:
+
     stages   [ store, dispatcher ]  [ listeners, registrar ]        started left to right,
                                                                     stopped right to left
 
@@ -9,17 +12,20 @@
 A service is an `async def run(*, task_status)` that calls `started` once it serves; only then does
 the next stage start. Cancelling a service stops it. Its last work (a flush, an unregistration) goes
 into a `finally` under a shield *with a deadline*; the services of earlier stages still run
-meanwhile. A service may return early only if it has nothing left to do. A signal during the start
-cancels the services that have not started yet, and then stops the others.
+meanwhile. A service may return early only if it has nothing left to do. If a signal comes during
+the start, the service that is just starting is cancelled, later ones never start, and those that
+already serve are stopped.
 
-The event loop itself tells systemd that the start goes on, however long it lasts, and later feeds
-the watchdog, so that systemd stops a server whose loop stands still.
+Two tasks report to systemd. One keeps extending the start timeout, so that a start may take any
+time. The other feeds the watchdog. Both run on the event loop, so they fall silent if the loop
+hangs, and systemd then stops the server.
 
 An exception of any service cancels all others and stops the process with a code for its unit:
 
     0    stopped as asked
     1    a defect, or the grace ran out: systemd restarts the server, which recovers its store;
-         or it stopped cleanly because the address that it listens on has changed
+         or it could not start, as with a bad setting, a taken port or a damaged store;
+         or it stopped cleanly because its host has moved to another IP address than it listens on
     74   StoreFailed: a write or fsync failed, and a restart would only repeat it on a dying disk
          (the unit has RestartPreventExitStatus=74; EX_IOERR of sysexits)
 """
@@ -45,8 +51,9 @@ from broker_trio.runtime.pauses.steps import StepWatch
 EXIT_OK: Final = 0
 EXIT_CRASHED: Final = 1
 EXIT_STORE_FAILED: Final = 74
-SIGNS_A_WATCHDOG: Final = 3  # signs of life sent in each interval that systemd allows
-STARTING_SIGN_S: Final = 10.0
+# A *sign* is a notification to systemd: that the server is alive, or that it is still starting.
+SIGNS_A_WATCHDOG: Final = 3  # how often the watchdog is fed within one watchdog timeout
+STARTING_SIGN_S: Final = 10.0  # the time between two signs during the start
 STARTING_ALLOWED_S: Final = 60.0  # the time that each sign adds to systemd's start timeout
 
 _log = structlog.get_logger()
@@ -143,6 +150,7 @@ class _Supervisor:
                 self.stop(signal.Signals(number).name)
 
     async def stop_if_moved(self, listen: str) -> None:
+        """Stop the server if the host's IP address changes, so that a restart binds the new one."""
         why = await wait_for_move(listen)
         if not self.stopping.is_set():
             self.has_moved = True
@@ -151,7 +159,7 @@ class _Supervisor:
             self.stop("address changed")
 
     async def sign_of_start(self) -> None:
-        """Extend systemd's start timeout until READY; before that no watchdog runs.
+        """Extend systemd's start timeout until the server is ready.
 
         The first extension is sent at once, since on a busy host the imports may have taken most
         of the timeout.
@@ -161,7 +169,7 @@ class _Supervisor:
             await trio.sleep(STARTING_SIGN_S)
 
     async def sign_of_life(self) -> None:
-        """Feed systemd's watchdog, if the unit has one."""
+        """Feed systemd's watchdog, if the unit has one. systemd arms it only after the start."""
         interval = self.notifier.watchdog_s
         while interval is not None:
             self.notifier.alive()
@@ -230,11 +238,12 @@ async def supervise(
 
 def run_role(name: str, role: Role, *, grace_s: float, listen: str = "") -> int:
     """Run a server as the whole process; return its exit code."""
-    share_heap_between_threads()
+    share_heap_between_threads()  # With a heap for each thread, glibc would keep freed memory.
     notifier = Notifier(os.environ)
 
     def on_ready() -> None:
         use_huge_pages()
+        # Measure the longest task steps, and run the garbage collector by our own schedule.
         StepWatch(GarbageSchedule(time.monotonic()).collect).install()
 
     async def main() -> int:

@@ -1,9 +1,13 @@
 """Replaces a file even if the disk has no free block and no free inode.
 
-Two ways out of a full disk need a write: a switchover saves the pair's new epoch, and an offset
-reset saves the consumer offsets. So some spare files are allocated while there is room. On a full
-disk one of them is overwritten and renamed. Deleting it to make room would not do, because whatever
-fills the disk could take that room first.
+An operator has two remedies for a full disk that themselves need a write. A switchover makes the
+other replica the master, and must save the new roles. An offset reset moves a group past its unread
+messages, so that those may be deleted, and must save the consumer offsets.
+
+So some spare files are allocated while there is room. On a full disk one of them is overwritten and
+renamed. Deleting it to make room would not do, because whatever fills the disk could take that room
+first. Each such save uses up one spare. Paths are relative to the store's directory, in which
+`broker_trio/` has the files that Apache's broker lacks.
 """
 
 from collections.abc import Sequence
@@ -15,14 +19,19 @@ from broker_trio.runtime.paths import parent_of
 from broker_trio.runtime.seams import Disk
 
 SPARE_PATHS: Final = tuple(f"broker_trio/spare-{number}" for number in range(8))
-"""Spares for the pair's state: a restart and a switchover take five, a pause and its end two."""
+"""Spares for a replica's role and failover state.
+
+A restart followed by a switchover takes five saves in all. Pausing automatic failover and resuming
+it take two more.
+"""
 TABLE_SPARE_PATHS: Final = tuple(f"broker_trio/spare-table-{number}" for number in range(3))
-"""Spares for tables: one change can touch topics, groups and offsets."""
-GROWTH_BYTES: Final = 1_024  # The content grows by less during these saves.
+"""Spares that table_file.py and saving.py use. One change can touch topics, groups and offsets."""
+# A spare exceeds the current content by at least this, since the content may grow before its use.
+GROWTH_BYTES: Final = 1_024
 
 
 async def replace_on_any_disk(disk: Disk, path: str, content: bytes) -> None:
-    """Replace a file of `broker_trio/` durably. Raises `OSError`, also if no spare file is left."""
+    """Replace a replica's state file durably. Raises `OSError`, also if no spare file is left."""
     try:
         await disk.replace(path, content)
     except OSError as error:
@@ -46,7 +55,8 @@ async def replace_by_spare(disk: Disk, path: str, content: bytes, paths: Sequenc
         file.truncate(len(content))
         await file.flush()
     disk.rename(spares[0], path)
-    # With only one of the two names durable, the next use of the spare could overwrite the file.
+    # Sync both directories. Otherwise a crash could leave the file under its new name and the
+    # spare's name too, and the next use of that spare would overwrite it.
     for directory in dict.fromkeys(map(parent_of, (path, spares[0]))):
         await disk.sync_directory(directory)
     return True

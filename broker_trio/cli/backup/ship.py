@@ -2,6 +2,10 @@
 
 All three run on the broker's host. `ship` is a service that uploads a backup at each interval,
 `claim` lets a recovered pair write the backups from then on, and `check` tests the bucket.
+
+A *pair* is a master and its slave. `ship` runs on both hosts, but normally only the slave's
+uploads. The master's does so while no slave is in sync, or when the slave's backup is overdue. One
+attempt to upload is a *round*.
 """
 
 import random
@@ -82,10 +86,12 @@ def ship(
     find_target = partial(target_of, click.get_current_context(), target.timeout_s)
     host = ShipperHost(
         LiveStore(RealDisk(config.data, read_only=True), config.store.commit_log_segment_bytes),
-        ask=lambda work: run(find_target(), work),  # Secrets and nameservers change meanwhile.
+        # The target is resolved for each call: secrets and nameservers may change while this runs.
+        ask=lambda work: run(find_target(), work),
         clock=SystemClock(),
         entropy=random.Random(),
     )
+    # The bucket's requests are retried only briefly, because the next round tries again anyway.
     bucket = open_bucket(require_path(backups), SHORT_PATIENCE_S)
     shipper = Shipper(config, path, bucket, host, keep_days=keep_days)
 
@@ -101,7 +107,7 @@ def ship(
         if metrics is not None and not metrics.exists():  # The first round may take hours.
             publish(shipper.status)
         report_shipped(host, config, shipper.status)
-        shipper.run(interval_s, finish_round)
+        shipper.run(interval_s, finish_round)  # This never returns; the rest is for --once.
     shipper.run_round()
     status = shipper.status
     publish(status)
@@ -111,7 +117,10 @@ def ship(
 
 
 def report_shipped(host: ShipperHost, config: BrokerConfig, status: ShippingStatus) -> None:
-    """Report to the broker up to which offset the bucket has its log; 0 before any backup."""
+    """Report to the broker up to which offset the bucket has its log; 0 before any backup.
+
+    The command `cluster free`, which deletes old messages for space, keeps the log after it.
+    """
     progress = BackupProgress(kind="bucket", end=status.newest.end if status.newest else 0)
     try:
         host.ask(partial(report_progress, address=find_address(config), progress=progress))
@@ -129,12 +138,13 @@ def claim(
 ) -> None:
     """Make this host's pair the writer of its backups.
 
-    Use it after recovering a broker at another site; the playbooks recover and restore run it for
-    you. It starts a new series of backups (a lineage) in the bucket. Earlier backups stay until
+    Use it after recovering a broker at another site; the playbooks `recover` and `restore` run it
+    for you. It starts a new series of backups (a lineage) in the bucket. Earlier backups stay until
     they expire, and the old site can no longer write or delete any.
     """
     config = load_config(path, BrokerConfig, check)
     bucket = open_bucket(require_path(backups))
+    # The claim names the ids of this broker's stores, which come from its status and its disk.
     state = run(target, partial(ask_source, config=config))
     stores = identify_stores(RealDisk(config.data, read_only=True), state)
     changed = claim_lineage(bucket, config.broker_name, stores, force=force)

@@ -1,11 +1,12 @@
 """Finds out whether this host can open a TCP connection to a server, and for how long it could not.
 
-Replicas and nameservers probe the client ports of a pair, so that automatic failover can replace a
-master that runs but cannot be reached.
+A slave probes its master's client port, and the nameservers probe those of both. Automatic failover
+uses the results to replace a master that runs but cannot be reached.
 
 A probe sends no byte. The server's kernel completes the handshake, so a process that is busy, or
 that has stopped reading its connections, passes. A probe that fails for a reason of this host or of
-DNS is *inconclusive*, and ends a run of failures as a success does.
+DNS is *inconclusive*: it says nothing about the server. So it resets the time for which the server
+has been failing, just as a successful probe does.
 """
 
 import errno
@@ -21,12 +22,14 @@ from broker_trio.runtime.seams import Clock, Network
 
 LOOKUP_S: Final = 1.0
 CONNECT_S: Final = 1.0
-RETRY_S: Final = 0.5  # between two probes, while their outcome is urgent
+# Callers probe at this short interval while a failover may be near, as after a failed probe.
+RETRY_S: Final = 0.5
 GAP_S: Final = 3.0  # a longer gap between the ends of two probes also ends a run of failures
+# The errors that count as a failure of the server. They come from its host, or from a router or
+# firewall on the way to it. Any other error is inconclusive.
 OF_THE_WAY: Final = frozenset(
     {errno.ECONNREFUSED, errno.ETIMEDOUT, errno.EHOSTUNREACH, errno.ENETUNREACH, errno.EACCES}
 )
-"""These errors come from the server's host, or from a router or firewall on the way to it."""
 
 
 @final
@@ -34,7 +37,7 @@ class PortProbe:
     """Probes one `host:port`, and remembers the outcomes."""
 
     def __init__(self, address: str, network: Network, clock: Clock) -> None:
-        """`network` must be the plain one, because a TLS handshake needs the server's process."""
+        """`network` must not use TLS, whose handshake would wait for a busy server's process."""
         self.address = address
         self._network = network
         self._clock = clock
@@ -100,7 +103,11 @@ class PortProbe:
         return self._failing_since is not None and now - self._ended < GAP_S
 
     def report(self, now: float) -> Reach:
-        """Return what the probes have found."""
+        """Return what the probes have found.
+
+        `was_reached` says whether any probe has ever connected. `probed_ms` is the age of the last
+        probe. `failing_ms` is for how long all probes have failed, or -1.
+        """
         since = self._failing_since if self.is_failing(now) else None
         return Reach(
             address=self.address,

@@ -1,8 +1,9 @@
 """Measures how late the event loop runs its timers, which shows whether anything blocks it.
 
-A task sleeps for `INTERVAL_S` again and again and counts how much too late it woke. Every
+A task sleeps for `INTERVAL_S` again and again, and records how late it woke each time. Every
 synchronous task step that takes long shows here: a sweep over a table, a write to a slow disk, the
-garbage collector. The metrics collector reads the counts.
+garbage collector. The metrics collector reads the histogram. The pull handler reads `is_late`, so
+that an overloaded master sends lagging consumers to its slave sooner.
 """
 
 from typing import Final, final
@@ -12,8 +13,8 @@ import trio
 from broker_trio.runtime.histogram import Histogram
 
 INTERVAL_S: Final = 0.1
-LATE_S: Final = 0.05
-RECENT_COUNT: Final = 10
+LATE_S: Final = 0.05  # From this average delay on, the loop counts as overloaded.
+RECENT_COUNT: Final = 10  # Each delay enters the moving average with the weight 1 / RECENT_COUNT.
 BOUNDS_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0)
 
 
@@ -25,7 +26,8 @@ class LoopLag:
     """
 
     def __init__(self) -> None:
-        self.interval_s = INTERVAL_S  # simulators set a long one: virtual timers are never late
+        # Simulation tests lengthen the interval: on their virtual clock, no timer is ever late.
+        self.interval_s = INTERVAL_S
         self.delays = Histogram(BOUNDS_S)
         self._recent_s = 0.0
 

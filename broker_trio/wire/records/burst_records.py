@@ -1,6 +1,9 @@
 """Encodes the commit-log records of many sends that arrived together (a *burst*) in one pass.
 
-`@compiled` replaces a function with its C version, if the optional C module is built.
+store/log/appender.py calls `burst_size` to learn the room that they need, and then `burst_records`.
+
+`@compiled` replaces a function with its C version, if the optional C module is built. The
+decorator's arguments are Python functions that the C version needs to call.
 """
 
 from collections.abc import Sequence
@@ -17,8 +20,9 @@ from broker_trio.wire.records.record import record_parts, record_size
 class BurstMessages(msgspec.Struct, gc=False):
     """Messages that are appended together, and have no delay level.
 
-    Each sequence has one item for each message, and `properties` are in stored form. The C
-    functions rely on the order of the fields.
+    Each sequence has one item for each message. `properties` and `born_hosts` are already encoded
+    as a record holds them. `tags_codes`, the hashes of the tags, go into the consume queues and not
+    into the records. The C functions rely on the order of the fields.
     """
 
     topics: Sequence[str]
@@ -35,7 +39,12 @@ class BurstMessages(msgspec.Struct, gc=False):
 
 @compiled(astuple)
 def burst_size(burst: BurstMessages, _store_host: bytes) -> int:
-    """Return the bytes of all records. Their sysFlags must agree with both hosts."""
+    """Return the total size of the records in bytes.
+
+    Two bits of each sysFlag must say correctly whether the producer's address (born host) and the
+    broker's (store host) are IPv6. This version takes the addresses' sizes from those bits, and
+    only the C version reads `_store_host`.
+    """
     body_sizes = map(len, burst.bodies)
     properties_sizes = map(len, burst.properties)
     return sum(map(record_size, burst.topics, body_sizes, properties_sizes, burst.sys_flags))
@@ -53,7 +62,7 @@ def burst_records(
     records: list[bytes] = []
     position = physical_offset
     for n, body in enumerate(burst.bodies):
-        parts = record_parts(
+        parts = record_parts(  # The 0 is the offset of a prepared transaction: there is none.
             burst.topics[n], burst.queue_ids[n], queue_offsets[n], position, burst.flags[n],
             burst.sys_flags[n], burst.born_timestamps_ms[n], burst.born_hosts[n],
             store_timestamp_ms, store_host, burst.reconsume_times, 0, body, burst.properties[n],

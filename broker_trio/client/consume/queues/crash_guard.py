@@ -1,8 +1,17 @@
 """Finds the message whose handler kills the process, and makes only that one a dead letter.
 
-    crash 1   its messages come again as *repeats*; the broker is told when each starts and ends
+Successive crashes of a consumer's process narrow the search down:
+
+    crash 1   the messages that it held come again as *repeats*; the client reports to the broker
+              when a handler starts and ends each of them
     crash 2   those that had not ended are *suspects*; each runs alone in the whole client
     crash 3…  the one that ran alone is at fault: a dead letter, once its retries are used up
+
+The broker's responses show what is a repeat: a message that an earlier member had pulled without
+committing it, or a popped one whose invisible time ran out. A retry after a reported failure is
+none. A `Taken` is a message on its way to a handler. Its `source` is a `ProcessQueue` if it was
+pulled, and a lease if it was popped. Its `held` has the message, the number of its failed attempts
+in this process (`failed`), and the time at which a handler got it (`since`).
 
 `InFlightMessages` calls `CrashGuard.admit` before it hands out a repeat. A suspect runs alone by
 closing the *gate* (`HandlerGate`), which stops all subscriptions of the client from handing out.
@@ -47,7 +56,7 @@ class CrashGuard:
     """Decides for one subscription when a taken message may go to a handler.
 
     `may_hand_out`: whether the subscription still wants to hand the message out.
-    `discard` settles a message that no handler gets.
+    `discard` acknowledges or rejects a message without giving it to a handler.
     """
 
     def __init__(
@@ -83,7 +92,7 @@ class CrashGuard:
         finally:
             self.waiting -= count
             if len(admitted) < count:
-                self._member.changed()
+                self._member.changed()  # Wake the subscription's tasks, which may wait for room.
             for taken in reversed(batch[len(admitted) :]):
                 self.end(taken.held)
                 self._source.restore(taken)
@@ -101,8 +110,8 @@ class CrashGuard:
                 continue
             if chosen:
                 break  # the suspect begins the next batch
-            # A crash counts as an attempt only if the message ran alone. In mode pop, the broker
-            # does that counting.
+            # A crash counts as an attempt only if the message ran alone. The client counts that
+            # for a pulled message (from a `ProcessQueue`), and the broker for a popped one.
             if history.crashed_alone and isinstance(taken.source, ProcessQueue):
                 taken.held.failed = max(taken.held.failed, history.crashes)
             if (outcome := self._judge(taken, history)) is not None:
@@ -117,14 +126,15 @@ class CrashGuard:
 
     def _judge(self, taken: Taken, history: ReportHandlingResponseHeader) -> Outcome | None:
         """Return the outcome for a suspect that must not run again, or None if it may run."""
-        if history.is_dead_letter:
+        if history.is_dead_letter:  # It became one earlier, but the commit past it was lost.
             return Outcome(Verdict.ACKNOWLEDGED)
         options = self._member.options
         message = taken.held.message
         attempts = message.reconsume_times + taken.held.failed
         is_spent = options.spent(attempts)
         if options.retries_max is None:
-            # By default an ordered message is retried for ever, but its crashes are limited.
+            # The subscription sets no limit, so the group's limit at the broker applies. By default
+            # an ordered message is retried for ever, but its crashes are limited.
             counted = history.crashes if options.ordered else attempts
             is_spent = counted > history.retries_max
         if not (history.crashed_alone and is_spent):
@@ -149,12 +159,16 @@ class CrashGuard:
         return self._may_hand_out(taken)
 
     def _advise(self, text: str) -> None:
+        """Write a warning to the application's log."""
         self._member.log.advise(text, anyio.current_time())
 
     # ---- ends
 
     def end(self, held: HeldMessage, error: BaseException | None = None) -> None:
-        """Report that a repeat's handler has ended. After `sys.exit`, it counts as a crash."""
+        """Report that a repeat's handler has ended.
+
+        Nothing is reported if the handler called `sys.exit`, so the broker counts that as a crash.
+        """
         taken = self._started.pop(id(held), None)
         session = self._member.session
         if taken is None:
@@ -173,6 +187,7 @@ class CrashGuard:
             await self._member.wait()
 
     def open_gate(self) -> None:
+        """Let the other subscriptions go on, if this guard has closed the gate."""
         self._gate.release(self._alone)
 
     async def _report_end(self, taken: Taken) -> None:
@@ -208,7 +223,8 @@ class CrashGuard:
             is_alone=is_alone,
             has_ended=has_ended,
         )
-        with anyio.move_on_after(REPORT_S), suppress(ClientError):  # pulls report such a broker
+        # An error is not logged here, because the pulls from that broker fail and report it too.
+        with anyio.move_on_after(REPORT_S), suppress(ClientError):
             address = await session.broker_address(broker_name)
             response = await session.calls.ask(address, RequestCode.REPORT_HANDLING, header)
             return answered(response, ReportHandlingResponseHeader)
