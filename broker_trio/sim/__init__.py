@@ -1,5 +1,8 @@
 """Simulates whole clusters in virtual time, breaks them on purpose, and checks their guarantees.
 
+Developers run the simulator with `broker-trio sim` and from tests. A *scenario* is an async
+function that starts servers and clients, injects faults, and raises if a guarantee is broken.
+
 simulate.py runs a scenario in a `World` of machines (world.py) with simulated disks, networks and
 clocks. cluster/ starts the real servers there, with clients; scenarios/ breaks them; checkers/
 judge what the clients saw. Equal seeds give equal runs.

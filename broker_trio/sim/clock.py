@@ -1,5 +1,8 @@
 """Simulates the clocks of machines: wall time drifts and steps, monotonic time is common.
 
+`Clock` is the interface through which servers read the time, and each simulated machine gives its
+server a `SimClock`. Its wall time is computed as follows:
+
     wall = start + step + (1 + drift) * virtual seconds since the clock was made
 
 `monotonic` is Trio's virtual time, the same on every machine, because Trio's deadlines know only

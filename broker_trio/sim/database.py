@@ -29,8 +29,9 @@ class SimDatabase:
         self._disk = disk
         self._device = device
         self._path = path
-        self._boot = device.boot
-        self._image: bytes | None = None  # As with a real one, the first statement reads the file.
+        self._boot = device.boot  # which process opened it; after a restart its calls raise `Dead`
+        # The whole database as bytes; as with a real one, the first statement reads the file.
+        self._image: bytes | None = None
         self._writing = trio.StrictFIFOLock()
         self._is_closed = False
 
@@ -53,6 +54,7 @@ class SimDatabase:
                 self._image = image
 
     async def verify(self) -> None:
+        """Read the file again, past the page cache, and raise `DatabaseDamaged` if it is bad."""
         self._check_open()
         async with self._writing:
             if not self._disk.exists(self._path):

@@ -5,6 +5,10 @@ the device for everything but its own bytes. The device belongs to the machine a
 so it stays over restarts, with all that survived a crash. Each call of a process goes through
 `alive` or `enter` first and `done` after its effect, which is where kills, planned errors and power
 losses happen.
+
+`Dead` is the exception that each call of a killed process raises. The *platter* is the durable
+storage below the page cache. `entropy` is the run's seeded random generator, and `trace` adds an
+event to the run's log.
 """
 
 import errno
@@ -55,10 +59,11 @@ class SimDevice:
         self.faults = DiskFaults()
         self.bad_sector_writes = 0  # those that have failed
         self.on_crash: Callable[[bool], None] = ignore  # called with `power`; it ends a Node
-        self.cache_life = "1"  # changes with each power loss
+        # Identifies the page cache's contents; changes whenever they are lost.
+        self.cache_life = "1"
         self.boot = 1  # number of starts: handles from before the last one are dead
         self.up = True
-        self._names = Names()
+        self._names = Names()  # the files by path: as they are, and as far as they are durable
         self._directories: dict[str, None] = {}
         self._hung: trio.Event | None = None
         self._slow_until = 0.0  # the end of the last wait that was slowed down
@@ -134,6 +139,7 @@ class SimDevice:
         return not self.hangs and self.slow <= 1.0 and trio.current_time() >= self._slow_until
 
     def resume(self) -> None:
+        """End a `hang`."""
         if self._hung is not None:
             self._hung.set()
             self._hung = None

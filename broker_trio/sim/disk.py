@@ -1,5 +1,7 @@
 """Implements the Disk seam on a simulated disk, with kills, power losses, errors and a full disk.
 
+Each simulated machine has one, and tests of the store make their own:
+
     disk = SimDisk(random.Random(seed))        a machine's disk, empty
     …a process opens files on it…
     disk.crash(power=True)                     from now on every call of the process raises Dead
@@ -113,6 +115,7 @@ class SimDisk(SimDevice):
     async def replace(
         self, path: str, *data: Buffer, keep: str = "", private: bool = False
     ) -> None:
+        """Replace a file atomically. If `keep` is a path, the old file moves there."""
         self.alive()
         check_path(path)
         held = b"".join(data)
@@ -203,6 +206,7 @@ class SimDisk(SimDevice):
         )
 
     def lock(self) -> None:
+        """Take the store's lock file. Raises `BlockingIOError` if it is already taken."""
         self.alive()
         if self._locked and self.exists(LOCK_NAME):
             raise BlockingIOError(errno.EAGAIN, "another process has this store", self.root)

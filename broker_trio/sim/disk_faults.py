@@ -1,15 +1,19 @@
 """Plans the faults of a simulated disk: errors, and a power loss or kill at the k-th operation.
 
-Operations that change the disk are numbered, and the power can fail at any of them. That operation
-has then reached the page cache (a flush has written nothing yet), but does not return. An operation
-that waits counts twice: once in the middle, and once at the end, when its data is durable.
+Tests of crash recovery plan faults here, and the simulated disk calls `error` before an operation
+and `counted` after it. Operations that change the disk are numbered, and the process can crash at
+any of them: the call never returns, and raises `Dead`.
+
+Most operations count once, when their change has reached the page cache. A flush (fsync) and a sync
+of a directory count twice: first before anything is durable, and again when all of it is. `reserve`
+preallocates space, and `replace` rewrites a file atomically. The counts are:
 
     write, reserve, truncate, create, rename, unlink      1 each
     flush, sync (of a directory)                          2 each: inside, and at the end
     replace                                               create, write, 2 x flush, rename, 2 x sync
 
-A loop over every k visits every window, also those of a few milliseconds, which random times would
-hardly ever hit:
+A loop over every k tries a crash between any two operations, even those that are only milliseconds
+apart, which random times would hardly ever hit:
 
     for k in itertools.count(1):
         disk = SimDisk(random.Random(k))
@@ -41,7 +45,7 @@ class _Error:
 
     kind: Kind
     path: str
-    number: int
+    number: int  # the errno
     skip: int
     times: int | None
 
@@ -54,8 +58,8 @@ class DiskFaults:
         self.operations = 0  # counted since the disk was made
         self.errors = 0  # raised since then
         self.history: deque[str] = deque(maxlen=HISTORY_MAX)
-        self._power_off_at: int | None = None
-        self._power = True
+        self._power_off_at: int | None = None  # the number of the operation that crashes
+        self._power = True  # the planned crash is a power loss; False means kill -9
         self._crash_after_change: tuple[str, int] | None = None
         self._errors: list[_Error] = []
 
@@ -71,7 +75,10 @@ class DiskFaults:
         self._power = False
 
     def crash_after_change(self, path: str, operation: int, *, power: bool) -> None:
-        """Crash at this operation, counted from the next one on a path that starts with `path`."""
+        """Plan a crash that starts counting only when a path with the prefix `path` changes.
+
+        That change is operation 1. Later operations count whatever their path.
+        """
         self._crash_after_change = (path, operation)
         self._power = power
 
@@ -92,6 +99,7 @@ class DiskFaults:
 
     @property
     def next_is_last(self) -> bool:
+        """Whether the planned crash comes at the next operation."""
         return self.operations + 1 == self._power_off_at
 
     def clear(self) -> None:

@@ -5,6 +5,10 @@ The File *seam* is the interface through which servers use an open file, real or
 A write is in the cache when it returns, and dirty until a flush that began later has ended. As on
 Linux, a flush that fails with EIO leaves the pages readable and clean: the next flush succeeds
 although the data never reached the disk. So callers must not repeat a failed flush.
+
+`SimDisk.open` makes the files. An `Inode` holds a file's bytes, both cached and durable. Each
+change goes through the device's `enter`, which raises planned errors, and `done`, where a planned
+crash happens. After a crash, calls raise `Dead`.
 """
 
 import errno
@@ -69,6 +73,7 @@ class SimFile:
         disk.done("write", self._path)
 
     def _write_part(self, position: int, data: Buffer) -> None:
+        """Write a random prefix of the data, as a write does that fails or is interrupted."""
         part = self._disk.entropy.randint(0, len(data))
         room = self._inode.allocated - position  # only allocated space: the disk may be full
         self._write(position, data[: max(0, min(part, room))])
@@ -81,6 +86,7 @@ class SimFile:
         self.write_at(position, b"".join(parts))
 
     def read_at_nowait(self, position: int, size: int) -> bytes:
+        """Read from the page cache. A share `cold` of the reads misses it: `WouldBlock`."""
         inode = self._enter("read")
         if self._disk.cold and self._disk.entropy.random() < self._disk.cold:
             raise trio.WouldBlock
@@ -103,6 +109,7 @@ class SimFile:
         return self._inode.cache.read(position, size)
 
     async def read_device_at(self, position: int, size: int) -> bytes:
+        """Read past the page cache, which shows damage that the cache hides."""
         inode = self._enter("read")
         await self._disk.wait(READ_S)
         if inode.find_bad_pages(position, size):
@@ -113,6 +120,7 @@ class SimFile:
         return not self._disk.has_name(self._alive())
 
     def reserve(self, position: int, size: int) -> None:
+        """Preallocate space, as fallocate does."""
         inode = self._enter("reserve")
         self._disk.allocate(inode, position + size, self._path)
         if position + size > inode.cache.size:
@@ -137,6 +145,7 @@ class SimFile:
         except OSError:
             inode.flush_failed(number, disk.entropy)
             raise
+        # Two points for a crash: before the data is durable, and after.
         disk.done("flush", self._path)
         inode.flushed(number)
         disk.done("flush", self._path)

@@ -39,6 +39,7 @@ class Link:
         return trio.current_time() + self.entropy.uniform(*(self._outer or self).delay_s)
 
     def due(self, at: float) -> float:
+        """Return when bytes that would arrive at `at` really do: not before the cut ends."""
         return max(at if self._outer is None else self._outer.due(at), self._closed_until)
 
     @property
@@ -46,6 +47,7 @@ class Link:
         return self._closed_until > trio.current_time()
 
     def close(self, until: float = inf) -> None:
+        """Cut the link until a virtual time, or until `heal`."""
         self._closed_until = until
         self._wake()
 

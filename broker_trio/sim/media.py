@@ -1,29 +1,35 @@
 """Simulates the contents of a disk, in the page cache and on the platter, and power losses.
 
+The simulated disk (device.py, file.py) keeps its files here, so that tests can check recovery from
+crashes. The *platter* is the durable storage. An operation is *dirty* while it is only in the page
+cache, and reaches the platter like this:
+
     write ──> cache ──(dirty operations, in order)──> durable
                           flush: all of them, or after EIO some, and the rest is forgotten
                           power loss: any part that a real disk could have written by itself
 
-After a power loss a file has a part of its dirty operations 1…n (`Inode.lose_power`):
+A power loss keeps a random part of a file's dirty operations (`Inode.lose_power`):
 
-* Each 512-byte sector is atomic: it has its content after the first k operations that touch it,
-  with its own k. So two distant writes may be kept in either order (reordered) and a long write in
-  part (torn), but a sector never mixes a later write with a lost earlier one.
-* The size is that after the first m operations: data beyond it is gone, a gap inside reads as zero.
-* If a shrink was lost, no later write beyond its size is kept.
-* Half of the draws are plain cases (all lost, all kept, all up to one operation), which independent
-  draws for many sectors would hardly ever give.
+* Each 512-byte sector gets its own random *cut*: it keeps the operations before the cut, and loses
+  the rest. So a later write may survive where a distant earlier one is lost (reordered), and a long
+  write may survive in part (torn). Within one sector, the order is always kept.
+* The file's size has a cut too. Data beyond that size is gone, and a gap inside reads as zero.
+* If a truncation to n bytes is lost, later writes beyond byte n are lost too, or they would mix
+  with the old bytes that the truncation had removed.
+* In half of the power losses, one cut applies to the whole file: all is lost, all is kept, or all
+  up to one operation. Independent cuts for many sectors would hardly ever give those cases.
 
 A kill without power loss changes nothing here, because the cache is the kernel's. So a page that
 can be read after a restart may still not be on the platter.
 
-Damage of the platter is hidden while its page is cached, and a write to that page heals it, since
-the kernel writes whole pages back. Once a page with a bad sector has left the cache, it can neither
-be read nor be written in part, which needs a read. Only a write of the whole page heals it then.
+Tests damage the platter through `SimDevice`. Damage is *hidden* while its page is cached, and a
+write to that page heals it, since the kernel writes whole pages back. A page with a bad sector
+cannot be read once it has left the cache. A write to a part of it fails too, because the kernel
+would first read the rest. Only a write of the whole page heals it then.
 
-A change of names (creation, removal, rename) is durable once each of its directories was
-synced. Before that a power loss keeps or loses it as a whole. A directory exists as long as it has
-a durable name.
+A change of names (creation, removal, rename) is durable once each of its directories was synced.
+Before that a power loss keeps or loses it as a whole. Only files are stored here: after a power
+loss, `SimDevice` derives the directories from the paths that survived.
 """
 
 from dataclasses import dataclass, field
@@ -80,7 +86,7 @@ class Write:
 
 @dataclass(frozen=True, slots=True)
 class Resize:
-    """A dirty change of size by truncate or reserve."""
+    """A dirty change of size, by a truncation or by preallocating space."""
 
     number: int
     size: int
@@ -97,7 +103,8 @@ class Inode:
         self.allocated = 0  # bytes from its start that take space on the disk
         self.modified_ms = modified_ms
         self.number = 0  # of the last operation
-        self.bad_pages: set[int] = set()  # positions of pages that the device cannot read
+        # Positions of the pages that `SimDevice.break_sectors` has made unreadable.
+        self.bad_pages: set[int] = set()
         self.hidden_pages: set[int] = set()  # damaged on the platter, but intact in the cache
 
     def write(self, position: int, data: Buffer) -> None:
@@ -193,6 +200,7 @@ class Inode:
         return taken
 
     def _write_some(self, operations: list[Write | Resize], entropy: Entropy) -> None:
+        """Put a random part of the operations on the platter, by the module's rules."""
         count = len(operations)
         if not count:
             return
@@ -200,13 +208,13 @@ class Inode:
         common_cuts = {"lost": 0, "kept": count, "moment": entropy.randint(0, count)}
         outcome = entropy.choice(("lost", "kept", "moment", "torn", "torn", "torn"))
         common_cut = common_cuts.get(outcome)
-        sizes = _draw_cut(common_cut, count, entropy)  # the file's size is kept like a sector
+        size_cut = _draw_cut(common_cut, count, entropy)  # the file's size is kept like a sector
         cuts: dict[int, int] = {}
         durable = self.durable
-        limit = None
+        limit = None  # the smallest size of a lost truncation; later writes end there
         for index, operation in enumerate(operations):
             if isinstance(operation, Resize):
-                if index < sizes:
+                if index < size_cut:
                     durable.resize(operation.size)
                 elif operation.size < durable.size:
                     limit = operation.size if limit is None else min(limit, operation.size)
@@ -217,7 +225,7 @@ class Inode:
                     cuts[sector] = _draw_cut(common_cut, count, entropy)
                 if index < cuts[sector]:
                     durable.put(at, piece)
-            if index < sizes:
+            if index < size_cut:
                 durable.size = max(durable.size, operation.position + len(operation.data))
         del durable.data[durable.size :]
 
@@ -292,7 +300,10 @@ class Names:
         del self._pending[at]
 
     def lose_power(self, entropy: Entropy) -> None:
-        """Keep or lose each change that is not durable; half of the time in their order."""
+        """Keep a random part of the changes that are not durable.
+
+        In half of the calls that is the first few changes. Otherwise each has its own even chance.
+        """
         ordered = entropy.random() < 0.5
         kept = entropy.randint(0, len(self._pending))
         for index, change in enumerate(self._pending):

@@ -1,5 +1,8 @@
 """Simulates a network of named hosts, on which real servers listen and connect, and its faults.
 
+Each simulated world has one `SimNetwork`. Its servers and clients each get a `SimHost` in place of
+real sockets, and scenarios inject faults through the network:
+
     network = SimNetwork(random.Random(seed))
     a, b = network.host("a"), network.host("b")     each implements runtime.seams.Network
     listener = await b.listen("b:10911")            10.0.0.2:10911
@@ -12,6 +15,10 @@ everywhere: processes store peers as IP addresses, scenarios read better with na
 Faults: `cut`, `cut_one_way`, `reject`, `stall`, `heal`, `heal_all`, `set_delay`, `reset`, `kill`,
 `block_ports`, `open_ports`, and `dns`.
 links.py says what a cut does to connections, stream.py how the ends notice each other's end.
+
+A *link* is one direction between two hosts. A *cut* link delays all bytes until it is healed, and
+closes no connection. `trace` adds an event to the run's log. Each call of a killed process raises
+`Dead`.
 """
 
 import errno

@@ -3,15 +3,22 @@
 That table, in docs/operating/promises.md, says what each mode guarantees under each fault. The
 cells in a run's result show which of these guarantees it has exercised.
 
-    strike ─▶ the master and its row right before the fault  ─▶ kill −9, power loss, disk failure,
+The world calls `Cells.struck` just before each fault, and the watcher of a pair calls `Cells.poll`
+many times a second. Each finds some kinds of fault:
+
+    struck ─▶ the master and its row right before the fault  ─▶ kill −9, power loss, disk failure,
                                                                 slave loss, clock step
     poll   ─▶ the master's cut links, and since when         ─▶ the three cuts
 
 A *cell* is one durability mode (the *row*) under one kind of fault, such as mode D under a power
-loss. The row is the master's mode when the fault strikes: a letter of cluster/pair.py, `degraded`
-for a synchronous pair that acknowledges with one copy, or the flush mode of a single broker. A
-pair's cut counts only once it has outlasted the slave's timeout or the lease. This module only
-observes; it never changes a run.
+loss. The row is the master's mode when the fault strikes. For a pair it is a letter: A and B
+replicate asynchronously, C and D synchronously, and B and D fsync before they acknowledge. It is
+`degraded` for a synchronous pair that acknowledges with one copy, and the flush mode for a single
+broker.
+
+The three cuts part the master from its slave, from most nameservers, or from both. A pair's cut
+counts only once it has outlasted the slave's timeout or the master's *lease*, its time-limited
+permission to write. This module only observes; it never changes a run.
 """
 
 from typing import Final, NamedTuple, Protocol, final
@@ -32,6 +39,7 @@ FAULTS: Final = (KILL, POWER, DISK, SLAVE, BETWEEN, NAMESERVERS, BOTH, CLOCK)
 
 LASTS_S: Final = {BETWEEN: 3.2, NAMESERVERS: 6.2, BOTH: 6.2}
 """Seconds until a cut reaches its cell: just above `slave_timeout_ms` and `lease_ms`."""
+# The faults that end a process: from the world's text for each to its column of the table.
 ENDS: Final = {"kill -9": KILL, "power off": POWER, "ended by StoreFailed": DISK}
 
 
@@ -87,7 +95,10 @@ class Cells:
         return tuple(sorted(cells, key=lambda one: one.at_s))
 
     def struck(self, what: str, where: str) -> None:
-        """Note the cell of a fault. Must be called before the fault changes the cluster."""
+        """Note the cell of a fault. Must be called before the fault changes the cluster.
+
+        `what` and `where` are the texts of `World.strike`, such as "cut" and "b0 – ns1".
+        """
         hosts = where.replace(" – ", " ").replace(" → ", " ").replace(",", "").split()
         for name in hosts:
             if name not in self._cluster.broker_names:

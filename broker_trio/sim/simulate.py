@@ -1,5 +1,8 @@
 """Runs a scenario that depends on nothing but its seed, in virtual time.
 
+`broker-trio sim` and the tests call `simulate`. A *scenario* is an async function that starts
+machines in a simulated `World`, injects faults, and raises if something is wrong:
+
     result = simulate(4711, scenario)        async def scenario(world: World) -> T
     result.value, result.trace               equal for equal seeds, in any process
 
@@ -100,7 +103,7 @@ async def _run(seed: int, scenario: Callable[[World], Awaitable[T]]) -> SimResul
                 for node in world.nodes.values():
                     node.disk.resume()
                 raise
-            world.calm = True
+            world.calm = True  # the kills below are cleanup, and are not listed as faults
             for node in world.nodes.values():
                 node.kill()
             for node in world.nodes.values():

@@ -1,5 +1,9 @@
 """Simulates a TCP connection: two pipes between two ends, with a window, closes and resets.
 
+Simulated servers and clients get a `SimStream` in place of a socket. Each direction is a `Pipe`,
+whose bytes travel over a `Link`, the one-way path between two hosts. A *segment* is the bytes of
+one send, and a *credit* reports to the sender how many bytes the reader has taken:
+
     send_all ──> segments (each with its arrival) ──> buffer ──> receive_some: random chunks
         ^                                                              │
         └───────── window: bytes sent and not yet taken <── credits ───┘
@@ -14,6 +18,10 @@ How one end learns that its peer is gone, after the travel time and only over an
     the other was killed     reset: both break
     its machine lost power   nothing, until a send reaches the machine after its restart; an end
                              that only receives never notices (so processes need idle timeouts)
+
+An `…_arrival` is the virtual time at which something would arrive over an open link. The matching
+`…_due` is when it really does, which a cut link postpones. A `Lot` is a set of waiting tasks, and
+`Dead` is raised by each call of a killed process.
 """
 
 from collections import deque
@@ -103,7 +111,7 @@ class NetworkSettings(Protocol):
     """The part of the network that a stream uses."""
 
     entropy: Entropy
-    chunked: float
+    chunked: float  # the share of reads that return only a part of the buffered bytes
     trace: Callable[..., None]
 
 
@@ -124,7 +132,7 @@ class SimStream(trio.abc.HalfCloseableStream):
         self._out = out
         self._into = into
         self._network = network
-        self._owned = owned
+        self._owned = owned  # the open streams of this end's process
         self._lot = Lot()
         self._sending = self._receiving = self._sent_end = self._closed = False
         self._reset_arrival = inf

@@ -1,5 +1,8 @@
 """Provides virtual time that jumps to the next event, and waits that cost little in it.
 
+`simulate` runs Trio on `jumping_clock`, and simulated disks and networks wait with `ParkedTask`.
+Time passes only like this:
+
     all tasks wait ─▶ the clock jumps to the first deadline of Trio, or the first alarm
                                                                               │
     ParkedTask: a task that waits for a call of `wake` or for a time  ◀───────┘
@@ -52,7 +55,7 @@ class Alarms:
 
 @final
 class Lot:
-    """Tasks that wait to be unparked, or for a time if that comes first."""
+    """A parking lot: tasks that wait to be unparked, or for a time if that comes first."""
 
     def __init__(self) -> None:
         self.parked: dict[ParkedTask, None] = {}

@@ -1,5 +1,7 @@
 """Implements the Tls seam without cryptography, so that a seed repeats its run.
 
+The handshake is one line in each direction. It begins with the byte 0x16, as real TLS does:
+
     client   0x16, its certificate or null ─▶       ◀─ 0x16, its certificate; null refuses   server
 
 The Tls *seam* is the interface through which servers use TLS; simulated ones get `load` from here.
@@ -36,7 +38,7 @@ def certificate(issuer: str, names: Iterable[str], expires_s: int = FAR_S) -> by
 
 
 def load(settings: TlsSection, certificate_file: bytes, ca_file: bytes) -> TlsIdentity:
-    """Implements `Tls`."""
+    """Make a server's TLS identity from the contents of its files. Raises `ConfigError`."""
     chain = _read("certificate_file", certificate_file)
     authorities = _read("ca_file", ca_file)
     if not _is_trusted(chain[0], authorities):

@@ -1,5 +1,8 @@
 """Simulates machines with a disk, a clock, a network and one process each, which can be killed.
 
+Every simulated run has one `World`. Its *scenario*, the function that plays the run, makes a `Node`
+for each server and client, and starts and kills them:
+
     world = World(seed, nursery)                    usually made by `simulate`
     node = world.node("a", main)                    `async def main(node)` is the process
     node.start()
@@ -37,6 +40,7 @@ from broker_trio.sim.promises import Cells
 
 TAIL_MAX: Final = 200  # last events, which a failure shows
 STRUCK_MAX: Final = 10_000
+# The network's events that are faults, each with its name in `World.struck`.
 LOGGED_BY_TRACE: Final = {
     "net.cut": "cut",
     "net.cut_one_way": "cut one way",
@@ -125,6 +129,7 @@ class World:
 
     @property
     def trace(self) -> str:
+        """The hash of all events so far, by which two runs of a seed are compared."""
         self._digest()
         return self._trace.hexdigest()
 
@@ -222,6 +227,7 @@ class Node:
         leaves = list_leaves(error)
         if any(isinstance(leaf, trio.Cancelled) for leaf in leaves):
             return False  # the whole world ends, not only this node
+        # `Dead` is what a killed process gets from its disk and network.
         if self._killed or any(isinstance(leaf, Dead) for leaf in leaves):
             return True
         if all(isinstance(leaf, self._tolerates) for leaf in leaves):

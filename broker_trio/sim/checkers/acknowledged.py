@@ -1,5 +1,7 @@
 """Checks that acknowledged messages are stored after a simulated run, and refused ones are not.
 
+Each acknowledgement names the durability that it reached, which decides what may be lost:
+
     SEND_OK with durability "disk"      survives everything
     SEND_OK with durability "memory"    survives kill −9; a power loss may take messages that were
                                         acknowledged less than `flush_s` before
@@ -7,6 +9,9 @@
 A refused message must not be stored, because its producer may send it again. Scenarios pass these
 checkers to `judge`, which calls each with the run's `History`: every send, and the final contents
 of all queues. I1 and I20 are the invariants' numbers in docs/internals/promises-proved.md.
+
+Every body is unique, so it identifies its send. A message's *position*, the first four fields of a
+`FinalMessage`, is its broker, topic, queue id and offset.
 """
 
 from typing import Final, final

@@ -3,6 +3,10 @@
 Each class checks one invariant against the run's `History`, the record of all sends, deliveries and
 final queue contents, and raises `Violation`. Scenarios choose the checkers that apply. Numbers such
 as I7 are those of docs/internals/promises-proved.md.
+
+Every body is unique, so it identifies its send. `history.final` lists the stored messages, whose
+first fields are broker, topic and queue id (`[:3]`, the queue) and offset (`[:4]`, the position).
+`healed_at` is when the last fault ended. Topics that begin with % hold retries and dead letters.
 """
 
 from collections.abc import Sequence

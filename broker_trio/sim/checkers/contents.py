@@ -3,6 +3,10 @@
 Each class checks one invariant against the run's `History`, the record of all sends, deliveries and
 final queue contents, and raises `Violation`. An *attempt* is one try to send a message; its body is
 unique. Numbers such as I2 are those of docs/internals/promises-proved.md.
+
+`history.final` lists the messages that are stored at the end. Their first fields are broker, topic
+and queue id (`[:3]`, the queue) and offset (`[:4]`, the position). Scenarios choose the checkers
+that apply, and run them after their last fault.
 """
 
 from typing import Final, final
@@ -123,6 +127,7 @@ class InProducersOrder:
                 continue
             key = (*placed[:3], sent.producer)
             number, before = newest.get(key, (0, placed))
+            # Concurrent sends (a burst) share the number of the first.
             mine = sent.burst or sent.number
             if mine < number:
                 raise Violation("I6", f"{sent} lies behind its #{number} at {before[:4]}")

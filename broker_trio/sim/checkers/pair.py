@@ -4,6 +4,9 @@ The checkers run at the end of each scenario of a master and its slave. Modes A 
 asynchronously, C and D synchronously; B and D also fsync before they acknowledge. Each change of
 master makes an *epoch record*, which names the new master and the log offset at which it starts.
 
+A *switchover* is a planned change of master (`handover` in its record). A record is *forced* if an
+operator made it with `--accept-loss`. The modes allow these losses:
+
     mode    SEND_OK     a message that was acknowledged or read may be lost
     C, D    two copies  only if an operator accepted a loss (a forced record)
     A, B    one copy    the same; or if the slave was promoted without it: another master's record
@@ -12,6 +15,11 @@ master makes an *epoch record*, which names the new master and the log offset at
 
 An epoch record excuses only the loss of messages sent before it came into force. So if a replaced
 master keeps acknowledging sends, the loss of those messages is a violation.
+
+Each checker reads the run's `History` (all sends, deliveries and final queue contents), and raises
+`Violation` with an invariant's number from docs/internals/promises-proved.md. `PairWatch` has
+collected the epoch records during the run. A position (`[:4]`) is broker, topic, queue id and
+offset.
 """
 
 from typing import final
@@ -37,8 +45,11 @@ class Promised:
     def may_be_gone(
         self, history: History, physical_offset: int, began: float, ended: float, durability: str
     ) -> bool:
-        """Whether a message that was acknowledged or read between two times may be lost."""
-        if self._watch.accepted_at >= began:
+        """Whether a message that was acknowledged or read between two times may be lost.
+
+        `durability` is "memory" or "disk" for one copy, "replicated" or "replicated_disk" for two.
+        """
+        if self._watch.accepted_at >= began:  # an operator has accepted a loss since
             return True
         if durability in {"replicated", "replicated_disk"}:
             return False

@@ -21,7 +21,7 @@ from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.wire.pop.handles import PoppedMessage
 
 DURABLE_S: Final = 0.5  # from an ack until its record is safe, without a fault
-LATE_S: Final = 0.1
+LATE_S: Final = 0.1  # how long after its lease a message may come again
 TRAVEL_S: Final = 0.1  # for a request, a response, and a flush between them
 
 
@@ -49,6 +49,7 @@ class PopBook:
         self.redeliveries = 0
 
     def _is_calm(self, since_s: float, until_s: float) -> bool:
+        """Whether this period lies wholly before or after the run's faults."""
         return until_s < self.faults[0] or since_s > self.faults[1]
 
     def _is_kept(self, at_s: float) -> bool:
@@ -56,11 +57,15 @@ class PopBook:
         return self._is_calm(at_s, at_s + DURABLE_S)
 
     def fate(self, one: PoppedMessage) -> PopFate:
+        """Return the entry of a message, in which the consumer also notes its acks."""
         position = one.handle.queue_id, one.handle.offset
         return self.fates.setdefault(position, PopFate(one.message.body))
 
     def got(self, popped: list[PoppedMessage], asked_s: float, invisible_s: float) -> None:
-        """Note the response, maybe empty, to a pop that was sent at `asked_s`."""
+        """Note the response, maybe empty, to a pop that was sent at `asked_s`.
+
+        `invisible_s` is the length of the lease that the pop asked for.
+        """
         now = trio.current_time()
         if self.is_ordered:
             self._check_order(popped, now)

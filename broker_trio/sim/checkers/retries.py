@@ -5,6 +5,10 @@ that was sent back after n retries must have appeared:
 
     n < retries_max     in %RETRY%<group> with n + 1 retries, after the delay
     n >= retries_max    in %DLQ%<group>
+
+Scenarios run the checker on the `History`, their record of all deliveries, send-backs and final
+queue contents. A body identifies its message. I4 is that invariant's number in
+docs/internals/promises-proved.md, and I12 says that a delay ends neither early nor late.
 """
 
 from typing import Final, final
@@ -29,6 +33,7 @@ class RetriesComeBack:
         self._late_s = late_s
 
     def check(self, history: History) -> None:
+        # The times of deliveries, by topic, body and number of retries.
         came: dict[tuple[str, bytes, int], list[float]] = {}
         for got in history.deliveries:
             came.setdefault((got.topic, got.body, got.reconsume_times), []).append(got.at)

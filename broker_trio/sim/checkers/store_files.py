@@ -1,5 +1,8 @@
 """Checks the files that a run left on a disk: they open, and consume queues can be rebuilt.
 
+At the end of a simulated run, `check_store_files` takes these steps for each broker, and expects
+the result on the right:
+
     open the files                          recovery succeeds, every record of every queue is good
     compare with the history                the same messages, topic by topic, offset by offset
     delete all derived files, open again    the same queues, rebuilt from the commit log alone
@@ -7,6 +10,9 @@
 The check opens the real store on the simulated disk after the broker has exited. *Derived* files
 are those that a store can rebuild, such as consume queues and the key index. The *history* holds
 the messages that a client read from the running broker at the end of the run.
+
+A `Violation` names an invariant: I5 (an offset always holds the same message), I16 (no reader gets
+a damaged message) or I51 (damaged files are repaired, and here: only those).
 """
 
 from typing import Final
@@ -24,8 +30,8 @@ from broker_trio.store.store import Store
 from broker_trio.store.user import NoBroker
 from broker_trio.wire.records.record import decode_record
 
-DERIVED: Final = ("consumequeue", "index", "broker_trio")
-HOST: Final = b"\x0a\x00\x00\x01\x00\x00\x2a\x9f"
+DERIVED: Final = ("consumequeue", "index", "broker_trio")  # directories
+HOST: Final = b"\x0a\x00\x00\x01\x00\x00\x2a\x9f"  # 10.0.0.1:10911, as records store it
 
 Bodies = dict[tuple[str, int, int], bytes]
 """(topic, queue id, queue offset) to a message's body."""
@@ -52,7 +58,7 @@ async def check_store_files(
     if rebuilt != as_left:
         differing = sorted({key for key, _ in rebuilt.items() ^ as_left.items()})[:3]
         raise Violation("I5", f"{node.name}: rebuilt queues differ: {differing}")
-    node.disk.crash(power=False)
+    node.disk.crash(power=False)  # leave the machine off, as it was found
 
 
 def check_no_false_findings(world: World) -> None:

@@ -1,5 +1,8 @@
 """Defines checkers, and runs those of one simulated run.
 
+A *checker* tests one invariant after a run has ended. Each scenario picks its checkers, and `judge`
+runs them:
+
     for checker in checkers: checker.check(history)    raises Violation for the first broken rule
 
 A checker reads nothing but a `History`, the record of what a run's clients sent and received, so
@@ -34,7 +37,11 @@ class Checker(Protocol):
 
 
 class PassedRun(NamedTuple):
-    """The numbers of a run that passed."""
+    """The counts of a run that passed, which every scenario returns.
+
+    `sent` counts attempts to send, and `unknown` those that may or may not have been stored.
+    `stored` is the messages in the queues at the end.
+    """
 
     sent: int
     acked: int

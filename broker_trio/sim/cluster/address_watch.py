@@ -6,6 +6,10 @@ its host may claim or keep that address. The simulated network cannot move addre
 failover scenarios run one `AddressWatch` per host. It feeds a real `AddressGrant` with statuses,
 and compares the decisions with the true state of the replica's disk and its lease (a master's
 time-limited permission to write).
+
+A host may *claim* the address (start to hold it) or *keep* it (go on holding it). After a planned
+change of master, the old one *forwards* sends and may keep the address for `DRAIN_S_MAX` longer.
+I23 is the invariant's number in docs/internals/promises-proved.md.
 """
 
 from typing import Final, final
@@ -31,6 +35,8 @@ class AddressWatch:
         self._pair = pair
         self._name = name
         self._grant = AddressGrant(AFTER_S)
+        # The last times at which the lease was renewed, the disk did not hang, and this host was no
+        # working master.
         self._leased_at = self._disk_at = self._unfit_at = NEVER
 
     async def run(self) -> None:
@@ -51,10 +57,12 @@ class AddressWatch:
             grant.answered(now, replica.status())
             machine = replica.machine
             renewed_at = machine.lease_until - machine.timing.lease_s
+            # It is about to become the master.
             is_proposing = machine.leads and not machine.is_master
             self._leased_at = max(self._leased_at, now if is_proposing else renewed_at)
         if not disk.hangs:
             self._disk_at = now
+        # How long it has lacked a renewal or a disk.
         silent_s = now - min(self._leased_at, self._disk_at)
         if replica is None or not replica.is_master or not disk.is_well or silent_s > SLACK_S:
             self._unfit_at = now

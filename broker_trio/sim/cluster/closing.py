@@ -1,5 +1,7 @@
 """Ends a simulated run: heals all faults, restarts the brokers, reads all messages, runs checkers.
 
+The steps, in order:
+
     healed ─▶ servers that are down start ─▶ proof: sends to every topic succeed
        ─▶ consumers reach the end of every queue ─▶ a pause, in which ASYNC_FLUSH flushes
        ─▶ power loss, kill or clean stop of all brokers ─▶ start ─▶ read all queues, find keys
@@ -8,6 +10,10 @@
 Scenarios without a pair call `conclude` after their last fault. The *proof* is a few more sends,
 which show that the cluster works again. They join the run's history of sends and deliveries, and
 the checkers judge them like all others.
+
+The *history* is the clients' record of the run, and a *checker* tests one invariant on it.
+*Derived* files are those that a store can rebuild from its commit log. I19 says that everything
+works again within 30 s of the last fault. Topics that begin with % hold retries and dead letters.
 """
 
 from collections.abc import Sequence
@@ -26,7 +32,7 @@ from broker_trio.sim.cluster.reading import check_keys, drain, note_offsets
 from broker_trio.sim.time import until
 
 PROOF_COUNT: Final = 4
-QUIET_S: Final = 1.0
+QUIET_S: Final = 1.0  # long enough for ASYNC_FLUSH to have flushed everything
 POLL_S: Final = 0.25
 
 

@@ -1,5 +1,8 @@
 """Runs a cluster of real nameservers and brokers on simulated machines.
 
+Scenarios build their servers with this class. `world` holds the machines (`Node`) and the network
+of one run, and `history` records what clients and brokers did, for the checks at the end:
+
     cluster = SimCluster(world, brokers=1, nameservers=1, store=…)   all machines are off
     await cluster.start()                                            until all servers serve
     cluster.kill("b0", power=True); await cluster.up("b0")
@@ -39,7 +42,7 @@ Plant = Callable[[BrokerApp], None]
 
 LAG_S: Final = 5.0  # interval of measuring timer delays, of which virtual time has none
 READY_S: Final = 30.0
-"""Virtual seconds until a started server must serve (I19)."""
+"""Virtual seconds until a started server must serve."""
 
 SMALL: Final = StoreConfig(
     commit_log_segment_bytes=80 * KIB,
@@ -62,7 +65,7 @@ def sound(_: BrokerApp) -> None:
 class SimCluster:
     """All servers of one world, by host name: `ns0`, `ns1`, … and `b0`, `b1`, …"""
 
-    pair_key: ClassVar[bytes] = b""
+    pair_key: ClassVar[bytes] = b""  # the secret that the replicas of a pair share
 
     def __init__(
         self,
@@ -92,8 +95,9 @@ class SimCluster:
         self._plant = plant
         self.dial: Callable[[SimHost], Connect] = through  # how simulated clients connect
         self.overrides: dict[str, dict[str, Any]] = defaultdict(dict)
-        """Settings to override, by host. Like `arguments`, they apply from the next start."""
+        """Settings to override, by host. They apply from the next start."""
         self.arguments: dict[str, dict[str, Any]] = defaultdict(dict)
+        """Further keyword arguments of a server's constructor, by host, for its next start."""
         self._ready: dict[str, trio.Event] = {}
         for name in self.nameserver_names:
             world.node(name, self._nameserver)
@@ -102,6 +106,7 @@ class SimCluster:
             node.disk.cold = cold
             self.history.lives[name] = BrokerLife()
             self._watch(node)
+        # Notes which faults strike in which durability mode, for the run's result.
         world.cells = self.cells = Cells(self, world.network)
 
     # ---- servers
@@ -167,6 +172,7 @@ class SimCluster:
     # ---- starts and ends
 
     def _turn(self, name: str, what: str) -> None:
+        """Record an event of a broker's process in the history: "ready", "kill" or "power"."""
         self.history.lives[name].add(what, trio.current_time())
         self.world.log("life", name, what)
 
@@ -185,13 +191,13 @@ class SimCluster:
         return self.world.nodes[name]
 
     def parts(self, name: str) -> BrokerParts:
-        """The parts of a broker that has started."""
+        """The components (store, tables and so on) of a broker that has started."""
         parts = self.apps[name].parts
         assert parts is not None
         return parts
 
     def row(self, name: str) -> str:
-        """Return the broker's row of the table in sim/promises.py: its flush mode, "" if down."""
+        """Return the broker's durability mode for `Cells`: "SYNC" or "ASYNC", or "" if down."""
         flush = self.store.flush_disk_type.removesuffix("_FLUSH")
         return flush if self.node(name).alive else ""
 

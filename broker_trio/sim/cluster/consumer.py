@@ -3,6 +3,10 @@
 The consumer starts at its group's offset and returns there after every error, so it rereads
 uncommitted messages. A message whose handler fails is sent back for a retry. The consumer keeps
 running whatever happens to the cluster, and can be killed like any node.
+
+Scenarios start it with `go`, on a simulated machine (*node*) of its own. It writes each delivery
+and send-back to the cluster's *history*, which the checkers judge at the end. The only thing that
+it judges itself is I16: no reader gets a damaged message.
 """
 
 from collections.abc import Callable
@@ -25,9 +29,9 @@ from broker_trio.sim.cluster.producer import CALL_S, PAUSE_S
 from broker_trio.sim.world import Node
 from broker_trio.store.store import Store
 
-HOLD_MS: Final = 5_000
+HOLD_MS: Final = 5_000  # how long a broker may hold a pull that finds no message
 REFRESH_S: Final = 2.0  # between two requests for new queues, once every topic was found
-TROUBLE: Final = (BrokerRefused, NoAnswer, NoRoute, Unreachable)
+TROUBLE: Final = (BrokerRefused, NoAnswer, NoRoute, Unreachable)  # errors that faults may cause
 
 Handle = Callable[[SimDelivery], int | None]
 """Handles a message: None if it succeeds, or the delay level at which the message is sent back."""

@@ -14,12 +14,12 @@ from broker_trio.runtime.seams import Entropy
 from broker_trio.sim.media import PAGE
 from broker_trio.sim.world import Node, World
 
-REPAIRED: Final = "I51"
+REPAIRED: Final = "I51"  # the invariant that damaged files are repaired in time
 LOG_FILES: Final = "commitlog/"
-DERIVED_FILES: Final = ("consumequeue/", "index/")
+DERIVED_FILES: Final = ("consumequeue/", "index/")  # a store rebuilds these from its commit log
 WEIGHTS: Final = {"commitlog": 8, "consumequeue": 2, "config": 2, "broker_trio": 3}
 """How often a directory is drawn. Any other has the weight 1, as the store's root has."""
-SCRUB_S: Final = 4  # between two passes of the scrubber, in runs with damage
+SCRUB_S: Final = 4  # between two passes of the scrubber, the broker's background check of its files
 SETTLE_S: Final = 2.0  # from the last send to a damage: a checkpoint has been written since
 
 
@@ -33,11 +33,12 @@ class DamageKind(StrEnum):
     DELETE = "deletion"
 
 
+# The kinds that leave a file's size unchanged, and that the page cache can hide.
 ROT: Final = (DamageKind.BIT, DamageKind.BLOCK, DamageKind.BAD_SECTOR)
 
 
 class FileDamage(NamedTuple):
-    """One damage. `hidden`: only the platter rots, and the page cache keeps the good bytes."""
+    """One damage. `hidden`: only the device has it, and the page cache keeps the good bytes."""
 
     host: str
     path: str

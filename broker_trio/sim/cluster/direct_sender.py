@@ -2,6 +2,9 @@
 
 With one such sender per replica, a run measures when the pair acknowledges sends, independently of
 how fast clients update their routes. It also tests sends to a replica that is not the master.
+
+The scenarios of automatic failover run these senders beside a normal producer. Each attempt and its
+outcome go into the pair's *history*, which the checkers judge at the end of the run.
 """
 
 from typing import Final, final
@@ -18,6 +21,7 @@ from broker_trio.wire.frames.command import Command
 
 RESPONSE_S: Final = 3.5  # longer than a master lets a send wait for its slave
 PAUSE_S: Final = (0.2, 0.8)
+# Response codes after which the message may or may not be stored.
 DOUBTS: Final = frozenset(
     {
         ResponseCode.FLUSH_DISK_TIMEOUT,
@@ -82,4 +86,4 @@ def _note(sent: SendAttempt, response: Command) -> None:
     sent.durability = ext["durability"]
     sent.queue_id = int(ext["queueId"])
     sent.queue_offset = int(ext["queueOffset"])
-    sent.physical_offset = int(ext["msgId"][-16:], 16)
+    sent.physical_offset = int(ext["msgId"][-16:], 16)  # the id ends with the log offset

@@ -1,5 +1,8 @@
 """Checks that a simulated pair fails over by itself when it must, and only then.
 
+A *pair* is a master and its slave. The two invariants, by their numbers in
+docs/internals/promises-proved.md, are:
+
     I21   sends are acknowledged within 10 s of the last fault or repair, if a member may lead
     I22   no replica takes over from a healthy master, or degrades unheard
 
@@ -13,6 +16,11 @@ disks and processes, which no replica knows. It trusts the replicas only about a
 of automatic failover (rule T9) and the cool-down after a failover (T7), whose lengths
 sim/scenarios/failover/courses.py checks. While a firewall is in place, the scenario decides whether
 and when sends must succeed.
+
+A master writes only while it has a *lease*, which its slave or a majority of the nameservers
+renews. A replica's `Machine` is its failover state machine. In an epoch record, `prev` is the epoch
+that it follows, `min` the copies that an acknowledgement needs, and `floor` the oldest epoch whose
+members hold all acknowledged messages. `handover` marks a planned switchover.
 """
 
 from typing import Final, final
@@ -28,7 +36,7 @@ from broker_trio.sim.cluster.pair import NAME, Pair
 
 AVAILABLE_S: Final = 10.0
 KNOWN_S: Final = 2.5  # a request may hang for a second, and its response counts for another
-RENEWED_S: Final = 1.0
+RENEWED_S: Final = 1.0  # a lease counts as fresh for this long after its renewal
 # Work that a cut link or hung disk delayed may finish up to this time after the repair.
 LATE_S: Final = 0.5
 
@@ -40,7 +48,7 @@ class FailoverWatch:
     def __init__(self, pair: Pair) -> None:
         self._pair = pair
         self._needed = majority(len(pair.nameserver_names))
-        self.expects_acks = False
+        self.expects_acks = False  # set by the scenario while it sends and I21 applies
         self.has_operator = False  # If True, proposals are not checked: an operator may make them.
         self._waits_since = self._disturbed_at = trio.current_time()
         self._healthy_since: dict[tuple[str, str], float] = {}  # by host and source of the lease
@@ -129,6 +137,7 @@ class FailoverWatch:
         return is_barred(self._pair.other(name)) and barred >= self._needed
 
     def _note_links(self, name: str, machine: Machine | None, now: float) -> None:
+        """Note whether a host reaches a majority, has a good disk, and is a healthy master."""
         pair = self._pair
         node = self._pair.node(name)
         is_heard = len(self._records(name)) >= self._needed
@@ -185,6 +194,7 @@ class FailoverWatch:
     # ---- I21
 
     def _must_serve(self, name: str, now: float) -> bool:
+        """Whether this replica could be the master, and no pause or cool-down holds it back."""
         pilot = self.autopilot(name)
         if pilot is None or not self.may_own(name):
             return False

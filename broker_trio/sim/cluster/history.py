@@ -1,5 +1,8 @@
 """Records what the clients of a simulated cluster did and saw, for the checkers.
 
+Each simulated run has one `History`. Its producers and consumers add to it as they go, and at the
+end *checkers* compare what was acknowledged with what was delivered and stored. Its entries are:
+
     SendAttempt     one attempt of a producer to send a message, and its outcome
     SimDelivery     one message that a consumer got
     SimSendBack     one message that a consumer sent back for a retry
@@ -49,7 +52,7 @@ class SendAttempt:
     broker: str = ""
     queue_id: int = -1
     queue_offset: int = -1
-    durability: str = ""
+    durability: str = ""  # "memory" or "disk"; with two copies "replicated" or "replicated_disk"
     physical_offset: int = -1  # in the broker's commit log; −1 unless acknowledged
     code: int = 0
     reason: str = ""
@@ -165,10 +168,11 @@ class History:
     deliveries: list[SimDelivery] = field(default_factory=list)
     send_backs: list[SimSendBack] = field(default_factory=list)
     offsets: list[GroupOffset] = field(default_factory=list)
-    lives: dict[str, BrokerLife] = field(default_factory=dict)
+    lives: dict[str, BrokerLife] = field(default_factory=dict)  # by host name
     final: list[FinalMessage] = field(default_factory=list)
-    first_offsets: dict[tuple[str, str, int], int] = field(default_factory=dict)  # by queue
-    end_offsets: dict[tuple[str, str, int], int] = field(default_factory=dict)  # by queue
+    # The bounds of each queue at the end of the run, by broker, topic and queue id.
+    first_offsets: dict[tuple[str, str, int], int] = field(default_factory=dict)
+    end_offsets: dict[tuple[str, str, int], int] = field(default_factory=dict)
     healed_at: float = 0.0  # when the last fault was over
     faults: int = 0  # without those in `lives`: links, clocks, disks, nameservers, operators
 

@@ -1,5 +1,8 @@
 """Simulates a pair of two brokers with three nameservers, in one of four modes.
 
+A *pair* is a master and its slave under one broker name. The scenarios of replication and failover
+run one, with the real servers on simulated machines:
+
     pair = Pair(world, mode_of(world))         b0 (first master), b1 (first slave), ns0 ns1 ns2
     await pair.wait_healthy()                  until one is master and the other is in sync
 
@@ -13,6 +16,11 @@ The seed chooses the mode, so four consecutive seeds cover all four. `watch` che
 many times a second, and notes every *epoch record* that comes into force. Such a record names the
 master and the *members*, the replicas that count as in sync. A member has *settled* the record once
 its log holds everything that was acknowledged before it.
+
+A master may write only while it has a *lease*, which its slave or most nameservers renew. It is
+*degraded* while it acknowledges without its slave (`min`, the copies that it needs, is then 1). A
+replica's `machine` is its failover state machine, whose `may_write` returns None or the reason why
+not. `plant` is called with each broker, so that a test can put a bug into it; `sound` puts none.
 """
 
 from typing import ClassVar, Final, NamedTuple, final
@@ -40,6 +48,7 @@ RESTORE_MS: Final = 2_000  # a slave that caught up soon counts as in sync, to k
 CHUNK_BYTES: Final = 2_000  # small, so that some acks end in the middle of a burst of sends
 LOGGED_BY_WORLD: Final = frozenset({"block", "cut", "stall", "reset", "nameserver"})
 """The world itself records these faults when they strike."""
+# How the run's list of faults words each kind that scenarios pass to `Pair.fault`.
 WORDS: Final = {
     "step": "clock steps",
     "drift": "clock drifts",
@@ -68,7 +77,11 @@ MODES: Final = (Mode("D", True, 2), Mode("C", False, 2), Mode("B", True, 1), Mod
 
 
 def mode_of(world: World, letters: str = "DCBA", shift: int = 1) -> Mode:
-    """Return the seed's mode among `letters`. It changes every `shift` seeds."""
+    """Return the seed's mode among `letters`, whose order does not matter.
+
+    The mode changes every `shift` seeds. A scenario that picks one of n scripts by the seed passes
+    n, so that each script meets each mode.
+    """
     modes = [mode for mode in MODES if mode.letter in letters]
     return modes[world.seed // shift % len(modes)]
 
@@ -76,7 +89,11 @@ def mode_of(world: World, letters: str = "DCBA", shift: int = 1) -> Mode:
 def with_witness_section(
     config: NameserverConfig, node: Node, nameservers: list[str]
 ) -> NameserverConfig:
-    """Configure a nameserver for pairs. Only its first start counts as that of a new cluster."""
+    """Configure a nameserver to keep epoch records, in its section `[witness]`.
+
+    Only its first start counts as that of a new cluster. If it has no records at a later start, it
+    knows that it has lost them.
+    """
     others = tuple(f"{name}:{NAMESERVER_PORT}" for name in nameservers if name != node.name)
     witness = WitnessSection(others=others, new=node.starts == 1)
     return msgspec.structs.replace(config, witness=witness)
@@ -236,7 +253,10 @@ class Pair(SimCluster):
     # ---- faults
 
     def fault(self, *what: object) -> None:
-        """Count and log a fault other than the end of a broker."""
+        """Count and log a fault that the caller injects, other than the end of a broker.
+
+        The first argument is the fault's kind, and the others say where it strikes.
+        """
         self.history.faults += 1
         self.world.log("fault", *what)
         kind, *where = map(str, what)

@@ -1,5 +1,7 @@
 """Simulates the operator of a pair, who works from another host, carefully or carelessly.
 
+A *pair* is a master and its slave. `Operator` has methods for both ways of working:
+
     careful    poll all servers ─▶ the advice of `pair status` ─▶ a checked plan ─▶ its actions
     careless   any action to any replica at any moment, without a status: the wrong one, twice, both
 
@@ -7,6 +9,13 @@ An *action* is one failover request to a replica, such as promote or degrade; it
 A *plan* is a command's safety checks and actions, made by the command line's own code in
 client/admin/pairs/. Scenarios use both kinds of operator to change a pair's roles over the
 simulated network. The response to an action is not trusted: the next status shows what happened.
+
+The verbs used here:
+
+    promote    become the master            degrade    acknowledge without the slave
+    pause      stop writing, for a switchover (a planned change of master)
+    handover   take over from the paused master, whose log ends at `end`
+    resume     write again after a switchover has failed
 """
 
 from collections.abc import Callable
@@ -39,6 +48,7 @@ HOST: Final = "operator"
 ASK_S: Final = 2.0
 ACTION_S: Final = 15.0
 POLL_S: Final = 0.2  # each poll opens a new connection
+# Who accepts a loss, why and when, as `--accept-loss` records it.
 RISK: Final = Risk("simulated", "nobody else is left", 1)
 
 
@@ -48,7 +58,7 @@ class Operator:
 
     def __init__(self, pair: Pair, *, may_force: bool = False) -> None:
         self.pair = pair
-        self.may_force = may_force
+        self.may_force = may_force  # whether `follow` obeys the advice to accept a loss
         self.instructions: list[str] = []
         pair.world.network.host(HOST)
 
@@ -126,7 +136,7 @@ class Operator:
         instruction = found.instruction
         self.instructions.append(instruction.verb)
         self.pair.world.log("instruction", instruction.verb, instruction.command)
-        words = instruction.command.split()
+        words = instruction.command.split()  # the program, the command, the replica, and flags
         if "--accept-loss" in words:
             if self.may_force:
                 await self.force(words[2])
@@ -212,6 +222,7 @@ class Operator:
         return step.address
 
     async def _in_force(self, view: PairView, step: PairOrder) -> bool:
+        """Wait until the replica shows the state (`then`) and member count that a step expects."""
         if not step.then and not step.members:
             return True
         naming = bodies.Naming(broker_name=NAME)

@@ -1,5 +1,8 @@
 """Checks the invariants of a simulated pair many times a second, from inside both brokers.
 
+A *pair* is a master and its slave. Each scenario of a pair runs `PairWatch.run` in the background,
+and a replica also calls `poll` when its state changes. A poll raises `Violation` unless:
+
     I1    the copy of a store that is no member confirms no message (failover rule 6)
     I7    under one master, a group's offset moves back only if a client commits a lower one
     I7    no group's offset is beyond the end of its queue (failover rule 16)
@@ -15,6 +18,10 @@ force for it. The *confirm offset* is the end of the log that consumers may see.
 The watch also keeps every epoch record that came into force, for the checkers at the run's end.
 
 A check only reads attributes. docs/internals/promises-proved.md lists the invariants by number.
+
+A store is identified by its *store id*, which an emptied disk loses. A replica's `machine` is its
+failover state machine, and `machine.kept` the state that it has saved to disk. `may_write` returns
+None if the replica is a master that may append now.
 """
 
 from collections.abc import Callable
@@ -68,10 +75,11 @@ class PairWatch:
         self.accepted_at = float("-inf")  # when a loss was accepted last
         self._apps = apps
         self._peek = peek
-        self._two_disks = two_disks
+        self._two_disks = two_disks  # an acknowledgement means an fsync on both replicas (mode D)
         self._reign: Reign | None = None
-        self._stood: dict[OffsetKey, int] = {}
-        self._shown: tuple[Epoch, int] | None = None  # when a non-member replaced the member
+        self._stood: dict[OffsetKey, int] = {}  # each group offset as the last poll saw it
+        # The epoch and the confirm offset when a non-member replaced the member.
+        self._shown: tuple[Epoch, int] | None = None
 
     async def run(self) -> None:
         """Poll until cancelled. Raises `Violation`."""
@@ -102,6 +110,7 @@ class PairWatch:
             poll()
 
     def _write_down(self, replica: PairReplica, now: float) -> None:
+        """Note the replica's settled record, and whether an operator is forcing a new one."""
         settled = replica.machine.kept.settled
         proposed = replica.machine.kept.proposed
         if proposed is not None and proposed.forced:
@@ -196,6 +205,7 @@ class PairWatch:
         return self._peek(one.name, segment.path, begin - segment.base, end - begin)
 
     def _check_offsets(self, master: _Seen) -> None:
+        """Check that no group offset has moved back, or is beyond its queue's end (I7)."""
         queues = master.parts.store.queues
         for topic, group, offsets in master.parts.offsets.items():
             for queue_id, offset in offsets.items():

@@ -1,8 +1,13 @@
 """Lists all scenarios by name, and runs one: `run("power_loss", 4711)`.
 
+The command line and the tests run scenarios through `run`. The same run from a shell:
+
     broker-trio sim power_loss --seed 4711
 
-A *scenario* runs a simulated cluster under one kind of load and faults, and checks the outcome.
+A *scenario* runs a simulated cluster under one kind of load and faults, and checks the outcome. The
+seed decides every random choice. A run that passes returns its counts (`PassedRun`), and one that
+fails raises. `plant` is called with each broker, so that a test can put a bug into it and see that
+a check finds it; `sound` puts none.
 
 A failure shows its seed, the last events and this command. The servers' many log lines are off by
 default; a second run with the same seed gives them.
@@ -106,7 +111,7 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "damage_single": damage_single,
     "mixed": mixed,
 }
-if has_packages():
+if has_packages():  # the optional packages of the gRPC proxy
     SCENARIOS.update(proxy=grpc.proxy, pair_proxy=grpc.pair_proxy)
 
 

@@ -1,5 +1,7 @@
 """Kills a broker, cuts its power or lets its disk fail, again and again, while clients go on.
 
+`broker-trio sim` runs these three scenarios on one simulated broker:
+
     power_loss     SYNC_FLUSH; power off at a random disk operation, also while it recovers:
                    nothing acknowledged is ever lost
     kill9          ASYNC_FLUSH; kill −9 at a random disk operation loses nothing acknowledged, nor
@@ -10,6 +12,11 @@
 
 Crashes happen at random disk operations, not at random times: an fsync, or the window between
 append and response, takes a few milliseconds, which random times would hardly ever hit.
+
+Each ends with `conclude`, which repairs everything, reads all queues, and runs the checkers of
+`always`: nothing acknowledged is lost, duplicated, reordered or undelivered. `SYNC` and `SMALL` are
+store settings with SYNC_FLUSH and ASYNC_FLUSH. Through `plant`, a test can put a bug into the
+broker; `sound` puts none. I57 is the invariant that a disk error stops the broker within a second.
 """
 
 import errno
@@ -101,6 +108,7 @@ async def kill9(world: World, *, plant: Plant = sound) -> PassedRun:
     rng = world.rng("faults")
     sync = world.seed % 3 == 2
     store = SYNC if sync else SMALL
+    # `cold` is the share of reads that miss the page cache.
     cluster = SimCluster(world, store=store, cold=rng.choice((0.0, 0.0, 0.2)), plant=plant)
     traffic = _Traffic(cluster)
     await cluster.start()

@@ -1,5 +1,7 @@
 """Breaks the network between clients, broker and nameservers, or kills nameservers.
 
+`broker-trio sim` runs these two scenarios on simulated machines:
+
     partition          clients and broker: cuts, one-way cuts, stalls, resets, slow links; the
                        broker's wall clock steps
     nameserver_loss    nameservers die or are cut off from brokers; brokers stop, die or fall silent
@@ -10,6 +12,12 @@ How long a nameserver may keep a lost broker in its routes:
     process killed      a second: its connection is reset
     power loss or cut   90 s to 127 s: 120 s after the last registration, which is at most 28 s old,
                         and up to 5 s until the next check for silent brokers
+
+A *cut* holds back all bytes until it is healed, and a *stall* is a cut that ends by itself. Both
+scenarios end with `conclude`, which reads all queues and checks (`always`) that each acknowledged
+message is stored once and was delivered. A wrong route violates I19, recovery in time. `SYNC` and
+`SMALL` are store settings with SYNC_FLUSH and ASYNC_FLUSH. A test may pass `plant` to put a bug
+into the brokers; `sound` puts none.
 """
 
 from collections.abc import Awaitable, Callable
@@ -108,6 +116,7 @@ class _Routes:
         return broker in table.brokers
 
     def expect(self, shown: bool, why: str, *nameservers: str) -> None:
+        """Check whether the chosen broker is in the routes of these nameservers, or of all."""
         for nameserver in nameservers or self.cluster.nameserver_names:
             if self.shown(nameserver, self.broker) != shown:
                 state = "does not show" if shown else "still shows"

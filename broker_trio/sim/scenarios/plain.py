@@ -1,8 +1,15 @@
 """Runs producers and consumers without any fault.
 
+`broker-trio sim` runs these three scenarios on one simulated broker:
+
 send_and_pull    producers and consumers of one topic
 long_poll        many consumers wait at the end of every queue: no wake-up is lost
 delays           messages with delay levels: never early, at most a second late
+
+The clients record all that they send and get. `conclude` then restarts the broker, reads its
+queues, and gives that record to the *checkers*, each of which raises if its invariant is broken.
+`SYNC` and `SMALL` are store settings with SYNC_FLUSH and ASYNC_FLUSH. `plant` lets a test put a bug
+into the broker, to prove that a checker finds it; `sound` puts none.
 """
 
 from typing import Final
@@ -36,7 +43,7 @@ WARM_S: Final = 1.0
 
 
 def always(consumers: list[SimConsumer], *, sync: bool) -> list[Checker]:
-    """The checkers of every run."""
+    """Return the checkers that apply to every run without a pair. `sync` means SYNC_FLUSH."""
     return [
         AcknowledgedIsReadable(),
         RefusedIsNotStored(),
@@ -77,7 +84,7 @@ async def long_poll(world: World, *, plant: Plant = sound) -> PassedRun:
     """
     rng = world.rng("shape")
     sync = rng.random() < 0.5
-    cold = rng.choice((0.0, 0.0, 0.2))
+    cold = rng.choice((0.0, 0.0, 0.2))  # the share of reads that miss the page cache
     cluster = SimCluster(world, store=SYNC if sync else SMALL, cold=cold, plant=plant)
     producer = SimProducer(cluster, "p0", TOPIC, pause_s=rng.choice((0.005, 0.05, 0.3)))
     consumers = [

@@ -1,5 +1,7 @@
 """Runs a broker on a full or slow disk: it must refuse sends, serve reads, and recover.
 
+`broker-trio sim` runs these three scenarios on one simulated broker:
+
 disk_full    the disk fills up: sends are refused with the name of what is full, consumers read
              on, and sends work soon after there is space; a broker that is killed meanwhile
              starts without a free byte and serves reads
@@ -7,6 +9,12 @@ queues_full  the same if only one kind of file finds no space: consume queues, t
              the store's own state files, such as the *marks* (the saved ends of all queues)
 overload     producers send more than a slow disk takes: memory stays within its limits, sends
              are refused as busy or their durability is unknown, and it ends by itself
+
+Wrong refusals violate I20 (a refused message is not stored, and the reason is right), and too much
+memory violates I17. Each run ends with `conclude`, whose checkers (`always`) find lost, duplicated
+and undelivered messages. `SYNC` and `SMALL` are store settings with SYNC_FLUSH and ASYNC_FLUSH.
+`plant` is a hook that is called with the broker, in which a test can put a bug; `sound` does
+nothing.
 """
 
 import errno

@@ -1,8 +1,15 @@
 """Runs a consumer that fails at some messages, once or always, while the broker may be killed.
 
+This is the scenario `retries` of `broker-trio sim`. A message of the topic t takes this way, where
+cg-c0 is the consumer's group:
+
     t ──fails──▶ %RETRY%cg-c0 after a delay level ──fails──▶ again … ──▶ %DLQ%cg-c0
 
 The body decides how often a message fails, and with which delay level it is sent back.
+
+`conclude` ends the run and judges it: `always` gives the usual checks for lost and duplicated
+messages, and `RetriesComeBack` checks the retries. `SYNC` and `SMALL` are store settings with
+SYNC_FLUSH and ASYNC_FLUSH. `plant` lets a test put a bug into the broker; `sound` puts none.
 """
 
 from typing import Final
@@ -22,11 +29,11 @@ from broker_trio.sim.world import World
 
 RETRIES_MAX: Final = 2
 FAILURES: Final = (0, 0, 1, 2, 99)  # of a message, by its body; 99 is a dead letter
-LEVELS: Final = (0, 1, 2)
+LEVELS: Final = (0, 1, 2)  # delay levels; with 0 the broker chooses one
 
 
 def handle(got: SimDelivery) -> int | None:
-    """Fail at a message as often as its body says."""
+    """Return the delay level with which to send a message back, or None if it succeeds."""
     chance = sum(got.body)
     if got.reconsume_times >= FAILURES[chance % len(FAILURES)]:
         return None
@@ -38,7 +45,7 @@ async def retries(world: World, *, plant: Plant = sound) -> PassedRun:
     rng = world.rng("faults")
     sync = rng.random() < 0.5
     faults = rng.choice((0, 0, 2))
-    cold = rng.choice((0.0, 0.2))
+    cold = rng.choice((0.0, 0.2))  # the share of reads that miss the page cache
     cluster = SimCluster(world, store=SYNC if sync else SMALL, cold=cold, plant=plant)
     again = retry_topic(group_of("c0"))
     dead = dlq_topic(group_of("c0"))

@@ -1,9 +1,14 @@
 """Changes accounts on both sides of simulated network partitions, and checks that servers agree.
 
-Each broker and nameserver has its own *table* of accounts, and accepts changes to it.
+Each broker and nameserver has its own *table* of accounts, and accepts changes to it. This scenario
+of `broker-trio sim` checks two invariants:
 
 I35   all tables are equal 10 s after the last fault, with every new account and no deleted one
 I36   no account reads a message of a topic that it has no right to
+
+`busy` keeps clients working on a master and its slave, and checks for lost messages when its block
+ends. `as_root` sends a request that is signed with the cluster secret, and `must` also requires its
+success. A test can put a bug into the brokers with `plant`; `sound` puts none.
 """
 
 from itertools import product
@@ -26,13 +31,13 @@ from broker_trio.wire.frames.command import Command
 
 ROUNDS: Final = 2
 CHANGES: Final = 14
-WORD: Final = "the same for all"
+WORD: Final = "the same for all"  # the password of every new account
 
 
 async def access_partition(world: World, *, plant: Plant = sound) -> PassedRun:
     """Accounts are made, changed and deleted on both sides of a cut, by clocks that disagree."""
     run = AccessRun(world, plant)
-    exists = {f"u{number}": True for number in range(4)}
+    exists = {f"u{number}": True for number in range(4)}  # by account: False once it was deleted
     for name in run.pair.nameserver_names:
         run.pair.node(name).clock.step(run.rng.randint(-600_000, 600_000))
     async with busy(run.load, on_call=False):

@@ -7,6 +7,11 @@ The seed chooses what is rotated: the cluster secret, with which servers authent
 Each step is interrupted after some hosts, for long enough that those read their files. Then a
 server restarts and the replicas' connections break, because keys and certificates are checked only
 on new connections.
+
+This is the scenario `access_rotation` of `broker-trio sim`; a denial violates its invariant, I34.
+`busy` keeps clients working on the pair (a master and its slave), and checks for lost messages at
+the end. `secured.files` holds each host's files of secrets. `plant` lets a test put a bug into the
+brokers; `sound` puts none.
 """
 
 from collections.abc import Callable
@@ -41,6 +46,7 @@ NEW: Final = b"the second secret or key"
 SECOND_CA: Final = "second CA"
 
 FileChanges = dict[str, bytes]  # an empty content deletes the file
+# Returns a host's changes in the three steps.
 Steps = Callable[[SecuredCluster, str], list[FileChanges]]
 
 
@@ -80,6 +86,7 @@ async def access_rotation(world: World, *, plant: Plant = sound) -> PassedRun:
 
 
 async def _step(run: AccessRun, steps: Steps, number: int) -> None:
+    """Take one step on some hosts, interrupt the cluster, and then take it on the others."""
     secured = run.secured
     when = f"in step {number + 1}"
     names = [name for name in run.shuffled() if steps is not pair_steps or name in run.pair.apps]
@@ -107,6 +114,7 @@ async def _fetch_known_secrets(run: AccessRun, name: str) -> dict[str, list[str]
 
 
 async def _interrupt(run: AccessRun, when: str) -> None:
+    """Force new connections and a restart, and check that servers and clients still get in."""
     for one, other in permutations(run.secured.names, 2):
         try:
             stream = await run.secured.app(one).tls.connect(run.secured.address(other))

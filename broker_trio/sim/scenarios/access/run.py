@@ -2,6 +2,10 @@
 
 The simulated scenarios of this package share `AccessRun`. *Root* is an operator on a server's own
 host, who signs requests with the cluster secret instead of an account.
+
+A *pair* is a master and its slave. `load` is the pair with its clients, and `secured` their
+accounts and certificates. I34 is the invariant's number in docs/internals/promises-proved.md.
+`plant` is a test's hook for putting a bug into the brokers.
 """
 
 from typing import Final, final
@@ -20,7 +24,7 @@ from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
 
 SERVED_S: Final = 60.0
-SPREAD_S: Final = 10.0
+SPREAD_S: Final = 10.0  # until a change of accounts has reached every server
 
 
 @final
@@ -28,6 +32,7 @@ class AccessRun:
     """A synchronous pair and three nameservers, which enforce accounts and TLS at first."""
 
     def __init__(self, world: World, plant: Plant) -> None:
+        # Modes C and D replicate synchronously; the mode changes every fourth seed.
         self.load = PairRun(world, mode_of(world, "DC", shift=4), plant, None, light=True)
         del self.load.producers[0]  # these runs are long, and one producer shows every refusal
         self.pair = self.load.pair

@@ -1,9 +1,14 @@
 """Gives a simulated cluster the files and settings of accounts and TLS, and its clients an account.
 
+The scenarios and tests of access control wrap their cluster in it:
+
     secured = SecuredCluster(cluster)       before the start; accounts and TLS are enforced
     secured.files["b0"]["inner"] = …        a server reads its files again by itself
 
-The file `inner` holds the cluster secret, with which servers authenticate to each other.
+`files` holds each host's files by name. `inner` has the cluster secret, with which servers
+authenticate to each other, and `pair.key` the key that a master and its slave share. `ca` and
+`certificate` are for TLS. A mode is "disabled", "permissive" (clients without an account or TLS are
+served too) or "enforcing".
 """
 
 import errno
@@ -103,6 +108,7 @@ class SecuredCluster:
         return self.cluster.apps.get(name) or self.cluster.nameserver_apps[name]
 
     def tables_agree(self) -> bool:
+        """Whether all servers have the same accounts."""
         return len({self.access(name).table.fingerprint for name in self.names}) == 1
 
     def access(self, name: str) -> AccessControl:
@@ -112,7 +118,7 @@ class SecuredCluster:
         return f"{name}:{BROKER_PORT if name in self.cluster.broker_names else NAMESERVER_PORT}"
 
     def root(self, name: str) -> Signer:
-        """Signs as root does on the host of this server."""
+        """Return a signer with the cluster secret, as root on this server's host uses it."""
         return Signer(CLUSTER_USER, read_secrets(self.files[name]["inner"])[0], by="ann")
 
     def connect(self, host: SimHost) -> Connect:
@@ -134,6 +140,8 @@ class SecuredCluster:
         return self.files[name][path]
 
     def _dial(self, host: SimHost) -> Connect:
+        """Connect a simulated client: the operator signs as ADMIN, others with `client_sign`."""
+
         def sign(command: Command) -> Command:
             signer = signer_of(ADMIN) if host.name == OPERATOR else self.client_sign
             return command if signer is None else signer(command)

@@ -18,7 +18,7 @@ from broker_trio.sim.scenarios.damage.written import AckedRecord, locate_offset,
 from broker_trio.sim.world import Node
 from broker_trio.wire.records.properties import tags_code_of
 
-UNIT: Final = Struct(">qiq")
+UNIT: Final = Struct(">qiq")  # commit log offset, record size, and hash of the tag
 BARE_KEY: Final = re.compile(rb"([{,]\s*)(\d+):")  # Apache does not quote queue ids
 TABLES: Final = {
     "config/topics.json": "topicConfigTable",
@@ -31,6 +31,7 @@ TableEntries = dict[str, Any]
 
 
 def compare_records(node: Node, records: Sequence[AckedRecord]) -> Iterator[str]:
+    """Yield each acknowledged record whose bytes are not in this host's commit log."""
     read_file = cache(node.disk.peek_device)
     for record in records:
         path, position = locate_offset(record.offset)
@@ -39,6 +40,7 @@ def compare_records(node: Node, records: Sequence[AckedRecord]) -> Iterator[str]
 
 
 def compare_units(node: Node, records: Sequence[AckedRecord], file_units: int) -> Iterator[str]:
+    """Yield each record whose unit is wrong. A consume queue's file has `file_units` units."""
     read_file = cache(node.disk.peek_device)
     for record in records:
         receipt = record.receipt

@@ -2,6 +2,9 @@
 
 The simulated scenarios that damage brokers' files use this to prove that no consumer ever receives
 a corrupt message. `WrittenLog` holds the originals.
+
+A changed message violates the invariant that `DELIVERED` names. Messages are known by their
+*number*, which counts the acknowledged ones from 0.
 """
 
 from collections import defaultdict

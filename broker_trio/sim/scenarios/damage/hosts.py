@@ -21,8 +21,8 @@ from broker_trio.sim.scenarios.mixed.steps import BROKERS
 from broker_trio.sim.world import list_leaves
 
 BROKER: Final = BROKERS[0]
-DELIVERED: Final = "I50"
-SERVING: Final = "I52"
+DELIVERED: Final = "I50"  # invariant: groups get each message that has a good copy, unchanged
+SERVING: Final = "I52"  # invariant: a damaged broker starts and serves without an operator
 RESTART_S: Final = 0.5
 
 Ending = Literal["stop", "kill", "power"]
@@ -38,7 +38,7 @@ class DamagedHosts:
         self.names = cluster.hosts_of(BROKER)
         self.nodes = [cluster.node(name) for name in self.names]
         self.may_refuse: set[str] = set()
-        self._held_down: set[str] = set()
+        self._held_down: set[str] = set()  # stopped on purpose, so not restarted
         self._bad_sectors = Counter[str]()
         self._damages: list[str] = []
 
@@ -57,6 +57,7 @@ class DamagedHosts:
         apply_damage(cluster.world, damage)
 
     def evict_caches(self) -> None:
+        """Drop damaged files from the page caches, so that reads meet the damage."""
         for node in self.nodes:
             node.disk.evict()
 

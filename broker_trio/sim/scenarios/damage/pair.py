@@ -1,11 +1,17 @@
 """Damages any files of a pair, but never both copies of one thing: nothing may be lost.
 
+A *pair* is a master and its slave. A run takes these steps:
+
 each round:  stop none, one or both ─▶ damage ─▶ start ─▶ sends, reads and an outage
              ─▶ the files are right again ─▶ perhaps a new disk
 the end:     both lose power ─▶ a new group reads all ─▶ switchover ─▶ another one does
 
 This is the simulated scenario `damage_pair`. Each replica must repair a damaged file by itself,
 from the other replica or from its own commit log. The *rig* is the running pair with its clients.
+
+The rig's steps raise `Violation` if a file stays wrong or a group misses a message. A group's
+*balance* is the brokers' count of its messages by state. `plant` lets a test put a bug into the
+brokers; `sound` puts none.
 """
 
 from typing import Final, final
@@ -30,7 +36,7 @@ from broker_trio.sim.world import World
 ROUNDS: Final = 2
 DAMAGES_MAX: Final = 3  # in a round
 REPAIR_OPERATIONS: Final = 6  # a repair is interrupted within this number of disk operations
-QUEUE_FILE_UNITS: Final = (32, 512)
+QUEUE_FILE_UNITS: Final = (32, 512)  # entries in one file of a consume queue
 
 
 async def damage_pair(
@@ -114,6 +120,7 @@ class PairDamageRun:
         return damages
 
     def _take_both_copies(self, one: FileDamage, other: FileDamage) -> bool:
+        """Whether two damages together could destroy the same data on both replicas."""
         if one.host == other.host:
             return False
         if one.path.removesuffix(".bak") != other.path.removesuffix(".bak"):
@@ -131,6 +138,7 @@ class PairDamageRun:
                 del self._unrepaired[damage]
 
     def _interrupt_repair(self, damage: FileDamage) -> None:
+        """Plan a crash a few disk operations after the broker next changes the damaged file."""
         faults = self._rig.cluster.node(damage.host).disk.faults
         operation = self._rng.randint(1, REPAIR_OPERATIONS)
         faults.crash_after_change(damage.path, operation, power=self._rng.random() < 0.5)

@@ -1,5 +1,8 @@
 """Provides a simulated broker or pair with clients, for scenarios and tests that damage its files.
 
+The *rig* is the running brokers, one client, and a record (`written`) of every message as it was
+first stored. A *pair* is a master and its slave. A test uses it like this:
+
     async with open_rig(world) as rig:          a healthy pair with automatic failover
         await rig.send(700)                     the messages 0 to 699
         rig.flip_bit(rig.master, 20)
@@ -7,6 +10,12 @@
         await rig.wait_for_repairs()
 
 Every step waits for a limited time, and raises a `Violation` that lists the damages.
+
+The violation names an invariant: `SERVING` (a damaged broker starts and serves), `DELIVERED`
+(groups get each message that has a good copy) or `REPAIRED` (the files become right again).
+Messages are known by their number, and `lost` lists those of which no good copy is left. *Tables*
+are the JSON files of topics, groups and offsets. With `hidden`, the page cache keeps the good
+bytes. `plant` lets a test put a bug into the brokers; `sound` puts none.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
@@ -120,6 +129,7 @@ class DamageRig:
         return self.cluster.order_hosts(BROKER)[1]
 
     async def set_up(self) -> None:
+        """Create the topics and groups, and remember the tables that a repair must restore."""
         await self.wait_healthy()
         await self._insist(self._create_topics_and_groups)
         for group in GROUPS:
@@ -143,6 +153,7 @@ class DamageRig:
             await admin.groups.create(group, {"retry_max_times": 7})
 
     async def _insist(self, request: Callable[[], Awaitable[T]]) -> T:
+        """Repeat a request until it succeeds, for `PATIENCE_S` at most."""
         deadline = trio.current_time() + PATIENCE_S
         while True:
             try:

@@ -5,6 +5,11 @@ This is the simulated scenario `damage_single`. A group must get every other mes
 
 Even seeds have a single broker. Odd seeds damage the same bytes on both replicas of a pair.
 Consume queues and the index are damaged too, since the log is enough to rebuild them.
+
+The *rig* is the running brokers with their client; its steps raise `Violation` if a check fails.
+Messages are known by their number. A host in `may_refuse` is allowed to refuse to start once, and
+then starts with `accept_damage`, the setting by which an operator accepts the loss. `plant` lets a
+test put a bug into the brokers; `sound` puts none.
 """
 
 from typing import Final
@@ -68,7 +73,10 @@ async def damage_single(
 
 
 def _damage_all_copies(rig: DamageRig, rng: Entropy, *, may_take_end: bool) -> set[int]:
-    """Apply one damage, and return the numbers of the messages whose records it overlaps."""
+    """Apply one damage, and return the numbers of the messages whose records it overlaps.
+
+    Only with `may_take_end` may it reach the log's last record.
+    """
     node = rng.choice(rig.hosts.nodes)
     paths = [
         path for path in node.disk.list_files() if path.startswith((LOG_FILES, *DERIVED_FILES))
@@ -83,6 +91,7 @@ def _damage_all_copies(rig: DamageRig, rng: Entropy, *, may_take_end: bool) -> s
         offsets = find_offsets(damage)
         if may_take_end or offsets.stop <= rig.written.records[-1].offset:
             break
+    # `ROT` is damage in place. Any other kind leaves a segment missing or short.
     is_oldest_deleted = damage.kind is DamageKind.DELETE and offsets.start == 0
     if not rig.cluster.has_pairs and damage.kind not in ROT and not is_oldest_deleted:
         rig.hosts.may_refuse.add(damage.host)  # an operator may still have the missing file

@@ -51,7 +51,7 @@ class AckedRecord:
     number: int  # counts the acknowledged messages from 0
     message: Message
     receipt: Receipt
-    offset: int
+    offset: int  # in the commit log
     data: bytes = b""
 
     def __str__(self) -> str:
@@ -77,7 +77,7 @@ class AckedRecord:
 
 @final
 class WrittenLog:
-    """All that was sent. Retention may delete the log before `expired_to`."""
+    """All that was sent. Retention may delete the commit log below the offset `expired_to`."""
 
     def __init__(self, rng: Entropy) -> None:
         self._rng = rng
@@ -130,6 +130,7 @@ class WrittenLog:
 
 
 def _read_record(disk: SimDisk, record: AckedRecord) -> bytes:
+    """Return a message's stored record, or no bytes if this disk has no good copy."""
     path, position = locate_offset(record.offset)
     data = disk.peek(path, position, STORE.message_size_max)
     found = check_record(data, 0, record.offset)

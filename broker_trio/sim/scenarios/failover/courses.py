@@ -10,6 +10,21 @@ names the master and the in-sync replicas, and that is in force only once others
 
 Courses in which a replica must be the master after a power loss run with SYNC_FLUSH only (mode
 "D"), because with ASYNC_FLUSH that replica stops counting as in sync (failover rule 9).
+
+`perform` starts the pair under load, runs the course, repairs all, and checks that no acknowledged
+message is lost. `MASTER` and `SLAVE` are the hosts by their first roles. `changes_max` limits how
+often the master may change. `plant` lets a test put a bug into the brokers; `sound` puts none. A
+course uses these methods of `run`, of which the first four are its checks:
+
+    serves(host)    the host is or becomes the master, and acknowledges a send
+    stays(host)     the master does not change for some seconds, and the host then serves
+    refuses()       for some seconds nothing is acknowledged, and the master does not change
+    claim(x, text)  x is true
+    proposal(host)  wait until the host has saved a proposal, but not sent it
+    deliver         bring such a proposal to one host only
+    idle, send      stop and start the clients' sends
+    isolate, hang   cut a replica off from all servers; let its disk hang
+    reject, drop    refuse connections between the replicas; reset those to the nameservers
 """
 
 from typing import Final
@@ -37,7 +52,7 @@ async def pair_auto_courses(world: World, *, plant: Plant = sound) -> PassedRun:
     return await perform(world, plant, PLAYS)
 
 
-# ---- who is heard (T2 to T4)
+# ---- a slave takes over only from a master that most nameservers do not hear (T2 to T4)
 
 
 async def back_at_once(run: Unattended) -> None:
@@ -59,7 +74,7 @@ async def cut_while_nameservers_restart(run: Unattended) -> None:
 
 
 async def master_gets_no_answers(run: Unattended) -> None:
-    """The master's requests arrive, but it has no lease."""
+    """The master's requests arrive but the responses do not, so it loses its lease and role."""
     for name in NAMESERVERS:
         run.cut(name, MASTER, one_way=True)
     run.cut(MASTER, SLAVE)
@@ -112,7 +127,7 @@ async def seems_dead(run: Unattended) -> None:
     await run.stays(MASTER, 2.0)
 
 
-# ---- both go down (T1, T5)
+# ---- both go down: only a replica with all acknowledged messages may lead (T1, T5)
 
 
 async def _both_off(run: Unattended, first_back: str) -> None:
@@ -158,7 +173,7 @@ async def alone_then_disk_lost(run: Unattended) -> None:
 
 
 async def half_degraded(run: Unattended) -> None:
-    """The master dies when one nameserver has its epoch record for one copy."""
+    """The master dies when only one nameserver has its proposal to degrade; the slave leads."""
     run.cut(MASTER, SLAVE)
     record = await run.proposal(MASTER)
     await run.kill(MASTER, power=True)
@@ -166,7 +181,7 @@ async def half_degraded(run: Unattended) -> None:
     await run.serves(SLAVE)
 
 
-# ---- unfinished actions (T6)
+# ---- an interrupted proposal is sent again only while its reason holds (T6)
 
 
 async def restart_in_mid_takeover(run: Unattended) -> None:
@@ -204,6 +219,7 @@ async def stale_master_returns(run: Unattended) -> None:
 
 
 async def _proposal_is_cut_off(run: Unattended, *, sends: bool) -> None:
+    """Isolate the slave with an unsent proposal, let the master recover, then heal all."""
     await run.idle()
     run.isolate(MASTER)
     await run.proposal(SLAVE)
@@ -241,7 +257,7 @@ async def withheld_proposal(run: Unattended) -> None:
     await run.stays(MASTER, 2.0)
 
 
-# ---- waits on purpose (T7, T9)
+# ---- no failover during the cool-down after the last one, or during a pause (T7, T9)
 
 
 async def _second_death(run: Unattended, in_sync_s: float) -> None:
@@ -281,7 +297,7 @@ async def poison(run: Unattended) -> None:
 
 
 async def paused(run: Unattended) -> None:
-    """A pause outlasts a restart, and ends by itself."""
+    """An operator's pause of automatic failover outlasts a restart, and ends by itself."""
     await run.pause(8.0)
     await run.kill(MASTER, power=True)
     await run.kill(SLAVE)

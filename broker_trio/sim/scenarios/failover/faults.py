@@ -5,6 +5,15 @@ lasts until sends are acknowledged again, and changes the master once at most. T
 and has automatic failover; the seed picks one script from `PLAYS`. `MASTER` and `SLAVE` are the
 hosts by their first roles. `check_causes` lists the reason for each action that a replica must have
 taken by itself: "master_dead", "slave_gone" is a failover and then a switch to one copy.
+
+`perform` runs the script on a pair (a master and its slave) under load, then repairs all and checks
+for lost messages. `serves(host)` checks that the host is or becomes the master and acknowledges a
+send, and `stays` also that the master does not change for some seconds. `claim` raises `Violation`
+unless its condition is true. `fault` only records a fault. `plant` lets a test put a bug into the
+brokers; `sound` puts none.
+
+A master writes only while its slave or most nameservers renew its *lease*. A nameserver *hears* a
+master that keeps renewing it. A master is *degraded* while it acknowledges without its slave.
 """
 
 from collections.abc import Iterator
@@ -30,7 +39,7 @@ from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 
 DEAD_S: Final = 1.0  # until the slave is the master, if the master's host refuses connections
-SILENT_S: Final = 4.0
+SILENT_S: Final = 4.0  # the same if the master only falls silent
 
 
 async def pair_auto_faults(world: World, *, plant: Plant = sound) -> PassedRun:
@@ -152,7 +161,7 @@ async def slave_stopped(run: Unattended) -> None:
 
 
 async def line_cut(run: Unattended) -> None:
-    """T4: the nameservers hear the master, so the slave waits."""
+    """The replicas are cut apart. The nameservers still hear the master, so the slave waits."""
     run.cut(MASTER, SLAVE)
     await goes_on(run)
     run.check_causes(SLAVE)
@@ -170,7 +179,7 @@ async def nameserver_lost(run: Unattended) -> None:
 
 async def clock_steps(run: Unattended) -> None:
     """A step of any server's wall clock causes no failover and no failed send."""
-    run.base.delays = False
+    run.base.delays = False  # do not check delayed messages, which follow the wall clock
     name = run.rng.choice((MASTER, SLAVE, *NAMESERVERS))
     run.fault("step", name)
     run.pair.node(name).clock.step(run.rng.choice((-3_600_000, 86_400_000)))

@@ -1,11 +1,23 @@
 """Runs a pair without an operator, with methods to inject faults and assert the outcome.
 
+A *pair* is a master and its slave, here simulated and with automatic failover. A run goes:
+
     healthy pair ─▶ the script's faults ─▶ all repaired ─▶ healthy by itself ─▶ checkers of pairs
 
 A *play* is one script of faults with its settings, and the seed selects the play. `MASTER` and
 `SLAVE` name the hosts by their initial roles. An operator steps in only at the end, and only if the
 pair cannot recover by itself. The simulated scenarios of automatic failover all call `perform`,
 which passes an `Unattended` to the script.
+
+A failed check raises `Violation` with one of these invariants:
+
+    I19   everything works again soon after the last fault
+    I21   sends are acknowledged within 10 s, if an in-sync replica is able to be the master
+    I22   no replica acts against the rules of automatic failover, as by ousting a healthy master
+
+Besides the script's own checks, `FailoverWatch` tests I21 and I22 all the time, and `AddressWatch`
+tests which host would hold the pair's floating IP address. At the end the checkers look for lost,
+duplicated and undelivered messages. `plant` is a test's hook for putting a bug into the brokers.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -39,7 +51,7 @@ MASTER, SLAVE = BROKERS
 NAMESERVERS: Final = ("ns0", "ns1", "ns2")
 WARM_S: Final = (3.0, 3.5)  # nameservers judge no master in their first three seconds
 DECIDED_S: Final = 5.0  # an action that a fault causes has been taken by then
-HEALTHY_S: Final = BARRED_S + 30.0
+HEALTHY_S: Final = BARRED_S + 30.0  # `BARRED_S` is the cool-down between two failovers
 
 
 @final
@@ -68,6 +80,7 @@ class Unattended:
             self.producer.go(ENDLESS)
         for sender in self.senders:
             sender.is_on = True
+        # With this setting, a master never acknowledges without its slave.
         refuses = self.pair.settings[MASTER].get("alone") == "refuse"
         is_sync = self.pair.mode.copies == 2
         self.watch.expects_acks = self.pair.is_automatic and is_sync and not refuses
@@ -253,7 +266,10 @@ class Unattended:
         self.claim(not self.acked(since), "a send was acknowledged", "I22")
 
     def check_causes(self, name: str, *causes: Cause) -> None:
-        """Check the causes of all actions that this process took by itself."""
+        """Check the causes of all actions that this process took by itself.
+
+        A cause is a name such as "master_dead". No `causes` means that it must not have acted.
+        """
         found = self.watch.list_causes(name)
         self.claim(found == causes, f"{name} acted for {found}, not {causes}", "I22")
 
@@ -283,7 +299,10 @@ class Play(NamedTuple):
 
 
 async def perform(world: World, plant: Plant, plays: Sequence[Play]) -> PassedRun:
-    """Run the seed's play and judge it. The mode changes after each round. Raises `Violation`."""
+    """Run the seed's play and judge it. Raises `Violation`.
+
+    Consecutive seeds go through all plays, and then through all again in the next mode.
+    """
     play = plays[world.seed % len(plays)]
     run = Unattended(world, mode_of(world, play.letters, len(plays)), plant)
     pair = run.pair

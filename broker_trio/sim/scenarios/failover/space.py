@@ -4,9 +4,18 @@ A broker that is short of space deletes its oldest segments, even unread ones. S
 failover, a master whose disk fills with other files must switch over to its slave first. The seed
 picks one case from `PLAYS`. Most end with a new consumer group, which must still get every message.
 
-I19 and I22 are invariants of docs/internals/promises-proved.md. Letters such as "DCBA" name the
-durability modes in which a case runs (sim/cluster/pair.py). With `plant`, a test puts a bug into
-the brokers; the default, `sound`, puts none.
+`perform` runs the case on a pair (a master and its slave) under load, and checks for lost messages
+at the end. `MASTER` and `SLAVE` are the hosts by their first roles. The checks are:
+
+    replaced        the slave becomes the master in time
+    serves, stays   the host acknowledges a send as the master; `stays` allows no change before
+    goes_on         the master stays, and no send fails
+    check_causes    the reasons of all actions that a replica took by itself
+    claim           a condition holds; I19 is recovery in time, I22 the rules of failover
+
+Letters such as "DCBA" name the modes in which a case runs: A and B replicate asynchronously, C and
+D synchronously, and B and D use SYNC_FLUSH. `changes_max` limits how often the master may change.
+With `plant`, a test puts a bug into the brokers; the default, `sound`, puts none.
 """
 
 import errno
@@ -41,8 +50,8 @@ STRAY_PATH: Final = "stray"
 SMALL_DISK_BYTES: Final = 4 << 20  # The backlog takes a tenth of it, so deleting that helps.
 BACKLOG_COUNT: Final = 60
 BODY_BYTES: Final = 7_000
-SWITCHED_S: Final = 1.5
-FETCHED_S: Final = 25.0
+SWITCHED_S: Final = 1.5  # from a full disk until the slave is the master
+FETCHED_S: Final = 25.0  # until a replica has copied its deleted segments back from the other
 
 
 async def pair_auto_space(world: World, *, plant: Plant = sound) -> PassedRun:
@@ -63,7 +72,10 @@ async def write_backlog(run: Unattended) -> None:
 
 
 def fill_disk(run: Unattended, name: str, share: float, capacity: int = SMALL_DISK_BYTES) -> None:
-    """Let a stray file take a disk to this share."""
+    """Set a disk's capacity, and fill it to this share with a file that is not the broker's.
+
+    Above 85 % a broker deletes even unexpired segments, and above 90 % it refuses sends.
+    """
     run.fault("full", name)
     disk = run.pair.node(name).disk
     disk.capacity_bytes = capacity

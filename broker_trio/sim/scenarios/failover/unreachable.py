@@ -7,6 +7,19 @@ faults, from `PLAYS`.
 
 Most plays keep sending, because a waiting send makes a master *degrade*: it drops its slave and
 acknowledges alone. That would rule a failover out, so a blocked master must hold back.
+
+`perform` runs the play under load, then repairs all and checks for lost messages. `MASTER` and
+`SLAVE` are the hosts by their first roles, and `changes_max` limits how often the master may
+change. The *lease* is the master's time-limited permission to write, and a *probe* is a test
+connection to its port. `plant` lets a test put a bug into the brokers; `sound` puts none. Plays use
+these methods of `run`:
+
+    block           put a firewall before a host's ports, against the given hosts or all
+    idle            stop the clients' sends
+    serves, stays   check that the host acknowledges as the master; `stays` allows no failover
+    refuses         check that nothing is acknowledged, and that the master does not change
+    check_causes    check why a replica has acted by itself; with no cause, that it has not
+    claim           raise `Violation` unless a condition holds (I22: the rules of failover)
 """
 
 from typing import Final
@@ -34,7 +47,7 @@ from broker_trio.sim.world import World
 
 REPLACED_S: Final = 15.0
 WATCHED_S: Final = 12.0  # a wrong failover would have come by then
-VOTING_S: Final = FailoverSettings().voting_s
+VOTING_S: Final = FailoverSettings().voting_s  # how long a blocked master holds back from degrading
 SERVERS: Final = (SLAVE, *NAMESERVERS)
 BLOCKINGS: Final[tuple[Blocking, ...]] = ("drop", "drop new", "reject")
 
@@ -56,6 +69,7 @@ async def replaced(run: Unattended, within_s: float = REPLACED_S) -> None:
     found = await until(lambda: run.acked(since, run.producer.name), fault_at + within_s - since)
     run.claim(found, f"the client has no SEND_OK {within_s:g} s after the fault")
     run.check_causes(MASTER)
+    # The part of a broker that decides; `orders` are its actions.
     pilot = run.watch.autopilot(SLAVE)
     cause = pilot and pilot.status().orders[0].cause
     run.claim(cause == "master_unreachable", f"the failover is put down to {cause}", "I22")
@@ -125,7 +139,7 @@ async def blocked_soon_after_a_failover(run: Unattended) -> None:
     await run.serves(MASTER, BARRED_S + REPLACED_S)
 
 
-# ---- it must not
+# ---- the slave must not take over
 
 
 async def stays_idle(run: Unattended) -> None:

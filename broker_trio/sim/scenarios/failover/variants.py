@@ -4,6 +4,17 @@ Each function is one script of faults and checks, and the seed picks one from `P
 `SLAVE` are the hosts by their first roles. A *manual* replica has automatic failover switched off,
 and a *fenced* one was forbidden by an operator to become the master. The letters in `PLAYS` are
 modes: A and B replicate asynchronously, C and D synchronously, and B and D use SYNC_FLUSH.
+
+`perform` runs the script on a pair (a master and its slave) under load, then repairs all and checks
+for lost messages. `changes_max` limits how often the master may change. A *switchover* is a planned
+change of master. `plant` lets a test put a bug into the brokers; `sound` puts none. The scripts'
+checks raise `Violation`:
+
+    serves, stays   the host acknowledges a send as the master; `stays` allows no change before
+    refuses         for some seconds nothing is acknowledged, and the master does not change
+    goes_on         the master stays, and no send fails
+    check_causes    with only a host: that replica has taken no action by itself
+    claim           a condition holds (I22: the rules of automatic failover)
 """
 
 from typing import Final
@@ -28,6 +39,7 @@ from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 
 LAG_MAX: Final = 8
+# Lets an asynchronous slave take over if it lacks at most `LAG_MAX` messages.
 LAG_LIMIT: Final = {"takeover_lag_max_messages": LAG_MAX}
 
 
@@ -69,7 +81,7 @@ async def never_alone(run: Unattended) -> None:
 
 
 async def async_without_limit(run: Unattended) -> None:
-    """The slave of an asynchronous pair waits for its master."""
+    """Without `LAG_LIMIT`, the slave of an asynchronous pair never takes over."""
     await run.kill(MASTER)
     await run.refuses()
     run.check_causes(SLAVE)
@@ -101,7 +113,7 @@ async def async_beyond_limit(run: Unattended) -> None:
 
 
 async def async_clean_stop(run: Unattended) -> None:
-    """A switchover loses nothing, so it needs no limit and no wait."""
+    """A stopping master switches over. That loses nothing, so it needs no lag limit or wait."""
     await run.stop(MASTER)
     await run.serves(SLAVE, 2.0)
 
@@ -153,7 +165,7 @@ async def slave_stalls_again(run: Unattended) -> None:
 
 
 async def rolling_restart(run: Unattended) -> None:
-    """Each replica in turn is stopped and started. Switchovers do not bar each other."""
+    """Each replica is stopped and started. Switchovers have no cool-down between them."""
     for name in BROKERS:
         await run.stop(name)
         await run.serves(run.pair.other(name), DECIDED_S)

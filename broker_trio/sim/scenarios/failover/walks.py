@@ -3,6 +3,10 @@
 Such a random sequence is a *walk*. It runs on a simulated pair with automatic failover, and strikes
 processes, disks, links and nameservers. `FailoverWatch` checks meanwhile that no healthy master is
 replaced, and that sends succeed while a *member*, an in-sync replica, is able to be the master.
+
+This is the scenario `pair_auto_walks` of `broker-trio sim`. `perform` starts the pair (a master and
+its slave) under load, runs the walk, repairs all, and checks for lost messages. `plant` lets a test
+put a bug into the brokers; `sound` puts none.
 """
 
 from collections.abc import Awaitable, Callable
@@ -27,9 +31,12 @@ async def pair_auto_walks(world: World, *, plant: Plant = sound) -> PassedRun:
 
 
 async def walk(run: Unattended) -> None:
-    """Inject random faults, then send until a send succeeds or `FailoverWatch` must object."""
+    """Inject random faults, then send until a send succeeds or `FailoverWatch` must object.
+
+    The last wait ends early if no replica is able to be the master (`may_own`).
+    """
     rng = run.rng
-    struck = list[str]()
+    struck = list[str]()  # the hosts with a fault that is not repaired yet
     if rng.random() < 0.3:
         await run.idle()
     for _ in range(rng.randint(2, 6)):
@@ -48,7 +55,11 @@ async def walk(run: Unattended) -> None:
 
 
 async def _gap(run: Unattended) -> None:
-    """Wait a while, and half of the time only until a replica is in the middle of an action."""
+    """Wait between two steps.
+
+    Half of the waits end as soon as a replica has saved a proposal to change the master or the
+    members, so that the next step interrupts that change.
+    """
 
     def poll() -> None:
         if is_cut_short and any(kept and kept.proposed for kept in map(run.pair.kept, BROKERS)):
@@ -80,6 +91,7 @@ async def _disk(run: Unattended, name: str) -> str:
 
 
 async def _line(run: Unattended, name: str) -> str:
+    """Break some network links: silently (a cut), by refusing connections, or by a reset."""
     other = run.pair.other(name)
     ends = run.rng.sample((name, run.rng.choice((other, other, *NAMESERVERS))), 2)
     match run.rng.choice(("cut", "one way", "isolate", "nameservers", "reject", "drop")):

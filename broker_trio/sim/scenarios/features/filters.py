@@ -1,7 +1,13 @@
 """Runs groups with SQL92 filters, and checks that each gets exactly its messages (I31).
 
-Two simulated scenarios share the workload `_filtering`. `alone` runs it at a single broker and
-`in_pair` at a pair with automatic failover, and both supply the faults.
+Two scenarios of `broker-trio sim` share the workload `_filtering`. `alone` runs it at a single
+broker and `in_pair` at a master and slave with automatic failover. Both pass it `faults`, a
+function that injects faults and returns once all is repaired; `repeat_during` keeps sending
+meanwhile.
+
+A wrong or missing message raises `Violation` with I31, the invariant's number in
+docs/internals/promises-proved.md. A *held* pull is one that waits at the broker for a message.
+`plant` lets a test put a bug into the brokers; `sound` puts none.
 """
 
 from contextlib import suppress
@@ -42,7 +48,7 @@ FILTER: Final = "price > 2 AND region <> 'us'"
 PRICES: Final = ("1", "2", "3", "40", "500", "free")
 EU: Final = {"region": "eu"}
 REGIONS: Final = (EU, EU, EU, {"region": "us"}, {"place": "eu"})
-WAKE_S: Final = 1.0
+WAKE_S: Final = 1.0  # without faults, a matching message arrives within this time
 SUSPEND: Final = 2  # the flag of a pull that may be held, and has no filter of its own
 
 
@@ -58,8 +64,8 @@ async def pair_sql_filters(world: World, *, plant: Plant = sound) -> PassedRun:
 
 async def _filtering(cluster: SimCluster, faults: Faults) -> None:
     rng = cluster.world.rng("offers")
-    selected = set[str]()
-    due = set[str]()
+    selected = set[str]()  # sent, and matching the filter: these may arrive
+    due = set[str]()  # also acknowledged: these must arrive
     got = set[str]()
 
     async def send(step: int, size: int = 4) -> None:
@@ -83,7 +89,7 @@ async def _filtering(cluster: SimCluster, faults: Faults) -> None:
             raise Violation("I31", f"{sorted(due - got)[:5]} did not come within {within_s:g} s")
 
     async with client_on(cluster, SENDER) as sender, client_on(cluster, RECEIVER) as receiver:
-        await send(-2, 40)
+        await send(-2, 40)  # the step only makes bodies unique; `repeat_during` counts from 1
         assert due, "no matching message was stored, so nothing would be checked"
         offers = receiver.subscribe(TOPIC, group="g", filter=sql(FILTER), start="first", hold_s=3.0)
         async with offers, trio.open_nursery() as nursery:
@@ -95,7 +101,7 @@ async def _filtering(cluster: SimCluster, faults: Faults) -> None:
             await check(WAKE_S)
             await _change_filter(cluster, sender)
             await repeat_during(faults, send)
-            await check(LIVE_S)
+            await check(LIVE_S)  # the time that a cluster has to recover after its last fault
             nursery.cancel_scope.cancel()
 
 

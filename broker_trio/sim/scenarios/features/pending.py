@@ -3,10 +3,15 @@
 *Pending work* is acknowledged messages that are delivered later: here delayed messages, retries,
 timers and open transactions. A full broker must keep their segments, and refuse sends instead.
 
+`broker-trio sim` runs this on one broker, or on a *pair* (a master and its slave). The phases are:
+
     old segments ─▶ pending work ─▶ filling until sends are refused ─▶ work is due ─▶ space again
                                       └─ a topic is deleted; the master ends or hands over
 
-Retention deletes unread messages for space here, so the checkers of other runs do not apply.
+Retention deletes unread messages for space here, so the usual checks for lost messages do not
+apply. `PendingBook` tracks instead which messages are *owed*, that is, must still arrive. I37 and
+I19 (recovery in time) are invariants of docs/internals/promises-proved.md. `plant` lets a test put
+a bug into the brokers; `sound` puts none.
 """
 
 from collections import Counter
@@ -39,11 +44,13 @@ FILLING = "filling"
 GROUP = "shop"
 LEVEL = 5  # The delay level that waits `WAIT_S`.
 WAIT_S = 60
+# The raw properties that make a message pending, by kind.
 PROPERTIES: Final = {
     "delay": f"DELAY\x01{LEVEL}\x02",
     "timer": f"TIMER_DELAY_SEC\x01{WAIT_S}\x02",
     "transaction": f"TRAN_MSG\x01true\x02PGROUP\x01{GROUP}\x02",
 }
+# The broker keeps asking for the decision of an open transaction, and does not give up.
 CHECKS: Final = TransactionsSection(timeout_ms=300, check_interval_ms=4_000, checks_max=1_000)
 SEGMENTS: Final = 20  # that a disk has room for
 FILLER: Final = bytes(8_000)
@@ -68,7 +75,7 @@ async def pending_full(world: World, *, plant: Plant = sound) -> PassedRun:
 async def pair_pending_full(world: World, *, plant: Plant = sound) -> PassedRun:
     """All kinds of pending work on two disks that fill up, and a change of master meanwhile."""
     world.broker_settings["transactions"] = CHECKS
-    pair = Pair(world, mode_of(world, "DC"), plant=plant)
+    pair = Pair(world, mode_of(world, "DC"), plant=plant)  # the synchronous modes
     operator = Operator(pair)
 
     async def change_master() -> str:
@@ -96,7 +103,7 @@ class PendingBook:
         self.master = "b0"
         self.owed: dict[bytes, str] = {}  # the kind of each
         self.cancelled = set[bytes]()
-        self.halves: list[Ext] = []
+        self.halves: list[Ext] = []  # the fields that identify each open transaction
         self.delivered = set[bytes]()
         self.sent = self.refused = 0
 
@@ -109,6 +116,8 @@ class PendingBook:
         key = f"K{self.sent}"
         flag = SysFlag.TRANSACTION_PREPARED if kind == "transaction" else 0
         properties = f"UNIQ_KEY\x01{key}\x02{PROPERTIES.get(kind, '')}"
+        # The header's fields a to i: group, topic, default topic, its queues, queue id, system
+        # flags, time, flag and properties.
         values = (GROUP, topic, "TBW102", "1", "0", str(int(flag)), "0", "0", properties)
         header: Ext = dict(zip("abcdefghi", values, strict=True))
         response = await self.ask(RequestCode.SEND_MESSAGE_V2, header, body)
@@ -184,6 +193,7 @@ class PendingBook:
 
 
 async def _fill(cluster: SimCluster, change: Callable[[], Awaitable[str]]) -> PassedRun:
+    """Run the phases. `change` restarts or replaces the master, and returns the new one."""
     rng = cluster.world.rng("work")
     size = cluster.store.commit_log_segment_bytes
     for name in cluster.broker_names:

@@ -3,6 +3,15 @@
 These clients keep a stale route for seconds, retry no request, and send commits and unlocks
 one-way. Two members of an ordered group pass one queue back and forth, and a producer keeps
 transactions open.
+
+This is the scenario `pair_planned` of `broker-trio sim`. A *switchover* is a planned change of
+master in a pair, a master and its slave. Invariant I38 says that it stays invisible: every request
+succeeds within a second, one member at a time holds the queue, and each committed message is
+consumed once.
+
+A `Play` is a script that `perform` runs on the simulated pair. `MASTER` and `SLAVE` are the hosts
+by their first roles, and `serves` checks that a host acknowledges sends as the master. `plant` lets
+a test put a bug into the brokers; `sound` puts none.
 """
 
 from collections import Counter, deque
@@ -80,6 +89,7 @@ class OldRouteClient:
             self._route_until = trio.current_time() + self.rng.uniform(*ROUTE_S)
 
     async def tell(self, code: RequestCode, ext: Ext, body: bytes = b"") -> None:
+        """Send a one-way request to the master."""
         command = Command(code, ext=ext, body=body, language=LanguageCode.JAVA)
         await self.remoting.send_oneway(f"{self._master}:{BROKER_PORT}", command)
 
@@ -146,6 +156,8 @@ class SteadyProducer:
     async def begin(self) -> None:
         key = f"t{next(self._numbers)}"
         properties = f"UNIQ_KEY\x01{key}\x02TRAN_MSG\x01true\x02PGROUP\x01shop\x02"
+        # The header's fields a to i: group, topic, default topic, its queues, queue id, system
+        # flags (4 is a half message), time, flag and properties.
         values = ("shop", TOPIC, "TBW102", "1", "0", "4", "0", "0", properties)
         header: Ext = dict(zip("abcdefghi", values, strict=True))
         half = (await self._client.ask(RequestCode.SEND_MESSAGE_V2, header, key.encode())).ext
@@ -188,6 +200,8 @@ async def rolling_restart(run: Unattended) -> None:
 
 
 def _with_clients(play: Play) -> Play:
+    """Return the play with this module's clients running beside its script."""
+
     @wraps(play.script)
     async def both(run: Unattended) -> None:
         shop, first, second = (OldRouteClient(run, name) for name in ("shop", "first", "second"))

@@ -6,6 +6,15 @@ group checks every response (invariants I39 to I41).
 
 Consumers acknowledge, refuse or drop messages at random, and some messages always fail. Large
 messages fill segments meanwhile, so that brokers write snapshots of their leases.
+
+`alone` runs the workload `_popping` at one broker, and `in_pair` at a master and slave with
+automatic failover. Both pass it `faults`, which injects faults and returns once all is repaired.
+`plant` lets a test put a bug into the brokers; `sound` puts none. A message's *fate* is its entry
+in the book, with the times between which its lease ends. The invariants are:
+
+    I39   each stored message is acknowledged by a consumer, or becomes a dead letter
+    I40   a message comes again when its lease ends, and not after its ack
+    I41   an ordered queue has one consumer at a time, who gets its messages in order
 """
 
 from contextlib import suppress
@@ -59,8 +68,8 @@ POLL_S = 1.0
 CALL_S = 2.0
 INVISIBLE_S: Final = {SHARED: 2.5, ORDERED: 5.0}  # longer than a call, so no response is stale
 ATTEMPTS: Final = {SHARED: 3, ORDERED: 1_000}
-CALM_STEPS: Final = 15
-POISON: Final = b"!"
+CALM_STEPS: Final = 15  # sends before the first fault
+POISON: Final = b"!"  # ends the body of a message that the shared group always refuses
 
 
 async def pop(world: World, *, plant: Plant = sound) -> PassedRun:
@@ -75,7 +84,7 @@ async def pair_pop(world: World, *, plant: Plant = sound) -> PassedRun:
 
 @final
 class SimPopper:
-    """One consumer. It tries the replicas in turn, so it also asks slaves and deposed masters."""
+    """One consumer. After a failure it tries the other replica, be that master or not."""
 
     def __init__(
         self, cluster: SimCluster, remoting: RemotingClient, group: str, name: str, book: PopBook
@@ -86,7 +95,7 @@ class SimPopper:
         self._book = book
         self._addresses = [f"{host}:{BROKER_PORT}" for host in cluster.broker_names]
         self._rng = cluster.world.rng(f"popper/{name}")
-        self.is_diligent = False
+        self.is_diligent = False  # set after the faults: it stops failing at random
 
     async def _ask(self, code: RequestCode, header: Header) -> Command | None:
         """Return the master's response, or None."""
@@ -123,6 +132,7 @@ class SimPopper:
             await self._work(popped)
 
     async def _work(self, popped: list[PoppedMessage]) -> None:
+        """Drop, refuse or acknowledge each message. An ordered group stops at a failure."""
         book = self._book
         for index, one in enumerate(popped):
             chance = 1.0 if self.is_diligent else self._rng.random()
@@ -172,7 +182,7 @@ class SimPopper:
 async def _popping(cluster: SimCluster, faults: Faults) -> None:
     books = {SHARED: PopBook(is_ordered=False), ORDERED: PopBook(is_ordered=True)}
     remoting = RemotingClient(through(cluster.world.network.boot(RECEIVER)))
-    owed = set[bytes]()
+    owed = set[bytes]()  # acknowledged to the producer, so each group must get them
     poppers = [
         SimPopper(cluster, remoting, group, f"{group}{number}", book)
         for group, book in books.items()

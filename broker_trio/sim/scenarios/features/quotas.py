@@ -1,4 +1,13 @@
-"""Floods a topic beyond its quota, and checks what is stored and what is refused (I45)."""
+"""Floods a topic beyond its quota, and checks what is stored and what is refused (I45).
+
+This is the scenario `quotas` of `broker-trio sim`, on one simulated broker without faults.
+Invariant I45 says that the topic stores what its quota allows and no more, that each refusal names
+the quota and slows the flood, and that other topics are not refused. `conclude` then runs the usual
+checks for lost messages (`always`) on the other topic.
+
+`SYNC` and `SMALL` are store settings with SYNC_FLUSH and ASYNC_FLUSH. `plant` lets a test put a bug
+into the broker; `sound` puts none.
+"""
 
 from typing import Final
 
@@ -43,6 +52,7 @@ async def quotas(world: World, *, plant: Plant = sound) -> PassedRun:
     async with RemotingClient(connect) as client, trio.open_nursery() as threads:
         for number in range(THREADS):
             threads.start_soon(_flood, client, BATCH if number < 2 else 1, began + FLOOD_S, counts)
+    # With a burst of a second and a batch.
     allowed = RATE * (1 + trio.current_time() - began) + BATCH
     stored = cluster.parts("b0").store.queues.next_offset(FLOODED, 0)
     if stored != counts["acked"]:
@@ -58,6 +68,8 @@ async def quotas(world: World, *, plant: Plant = sound) -> PassedRun:
 async def _flood(client: RemotingClient, count: int, until: float, counts: dict[str, int]) -> None:
     """Send single messages or batches, each as soon as the one before has its response."""
     properties = "UNIQ_KEY\x01K\x02"
+    # The short names stand for group, topic, default topic, its queues, queue id, system flags,
+    # time and flag; "i" is the properties, and "m" marks a batch.
     ext: Ext = {"a": "g", "b": FLOODED, "c": "TBW102", "d": 1, "e": 0, "f": 0, "g": 0, "h": 0}
     ext |= {"i": properties, "m": count > 1}
     body = encode_batch([BatchItem(0, b"x", properties.encode())] * count) if count > 1 else b"x"

@@ -1,7 +1,12 @@
 """Simulates request-reply messaging under faults: each request gets its reply or an error (I32).
 
-Two scenarios share the workload `_requesting`. `alone` runs it at a single broker and `in_pair` at
-a pair with automatic failover, and both supply the faults.
+Two scenarios of `broker-trio sim` share the workload `_requesting`. `alone` runs it at a single
+broker and `in_pair` at a master and slave with automatic failover. Both pass it `faults`, which
+injects faults and returns once all is repaired; `repeat_during` keeps requesting meanwhile.
+
+By invariant I32, a request ends within its timeout. It fails only under a fault, and never after
+its reply was *confirmed*, that is, reported to the replier as delivered. `plant` lets a test put a
+bug into the brokers; `sound` puts none.
 """
 
 from typing import Final
@@ -66,7 +71,7 @@ async def _requesting(cluster: SimCluster, faults: Faults) -> None:
             nursery.start_soon(requests.each, reply_to)
             await ask_some(0, count=4)
             await repeat_during(faults, ask_some)
-            await ask_some(-1, LIVE_S, count=4)
+            await ask_some(-1, LIVE_S, count=4)  # after the faults, with time to recover
             nursery.cancel_scope.cancel()
 
 

@@ -4,6 +4,10 @@ A *workload* exercises one feature, such as timers or transactions, in a simulat
 starts its clients, awaits `faults()`, which returns when all is repaired, and judges what its
 clients saw. A scenario passes it to `alone`, for a single broker, or to `in_pair`, for a pair with
 automatic failover. Brokers flush and replicate synchronously, so no loss is allowed.
+
+A *pair* is a master and its slave. Its faults are the scripts (*plays*) of sim/scenarios/failover/,
+which `perform` runs; a *walk* is a random one. After the workload, the plain sends are checked for
+loss, duplicates and order. `plant` is a test's hook for putting a bug into the brokers.
 """
 
 import errno
@@ -35,7 +39,9 @@ Workload = Callable[[SimCluster, Faults], Awaitable[None]]
 SENDER = "sender"  # the hosts of a workload's clients
 RECEIVER = "receiver"
 PAUSE_S: Final = 0.3
-ENDS: Final = ("kill", "power", "stop", "eio", "nameserver")
+ENDS: Final = ("kill", "power", "stop", "eio", "nameserver")  # faults that end a process
+# Faults under which the broker keeps running; "disk" is a slow disk, and "step" a step of its
+# clock.
 HINDRANCES: Final = ("cut", "reset", "stall", "disk", "hang", "full", "step")
 
 
@@ -71,7 +77,7 @@ async def alone(world: World, plant: Plant, workload: Workload) -> PassedRun:
 
     async def faults() -> None:
         for kind in (kinds[world.seed % len(kinds)], *rng.sample(kinds, 2)):
-            world.calm = False
+            world.calm = False  # list faults in the run's result again; `healed` turns that off
             world.log("fault", kind)
             cluster.node("b0").disk.cold = rng.choice((0.0, 0.3))
             if kind in ENDS:
@@ -156,7 +162,7 @@ async def in_pair(world: World, plant: Plant, workload: Workload) -> PassedRun:
 
             await workload(run.pair, faults)
 
-        return Play(both, "D")
+        return Play(both, "D")  # mode D: SYNC_FLUSH and synchronous replication
 
     scripts = (*(play.script for play in PLAYS), master_disk_full, *[walk] * 4, clients_hindered)
     return await perform(world, plant, [beside(script) for script in scripts])

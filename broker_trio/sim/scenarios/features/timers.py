@@ -5,6 +5,12 @@ these simulated runs are due within seconds, and some tomorrow. Large messages f
 meanwhile, so that the broker moves tomorrow's timers to the end of its commit log. Half of the
 seeds set the clocks back. At the end the clocks step forward, to just before tomorrow's timers and
 past them.
+
+`alone` runs the workload `_timing` at one broker, and `in_pair` at a master and slave with
+automatic failover. Both pass it `faults`, which injects faults and returns once all is repaired. A
+timer is *owed* if its send was acknowledged and no recall was tried. I29 and I19 (recovery within
+`LIVE_S`) are invariants of docs/internals/promises-proved.md. `plant` lets a test put a bug into
+the brokers; `sound` puts none.
 """
 
 from collections import defaultdict
@@ -39,7 +45,7 @@ from broker_trio.wire.records.record import decode_record
 
 TOPIC: Final = "reminders"
 FAR_MS: Final = 30 * 3_600_000
-CALM_STEPS: Final = 20
+CALM_STEPS: Final = 20  # timers sent before the first fault
 LATE_MS: Final = 1_200  # without faults: the rest of the second, and a flush
 
 
@@ -110,6 +116,7 @@ class TimerBook:
                 raise Violation("I29", f"timer {body!r} is {late_ms} ms late without a fault")
 
     async def check_kept(self) -> None:
+        """Check that each owed timer has arrived, or lies where retention may not delete it."""
         store = await self._store()
         begin = await store.retention.held_from()
         waiting = await stored_messages(store, TIMER_TOPIC)
@@ -158,7 +165,7 @@ async def _timing(cluster: SimCluster, faults: Faults) -> None:
         for clock in book.clocks if cluster.world.rng("back").random() < 0.5 else ():
             clock.step(-20_000)
         await repeat_during(faults, book.step)
-    await trio.sleep(2.0)  # the delay levels of other producers must not meet the steps
+    await trio.sleep(2.0)  # let other producers' delayed messages come before the clocks step
     await book.check_kept()
     for to_ms in (book.due_ms[b"t0"] - 60_000, max(book.due_ms.values())):
         for clock in book.clocks:

@@ -3,6 +3,15 @@
 A message's *trace* lists its *steps*, such as sent, received and handled, which clients report to a
 system topic. Under simulated faults a trace may lack only as many steps as the clients reported as
 dropped, and may show none that did not happen.
+
+`broker-trio sim` runs the workload `_tracing` at one broker (`alone`), or at an *automatic pair*, a
+master and slave with automatic failover (`in_pair`). Both pass it `faults`, which injects faults
+and returns once all is repaired; `repeat_during` keeps sending meanwhile. The cluster then has
+`LIVE_S` seconds to recover.
+
+A wrong trace raises `Violation` with I33, the invariant's number in
+docs/internals/promises-proved.md. `plant` lets a test put a bug into the brokers, to prove that it
+is found; `sound` puts none.
 """
 
 from collections import Counter
@@ -49,13 +58,14 @@ async def pair_traces(world: World, *, plant: Plant = sound) -> PassedRun:
 async def _tracing(cluster: SimCluster, faults: Faults) -> None:
     done = Steps()
     events = list[Event]()
+    # Keyword arguments for both clients.
     options = OptionNames(
         message_traces=True, on_event=events.append, body_bytes_max=cluster.store.message_size_max
     )
 
-    async def send(step: int, timeout_s: float = 2.0) -> None:
+    async def send(number: int, timeout_s: float = 2.0) -> None:
         with suppress(ClientError):  # a send without a receipt has no step
-            receipt = await sender.send(TOPIC, str(step), timeout_s=timeout_s)
+            receipt = await sender.send(TOPIC, str(number), timeout_s=timeout_s)
             done[receipt.message_id, "sent" if receipt.complete else "sent, unconfirmed"] += 1
 
     async def handle(message: Delivered) -> None:
@@ -63,24 +73,26 @@ async def _tracing(cluster: SimCluster, faults: Faults) -> None:
         done[message.message_id, "received"] += 1
         done[message.message_id, "failed" if fails else "handled"] += 1
         if fails:
-            message.retry(1)
+            message.retry(1)  # after a second
 
     async with (
         client_on(cluster, RECEIVER, **options) as receiver,
         client_on(cluster, SENDER, **options) as sender,
     ):
         await send(0)
+        # `hold_s` is how long a pull waits at the broker for a message.
         messages = receiver.subscribe(TOPIC, group="g", start="first", hold_s=3.0)
         async with messages, trio.open_nursery() as nursery:
             nursery.start_soon(messages.each, handle)
             await repeat_during(faults, send)
-            await send(-1, LIVE_S)
+            await send(-1, LIVE_S)  # one more after the faults, with time to recover
             nursery.cancel_scope.cancel()
     dropped = sum(event.count for event in events if isinstance(event, TracesDropped))
     await _check(cluster, done, dropped)
 
 
 async def _check(cluster: SimCluster, done: Steps, dropped: int) -> None:
+    """Compare the steps in the stored traces with those that the clients have `done`."""
     await until_routed(cluster, TRACE_TOPIC, LIVE_S)
     found = Steps()
     async with client_on(cluster, "reader") as reader:

@@ -6,6 +6,13 @@ rollback. A *check* is the broker's request for a decision that it has not recei
 The simulated producer sends to a random replica, which also tests that a slave forwards requests to
 its master. It waits for the response to each commit or rollback, so that the checker knows which
 were acknowledged.
+
+`alone` runs `_workload` at one broker, and `in_pair` at a master and slave with automatic failover.
+Both pass it `faults`, which injects faults and returns once all is repaired. A *half message* is a
+transaction's message before its decision. A broker *gives up* a transaction after too many
+unanswered checks, until an operator resumes it. I28 is the invariant's number in
+docs/internals/promises-proved.md. `plant` lets a test put a bug into the brokers; `sound` puts
+none.
 """
 
 from dataclasses import dataclass, field
@@ -40,6 +47,7 @@ from broker_trio.wire.frames.command import Command, Ext
 TOPIC: Final = "paid"
 COMMIT = SysFlag.TRANSACTION_COMMIT
 ROLLBACK = SysFlag.TRANSACTION_ROLLBACK
+# Each transaction gets one of these sets of decisions; with the last, it contradicts itself.
 MINDS: Final = ((COMMIT,), (COMMIT,), (ROLLBACK,), (COMMIT, ROLLBACK))
 PAUSES_S: Final = (0.0, 0.0, 0.5, 3.0)  # before a decision
 HEARTBEAT: Final = b'{"clientID":"c","producerDataSet":[{"groupName":"shop"}]}'
@@ -98,6 +106,7 @@ class FickleProducer:
         return response.ext if response.code == ResponseCode.SUCCESS else None
 
     async def beat(self) -> None:
+        """Send a heartbeat, so that the broker knows where to send its checks."""
         await self._ask(RequestCode.HEART_BEAT, {}, HEARTBEAT)
 
     async def step(self, number: int) -> None:
@@ -109,6 +118,8 @@ class FickleProducer:
         rng = self._rng
         one = self.sent[key] = SimTransaction(rng.choice(MINDS), rng.random() < 0.3)
         properties = f"UNIQ_KEY\x01{key}\x02TRAN_MSG\x01true\x02PGROUP\x01shop\x02"
+        # The header's fields a to i: group, topic, default topic, its queues, queue id, system
+        # flags (4 is a half message), time, flag and properties.
         values = ("shop", TOPIC, "TBW102", "1", "0", "4", "0", "0", properties)
         header: Ext = dict(zip("abcdefghi", values, strict=True))
         responses = [

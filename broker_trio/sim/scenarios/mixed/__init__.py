@@ -1,5 +1,7 @@
 """Mixes consumers, messages, an operator's changes and faults, and accounts for every message.
 
+This is the scenario `mixed` of `broker-trio sim`. A run passes through these modules:
+
 seed ─▶ draw ─▶ steps ─▶ run ─▶ members, producer, operator, faults ─▶ model ─▶ checks
                   ▲                                                              │ fails
                   └───────────────────────── shrink ◀────────────────────────────┘

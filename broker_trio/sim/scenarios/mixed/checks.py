@@ -1,14 +1,19 @@
 """Checks a simulated cluster, once its faults have ended, against what each group must get.
 
-The *model* (model.py) tracks that independently of the brokers. The numbers are invariants of
-docs/internals/promises-proved.md.
+The simulation `mixed` plays random sends, consumers, operator's commands and faults. It calls these
+checks at each check step and at its end. Its *model* (model.py) tracks, independently of the
+brokers, which messages each group is *owed*, that is, must still get. One that the group has
+neither handled nor made a dead letter is *unpaid*. A message's body is its name.
 
-    I46  every acknowledged message is stored, and is handled by each group or is its dead letter
-    I47  no group stands still for longer than the documented time
-    I48  what the product reports about a group agrees with the model
-    I49  a lite group handles the messages of a lite topic in their order
-    I53  a change that was confirmed holds
-    I54  the replicas of a healthy pair agree
+A *lite group* reads *lite topics*, which are lightweight topics inside a parent topic. The
+invariants, with the constants that name them here, are:
+
+    I46  ACCOUNTED   every acknowledged message is stored; each group handles or dead-letters it
+    I47  MOVING      no group stands still for longer than the documented time
+    I48  REPORTED    what the product reports about a group agrees with the model
+    I49              a lite group handles the messages of a lite topic in their order
+    I53  CONFIRMED   an operator's change that has succeeded stays in effect
+    I54  REPLICATED  a master and its slave agree while the slave is in sync
 
 A wrong figure (I48) is only noted, so that the run goes on and delivery is judged to its end.
 """
@@ -44,11 +49,11 @@ from broker_trio.sim.scenarios.mixed.steps import RETRIES, TOPIC, ConsumerKind, 
 
 POLL_S: Final = 1.0
 STORED_S: Final = 40.0  # for delays, timers and the checks of transactions
-STILL_S: Final = 10.0  # without a settled message; a retry takes 5 s
+STILL_S: Final = 10.0  # how long a group may finish no message; a retry takes 5 s
 BUSY_S: Final = 900.0  # a group that takes longer repeats messages without end
 REPORT_S: Final = 25.0  # a pull is held for 15 s, and offsets are committed every 5 s
 REPLICATED_S: Final = 15.0  # without a delivery
-GUILTY: Final = (Handling.FAILS, Handling.REJECTS, Handling.KILLS)
+GUILTY: Final = (Handling.FAILS, Handling.REJECTS, Handling.KILLS)  # these may end as dead letters
 SHOWN_MAX: Final = 6
 
 
@@ -89,6 +94,7 @@ class MixedChecks:
                     raise Violation(CONFIRMED, f"{broker} has deleted offsets of {group.name}")
 
     async def check_delivery(self) -> None:
+        """Check that all messages are stored, and that each running group finishes its own."""
         await self._check_stored()
         for group in self._model.groups.values():
             if self._members.of_group[group.name]:
@@ -122,7 +128,10 @@ class MixedChecks:
             await trio.sleep(POLL_S / 2)
 
     async def _check_unwanted(self, group: ModelGroup) -> None:
-        """Check that no skipped or settled message was delivered, unless it is stored twice."""
+        """Check that a group got no message that a reset had skipped, and no needless repeat.
+
+        A repeat is needless long after its commit. A message that is stored twice is exempt.
+        """
         if not group.unskipped and not group.repeated:
             return
         copies = Counter(copy.name for copy in await self._cluster.read(TOPIC))
@@ -185,6 +194,7 @@ class MixedChecks:
         return Violation(ACCOUNTED, f"{who} has no lag, and never finished {_show(unpaid)}")
 
     async def _check_dead_letters(self, group: ModelGroup) -> None:
+        """Check that each dead letter has a cause: a failing handler, or a fault or crash."""
         dead = await self._cluster.read(dlq_topic(group.name))
         messages = self._model.messages
         undisturbed = [copy.name for copy in dead if copy.name not in group.interrupted]

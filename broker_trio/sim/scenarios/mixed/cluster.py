@@ -1,4 +1,10 @@
-"""Runs up to two brokers, each alone or as a pair, and reads the records in their queues."""
+"""Runs up to two brokers, each alone or as a pair, and reads the records in their queues.
+
+These are the simulated servers of the scenario `mixed`, which plays random client work, operator's
+commands and faults, and of the scenarios that damage files. Here a *broker* is a broker name, such
+as broker-a. It runs on one *host*, or as a *pair* on two, a master and its slave. A message's body
+is its name. `plant` is called with each broker process, so that a test can put a bug into it.
+"""
 
 from functools import partial
 from typing import ClassVar, Final, final
@@ -31,7 +37,10 @@ TOPICS: Final = TopicsSection(auto_create_topic_enable=False, lite_expiration_mi
 BETWEEN_ZONES_S: Final = (0.005, 0.006)  # one way
 
 SMALL_CACHES: Final = LiteLimits(names_cached=3, units_cached=4, commit_interval_s=0.5)
-"""Tiny caches for odd seeds, so that a few lite topics are read from disk as a million are."""
+"""Tiny caches of lite topics (lightweight topics inside a parent topic), for odd seeds.
+
+With them, a few lite topics are read from disk as a million would be.
+"""
 
 
 def _shrink_lite_caches(plant: Plant, app: BrokerApp) -> None:
@@ -59,7 +68,7 @@ class MixedCluster(SimCluster):
     ) -> None:
         self.mode = mode
         self.has_pairs = mode.has_pairs
-        self.in_service: list[str] = []
+        self.in_service: list[str] = []  # the brokers that were added and not removed
         super().__init__(
             world,
             brokers=[host for broker in BROKERS for host in self.hosts_of(broker)],
@@ -68,7 +77,8 @@ class MixedCluster(SimCluster):
             tolerates=tolerates,
             plant=partial(_shrink_lite_caches, plant) if world.seed % 2 else plant,
         )
-        world.cells = None  # the table of promises is about one broker name
+        # Do not note which durability guarantees are exercised: that assumes one broker name.
+        world.cells = None
         world.broker_settings.update(transactions=PATIENT, pull=PULL, topics=TOPICS)
 
     def hosts_of(self, broker: str) -> list[str]:
@@ -119,6 +129,7 @@ class MixedCluster(SimCluster):
         return app.parts.pairing.replica if self.node(host).alive else None
 
     def may_write(self, host: str) -> bool:
+        """Whether this host is the master of a pair and may append now; never for a single one."""
         replica = self._find_replica(host)
         return replica is not None and replica.machine.may_write(trio.current_time()) is None
 

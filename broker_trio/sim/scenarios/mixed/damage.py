@@ -1,4 +1,10 @@
-"""Damages a file of one replica in a mixed run, and waits until the pair has repaired it."""
+"""Damages a file of one replica in a mixed run, and waits until the pair has repaired it.
+
+A *mixed run* simulates random client work, operator's commands and faults, as a list of *steps*.
+`MixedFaults` calls this for a step of damage, while the *pair* (a master and its slave) is healthy.
+The broker's *scrubber*, which checks its files every `SCRUB_S`, should find the damage and repair
+it. `REPAIRED` names the invariant that it does so in time.
+"""
 
 from typing import Final
 
@@ -31,9 +37,9 @@ async def damage_replica(cluster: MixedCluster, step: MixedStep, node: Node, oth
     with trio.move_on_after(REPAIR_S):
         while True:
             await trio.sleep(2 * SCRUB_S)
-            node.disk.evict()
+            node.disk.evict()  # the page cache may hide the damage
             if not node.running:
-                if not node.disk.bad_sector_writes:
+                if not node.disk.bad_sector_writes:  # only a failed write may stop the broker
                     raise Violation(REPAIRED, f"the broker ended after {damage}") from node.crash
                 node.disk.bad_sector_writes = 0
                 cluster.begin(node.name)

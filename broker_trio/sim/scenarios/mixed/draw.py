@@ -1,5 +1,15 @@
 """Draws the plan of the simulation `mixed` from a seed: its features, then random steps.
 
+That simulation plays client work, operator's commands and faults on a simulated cluster, and checks
+that each group gets its messages. Its *plan* is the brokers' mode (single or a master-slave pair,
+and how durable) and a list of *steps*. A step's `verb` says what it does.
+
+A *feature* is a family of things that may happen, such as "timers" or "partitions". Each seed
+switches a random subset on, and draws only from those, so that runs differ in kind. `FORMS`,
+`HANDLINGS` and `VERBS` map each feature to what it allows: ways to send a message, ways to handle
+one, and steps. A value that is listed twice is twice as likely. *Lite topics* are lightweight
+topics inside a parent topic, and have their own kinds of consumer.
+
 Each kind of step that `draw_plan` inserts afterwards has its own random generator, so adding a kind
 does not change the steps that a seed had before.
 """
@@ -104,9 +114,10 @@ MODE_WEIGHTS: Final = {
     BrokerMode.PAIR: 45,
 }
 """How often each mode is drawn. With this order, the few seeds of CI's gate cover all modes."""
-AT_ONCE_CHANCE: Final = 0.25
+AT_ONCE_CHANCE: Final = 0.25  # that a step follows the one before without a pause
 LONG_OUTAGE_CHANCE: Final = 0.15
 LONG_OUTAGE_S: Final = 130  # longer than routes, sessions, locks and leases last
+# The features from which an outage draws the change that its slave misses.
 CHANGES: Final = (
     "resets",
     "clones",
@@ -126,6 +137,7 @@ FIREWALL_CHANCE: Final = 0.25
 FLOOD_CHANCE: Final = 0.3
 
 STEPS: Final = (20, 40)
+# Steps that take long, and so are not repeated within `LONG_STEPS_APART` steps.
 LONG_STEPS: Final = (
     StepVerb.REMOVE_BROKER,
     StepVerb.EXPIRE,
@@ -135,12 +147,14 @@ LONG_STEPS: Final = (
 )
 ZONES_SHARE: Final = 0.4  # of the runs with pairs
 LONG_STEPS_APART: Final = 15  # an earlier repeat would find little that is new
+# Each is followed by sends, which use the new routes.
 CHANGES_OF_ROUTES: Final = (StepVerb.ADD_QUEUES, StepVerb.ADD_BROKER, StepVerb.RECREATE_TOPIC)
 ENDS_OF_MEMBERS: Final = (StepVerb.STOP, StepVerb.CRASH, StepVerb.RESTART)
 REPLICAS: Final = (StepTarget.MASTER, StepTarget.MASTER, StepTarget.SLAVE)
 SERVERS: Final = (*REPLICAS, StepTarget.NAMESERVER, StepTarget.PROXIES)
 CLIENTS: Final = (StepTarget.PRODUCER, StepTarget.CONSUMERS, StepTarget.PROXIES)
 PEERS: Final = (*CLIENTS, StepTarget.SLAVE, StepTarget.NAMESERVER)
+# The hosts that each fault may strike; `REPLICAS` for any other.
 TARGETS: Final = {
     StepVerb.KILL: SERVERS,
     StepVerb.POWER: SERVERS,
@@ -359,6 +373,7 @@ class StepDrawer:
         return MixedStep(StepVerb.WAIT, seconds=self._rng.choice((1, 3, 8)))
 
     def _draw_event(self, verbs: dict[str, tuple[StepVerb, ...]] | None = None) -> MixedStep:
+        """Draw a step other than a send or join, with random values in all of its fields."""
         rng = self._rng
         verb = self._choose(verbs or VERBS | LITE_VERBS, StepVerb.WAIT)
         if verb is StepVerb.ADD_BROKER:

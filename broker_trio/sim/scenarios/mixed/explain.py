@@ -1,4 +1,10 @@
-"""Repeats a failed run of the simulation `mixed`, to find the few steps that make it fail."""
+"""Repeats a failed run of the simulation `mixed`, to find the few steps that make it fail.
+
+That simulation plays a *plan*, a random list of sends, operator's commands and faults. When a seed
+fails, `broker-trio sim` calls `explain_plan`. It *shrinks* the plan: it runs shorter and simpler
+versions with the same seed, and keeps those that break the same invariant. `plant` lets a test put
+a bug into the brokers; `sound` puts none.
+"""
 
 from functools import partial
 from textwrap import indent
@@ -24,7 +30,7 @@ class PlanFailure(NamedTuple):
 
 
 def find_failure(seed: int, plan: MixedPlan, plant: Plant = sound) -> PlanFailure | None:
-    """Run the plan in the seed's world."""
+    """Run the plan with this seed, and return its failure, or None if it passes."""
     try:
         simulate(seed, partial(run_plan, plan, plant=plant))
     except Exception as raised:  # noqa: BLE001 -- every error of a run is its result

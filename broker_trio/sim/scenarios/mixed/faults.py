@@ -1,4 +1,14 @@
-"""Injects the faults of the simulation `mixed`. Each ends in the background, so they overlap."""
+"""Injects the faults of the simulation `mixed`. Each ends in the background, so they overlap.
+
+That simulation plays a random list of *steps*, and passes those that are faults to
+`MixedFaults.strike`. A step's `verb` is the kind of fault, `broker` the broker name, and `target`
+the hosts that it strikes. A broker may be a *pair*, a master and its slave.
+
+The *model* tracks which messages each consumer group must still get. Each fault *excuses* the
+groups there: they may stand still for a while, and get unfinished messages again. The cluster is
+*calm* while no fault is active and all brokers are healthy. A *held* server stays down until a
+later step releases it. `MOVING` names the invariant that nothing stands still for too long.
+"""
 
 import errno
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -46,7 +56,8 @@ DISK_ERRORS: Final[dict[StepVerb, tuple[Kind, str]]] = {
 }
 """The call that fails once with EIO, and how its path begins."""
 POWER_LOSSES: Final = (StepVerb.POWER, StepVerb.POWER_TWICE)
-HOLDS: Final = (StepVerb.STOP_AND_HOLD, StepVerb.KILL_AND_HOLD)
+HOLDS: Final = (StepVerb.STOP_AND_HOLD, StepVerb.KILL_AND_HOLD)  # the server stays down
+# Faults that end a process.
 ENDS: Final = (
     *HOLDS,
     StepVerb.TABLES_FULL,
@@ -67,6 +78,7 @@ LINK_FAULTS: Final = (
     StepVerb.LOSE_RESPONSES,
 )
 DISKS: Final = (StepVerb.DISK_HANGS, StepVerb.DISK_SLOW, StepVerb.DISK_FULL)
+# Ways of handling a message that end in a consumer's ack.
 EVENTUALLY_ACKED: Final = (Handling.SUCCEEDS, Handling.FAILS_ONCE, Handling.SLOW)
 FAULTS: Final = (*ENDS, *LINK_FAULTS, *DISKS, StepVerb.CLOCK, StepVerb.CLOCK_DRIFTS)
 
@@ -90,7 +102,7 @@ class MixedFaults:
         self._held: dict[str, trio.Event] = {}
         self._active = 0
         self._calm_since_s = 0.0
-        self._safe_until_s = 0.0
+        self._safe_until_s = 0.0  # what was acknowledged before this time cannot be lost
         self.count = 0
 
     @property
@@ -150,6 +162,7 @@ class MixedFaults:
             await until(lambda: any(map(cluster.may_write, hosts)), PROMOTION_S, POLL_S)
 
     async def strike(self, step: MixedStep) -> None:
+        """Begin a step's fault at each of its hosts that has none yet, or at their links."""
         if step.broker not in self._cluster.in_service:
             return
         if step.verb is StepVerb.KILL_AFTER_ACK:
@@ -211,6 +224,7 @@ class MixedFaults:
         await self.wait_for_repairs()
 
     async def _wait_for_ack(self) -> None:
+        """Wait until just after a consumer's next success, if one can be expected."""
         before = self._model.successes
         is_slow = any(
             message.handling in EVENTUALLY_ACKED and message.may_arrive

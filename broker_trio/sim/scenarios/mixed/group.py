@@ -1,5 +1,9 @@
 """Models one consumer group: the messages that it must get, and the deviations that are allowed.
 
+The simulation `mixed` plays random client work, operator's commands and faults. It keeps a
+`ModelGroup` for each group, independently of the brokers, and its checks compare the two. After its
+delivery, a message moves between these states:
+
     delivered ──▶ settled      its commit is saved and replicated: no fault may bring it back
         │            ▲
         │            └──────── the cluster is calm, and the group has caught up
@@ -10,6 +14,10 @@ A *debt* is a message that the group must still get. The cluster is *calm* while
 A *disturbance* is a fault, a member that crashes or takes queues over, or a change of offsets. An
 *allowance* is a deviation that docs/operating/promises.md permits after one. For example, a message
 that was handled just before its consumer crashed may be delivered again.
+
+Fields that end in `_s` hold virtual times. A *lite topic* is a lightweight topic inside a parent
+topic; it can expire, and only *lite groups* read it by name. A *clone* copies another group's
+offsets. An operator *sends back* a dead letter to have it delivered again, or *dismisses* it.
 """
 
 from collections import Counter
@@ -55,7 +63,8 @@ class ModelMessage:
     broker: str | None = None  # that has acknowledged it, if a receipt says so
     attempts: int = ATTEMPTS_MAX
     position: StoredCopy | None = None  # from the receipt, unless the message was delayed
-    may_be_lost: bool = False  # within the promise of the mode; if it is stored, it is still owed
+    # The durability mode allows its loss; if it is stored, it is still owed.
+    may_be_lost: bool = False
     must_be_gone: bool = False  # the deletion of its topic was confirmed
 
     def acknowledge(self) -> None:
@@ -73,7 +82,7 @@ class ModelGroup:
     messages: dict[str, ModelMessage]
 
     # ---- what it is owed
-    has_started: bool = False
+    has_started: bool = False  # it has chosen its first offsets, so new messages become debts
     has_all_offsets: bool = False
     """Whether it has an offset in every queue for certain, so that a clone copies them all."""
     lacks_offsets_until_s: float = 0.0
@@ -84,7 +93,7 @@ class ModelGroup:
     handled: set[str] = field(default_factory=set)
     handled_before_start: set[str] = field(default_factory=set)
     """Messages that were handled before the member reported that it had joined."""
-    tried: set[str] = field(default_factory=set)
+    tried: set[str] = field(default_factory=set)  # delivered at least once
     filters_until_s: dict[str, float] = field(default_factory=dict)
     """The earlier filters, each with the time until which a broker may still apply it."""
     knows_new_broker: bool = False
@@ -99,8 +108,8 @@ class ModelGroup:
     """The dead letters that were sent back."""
     maybe_returned: int = 0
     """How many more dead letters may have been sent back, by commands that failed."""
-    cured: set[str] = field(default_factory=set)
-    deaths: Counter[str] = field(default_factory=Counter)
+    cured: set[str] = field(default_factory=set)  # sent back, after which handlers succeed
+    deaths: Counter[str] = field(default_factory=Counter)  # crashes that each message has caused
     dead_copies: Counter[str] = field(default_factory=Counter)
     """The number of dead letters of each message. A send that was retried can leave several."""
     before_deletion: set[str] = field(default_factory=set)
@@ -122,7 +131,7 @@ class ModelGroup:
     """Messages that were delivered although a reset had skipped them."""
 
     # ---- allowances
-    settles_s: dict[str, float] = field(default_factory=dict)
+    settles_s: dict[str, float] = field(default_factory=dict)  # when each becomes settled
     exposed: set[str] = field(default_factory=set)
     doubtful: set[str] = field(default_factory=set)
     """Messages that were ever exposed. A broker that missed their outcome never learns it."""
@@ -133,9 +142,9 @@ class ModelGroup:
     rewound: set[str] = field(default_factory=set)
     """Messages that a reset may have brought back."""
     is_under_fault: bool = False
-    disturbed_until_s: float = 0.0
-    fetches_until_s: float = 0.0
-    may_wait_until_s: float = 0.0
+    disturbed_until_s: float = 0.0  # the aftermath of the last disturbance
+    fetches_until_s: float = 0.0  # a broker may hold a request of the group until then
+    may_wait_until_s: float = 0.0  # the group may make no progress until then
 
     @property
     def is_disturbed(self) -> bool:
@@ -151,17 +160,20 @@ class ModelGroup:
         return trio.current_time() < self.lacks_offsets_until_s
 
     def selects(self, message: ModelMessage) -> bool:
+        """Whether the group's filter, and each earlier one that may still apply, passes it."""
         now = trio.current_time()
         earlier = [tag for tag, until_s in self.filters_until_s.items() if until_s > now]
         return all(tag in (EVERY_TAG, message.tag) for tag in (self.tag, *earlier))
 
     def owe(self, messages: Iterable[ModelMessage]) -> None:
+        """Make debts of those messages that the group must get."""
         for message in messages:
             is_gone = message.has_expired and self.kind.is_lite
             if self.has_started and self.selects(message) and not is_gone:
                 self.debts[message.name] = message
 
     def forgive(self, names: Iterable[str]) -> None:
+        """Drop these debts: the group need not get the messages."""
         for name in list(names):
             self.debts.pop(name, None)
 
@@ -238,6 +250,7 @@ class ModelGroup:
         return [name for name in self.list_unsettled() if self.may_fetch or name in self.settles_s]
 
     def expose(self, names: Iterable[str]) -> None:
+        """Allow these messages to be delivered again."""
         self.exposed.update(names)
         self.doubtful.update(self.exposed)
 

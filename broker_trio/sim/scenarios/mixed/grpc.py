@@ -1,4 +1,14 @@
-"""Consumes through the proxies as the official gRPC clients do: simple, push or ordered push."""
+"""Consumes through the proxies as the official gRPC clients do: simple, push or ordered push.
+
+The simulation `mixed`, which plays random client work and faults, runs a `GrpcMember` for each
+member of a group with a gRPC kind. A *proxy* translates gRPC calls into requests to the brokers. A
+*simple* consumer receives from the topic as a whole. A *push* consumer asks for its *assignment* of
+queues, and receives from each.
+
+A received message is leased for a time. The client *settles* it by an ack, by changing that time so
+that it is retried, or by making it a dead letter. This module checks nothing:
+`MemberProcess.handle` reports each delivery to the simulation, and says whether the handler fails.
+"""
 
 from contextlib import suppress
 from itertools import count
@@ -30,8 +40,8 @@ HEARTBEAT_S: Final = 10.0
 AGAIN_S: Final = 1.0
 DRAIN_S: Final = 10.0
 BATCH: Final = 4
-SERVED: Final = (StatusCode.OK, StatusCode.MESSAGE_NOT_FOUND)
-FINAL: Final = (StatusCode.OK, StatusCode.INVALID_RECEIPT_HANDLE)
+SERVED: Final = (StatusCode.OK, StatusCode.MESSAGE_NOT_FOUND)  # a receive has worked
+FINAL: Final = (StatusCode.OK, StatusCode.INVALID_RECEIPT_HANDLE)  # an ack needs no repeat
 
 
 class MemberProcess(Protocol):
@@ -57,7 +67,7 @@ class GrpcMember:
         self._tasks = tasks
         self._caller = SimCaller(member.cluster, member.node.name, tasks)
         self._attempts = count()
-        self._in_hand = 0
+        self._in_hand = 0  # messages received and not yet settled
 
     async def run(self) -> None:
         """Consume until the process is asked to stop, and then finish the messages in hand."""
@@ -142,6 +152,7 @@ class GrpcMember:
                     await trio.sleep(AGAIN_S)
 
     def _make_attempt_id(self) -> str:
+        """Return a new id for a receive, by which a broker recognises a repeated one."""
         node = self._member.node
         return f"{node.name}/{node.starts}/{next(self._attempts)}"
 

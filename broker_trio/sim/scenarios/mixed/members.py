@@ -1,4 +1,15 @@
-"""Starts, stops and crashes the members of groups, each a process on a machine of its own."""
+"""Starts, stops and crashes the members of groups, each a process on a machine of its own.
+
+These are the consumers of the simulation `mixed`, which plays random client work and faults. Each
+reports its deliveries to the *model*, which tracks the messages that each group is *owed*, and says
+how the handler treats each one (`Handling`). A group's *start* is the offsets at which it first
+begins.
+
+Members also tell the model what their crashes permit: `expose` that messages may come again,
+`allow_pause` that the group may stand still, and `interrupt` both. `forget_start` means that the
+group will begin as a new one. *Lite topics* are lightweight topics inside a parent topic. In an
+*exclusive* group, each belongs to the member that subscribed last.
+"""
 
 from collections import defaultdict
 from contextlib import suppress
@@ -55,6 +66,7 @@ PAUSE_S: Final = {
 
 
 def read_true_clock_ms() -> int:
+    """Return the wall time of the simulation, which no clock fault changes."""
     return START_MS + round(trio.current_time() * 1_000)
 
 
@@ -69,7 +81,7 @@ class MixedMember:
         self.group = group
         self.has_joined = False
         self._model = model
-        self.may_hold_start = False  # no broker may know yet of the start that it has chosen
+        self.may_hold_start = False  # perhaps only this process knows the start that it has chosen
         self._since_s = 0.0
         self.node = cluster.world.node(host, self._main)
 
@@ -135,7 +147,7 @@ class MixedMember:
             await trio.sleep(TAKE_BACK_S)
             lost = [name for name in names if name not in subscription.lite_topics]
             if lost:
-                with suppress(ClientError):  # under a fault, the next turn tries again
+                with suppress(ClientError):  # under a fault, the loop tries again
                     await subscription.add(lost)
 
     async def _settle(self, message: Delivered) -> None:

@@ -1,5 +1,9 @@
 """Tracks which messages each group must still get, from what clients and the operator did.
 
+This is the reference of the simulation `mixed`, which plays random sends, consumers, operator's
+commands and faults. They all report here, and the final checks compare the brokers with it. A
+message that a group must still get is *owed*, or a *debt*. These events change the debts:
+
     a send begins                 ─▶ every group that has started and selects it is owed it
     a handler succeeds            ─▶ that debt is paid
     a reset, a filter, a deletion ─▶ debts are forgiven, for a documented reason
@@ -8,6 +12,11 @@
 
 A debt counts once its send was acknowledged. The model imports nothing of the product, and never
 reads an offset or a count.
+
+A message is known by its name, which is also its body. To *expose* one allows it to be delivered
+again. It is *settled* once its commit is safe, and must then not come again. A *permitted loss* is
+one that the brokers' durability mode allows, such as a power loss under ASYNC_FLUSH. *Lite topics*
+are lightweight topics inside a *parent* topic; a *lite group* reads them by name, each in order.
 """
 
 from collections.abc import Callable, Collection
@@ -25,14 +34,15 @@ from broker_trio.sim.scenarios.mixed.steps import (
     list_lite_topics,
 )
 
-ACCOUNTED: Final = "I46"
-MOVING: Final = "I47"
-REPORTED: Final = "I48"
-ORDERED: Final = "I49"
-CONFIRMED: Final = "I53"
-REPLICATED: Final = "I54"
-SLOWED: Final = "I55"
-BACKS_OFF: Final = "I56"
+# The invariants that the simulation checks, by their numbers in docs/internals/promises-proved.md.
+ACCOUNTED: Final = "I46"  # each group handles every message that it is owed, or dead-letters it
+MOVING: Final = "I47"  # no group stands still for too long
+REPORTED: Final = "I48"  # the brokers' figures agree with this model
+ORDERED: Final = "I49"  # a lite topic is handled in order
+CONFIRMED: Final = "I53"  # an operator's change that has succeeded stays in effect
+REPLICATED: Final = "I54"  # a master and its slave agree
+SLOWED: Final = "I55"  # a flood of sends is slowed down, and not refused
+BACKS_OFF: Final = "I56"  # a stopping master refuses a Java consumer's pull before it closes
 
 
 @final
@@ -52,7 +62,8 @@ class DeliveryModel:
         self.was_topic_recreated = False
         self.deleted_for_space = 0  # records of the topic, on all replicas together
         self.deleted_with_topic = 0  # records
-        self.before_new_broker: set[str] | None = None  # the messages until it was added
+        # The messages that were sent before the second broker was added; None until then.
+        self.before_new_broker: set[str] | None = None
         self.last_loss_s = -inf
         self._changes: list[tuple[float, Callable[[], None]]] = []
 
@@ -252,6 +263,7 @@ class DeliveryModel:
             self._note_violation(ORDERED, f"{group.name} got {later} before it had handled {name}")
 
     def succeed(self, group: ModelGroup, name: str) -> None:
+        """Note that a handler has succeeded, which pays the debt."""
         self._note_order(group, name)
         self.successes += 1
         group.successes += 1

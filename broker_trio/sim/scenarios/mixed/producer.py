@@ -1,6 +1,13 @@
 """Sends the messages of the simulation `mixed` in the background.
 
-It reports each send to the *model*, which tracks the messages that each group must get.
+That simulation plays a random list of *steps*: client work, operator's commands and faults. A step
+that sends gives the number of messages, their tag, their *form* (plain, delayed, in a transaction
+and so on), and how consumers will handle them. The producer reports each send to the *model*, which
+tracks the messages that each group must get; those are *owed*. A message's body is its name in the
+model.
+
+In a run with *lite topics*, lightweight topics inside the one parent topic, every message goes to
+one of them in the plain form.
 """
 
 from collections.abc import Awaitable, Callable
@@ -134,6 +141,7 @@ class MixedProducer:
                 if form is MessageForm.ROLLED_BACK:
                     raise RollBack
                 message.may_arrive = True
+                # Send no decision, so that the broker's check must ask for it.
                 if form is MessageForm.CHECKED:
                     scope.cancel()
                     await trio.lowlevel.checkpoint()

@@ -1,4 +1,9 @@
-"""Compares the replicas of a healthy pair: log, readable messages, topics, groups and offsets."""
+"""Compares the replicas of a healthy pair: log, readable messages, topics, groups and offsets.
+
+A *pair* is a master and its slave, and is healthy while the slave is in sync. The simulation
+`mixed` calls this after its faults have ended, again and again until the two agree or its time is
+up. It reads the running brokers' components (`BrokerParts`) directly.
+"""
 
 from broker_trio.broker.assembly import BrokerParts
 from broker_trio.broker.tables.live_values import write_values
@@ -28,6 +33,7 @@ async def find_replica_difference(cluster: MixedCluster, broker: str, topics: li
 
 
 async def _describe_replica(parts: BrokerParts, topics: list[str], begin: int) -> dict[str, object]:
+    """Return all that must be equal on both replicas, keyed by its wording in a report."""
     facts: dict[str, object] = {"the end of the log": parts.store.log.max_offset}
     facts["the live settings"] = write_values(parts.live.config)
     for topic in topics:

@@ -1,11 +1,28 @@
 """Compares what the product reports about a group with the model (I48).
 
+The simulation `mixed` plays random client work and faults, and then checks the figures that an
+operator would see: a group's lag, its dead letters, and its *balance*, which counts every stored
+message under one state (done, waiting, filtered, skipped and so on). Here *open* is the sum of the
+unfinished states. I48 is the invariant that these figures are right.
+
 The *model* is the simulation's own account of the messages that each group must get. A
 *disturbance* is a fault, or a change of members or offsets, after which messages may come again.
 
-A figure must be within the model's bounds. An estimate may miss them by as many messages as
-disturbances could affect, and without such messages no figure may be one. The range that
-the product gives for an estimate must overlap the model's.
+A figure must be within the model's bounds. The product marks a figure as an *estimate* if it may be
+off. An estimate may miss the bounds by as many messages as disturbances could affect, and without
+such messages no figure may be an estimate. The range that the product gives for an estimate must
+overlap the model's.
+
+The model's group has sets of message names:
+
+    debts         it must still get these
+    handled       a handler has succeeded
+    exposed       these may come again after a disturbance; `doubtful`: they were ever exposed
+    interrupted   these may have used up attempts without a handler failing
+
+A *copy* is one stored record of a message, and `returned` has the dead letters that were sent back.
+*Lite topics* are lightweight topics inside a parent topic, which a lite group's members *name* to
+subscribe.
 """
 
 from collections import Counter
@@ -151,6 +168,7 @@ class ExpectedReport:
         return FigureBounds(max(bounds.least - self._count_orphans(), 0), bounds.most)
 
     def _count_orphans(self) -> int:
+        """Count the dead letters from before a deletion of the group's offsets or of the topic."""
         names = set(self._group.before_deletion)
         if self._model.was_topic_recreated:
             names.update(one.name for one in self._model.messages.values() if one.is_deleted)
@@ -172,7 +190,7 @@ class ExpectedReport:
     def _bound_dead(self) -> FigureBounds:
         group = self._group
         waiting = sum(copy not in group.returned for copy in self._dead)
-        # That a letter was sent back is saved as a commit is.
+        # A fault can lose the note that a letter was sent back, as it can lose a commit.
         again = sum(
             copy in group.returned and copy.name in group.interrupted for copy in self._dead
         )
@@ -203,6 +221,7 @@ class ExpectedReport:
         return FigureBounds(max(least, 0), handled + self._model.deleted_for_space)
 
     def _count_rejected(self) -> int:
+        """Count the stored records that the product may report as filtered out."""
         filters = {self._group.tag, *self._group.filters_until_s} - {EVERY_TAG}
         count = 0
         for copy in self._stored:

@@ -1,6 +1,15 @@
 """Runs the simulation `mixed`: takes a list of random steps, and checks the cluster at the end.
 
+`broker-trio sim mixed` draws a *plan* from the seed: the brokers' mode, and *steps* such as sends,
+consumers that join or crash, operator's commands and faults. A step's `verb` says which. Everything
+that happens is reported to a *model*, which tracks the messages that each group must get. A *check*
+waits until all faults are over, and compares the cluster with the model. A run goes:
+
 steps ─▶ all is repaired ─▶ check ─▶ every stopped group starts again ─▶ check
+
+A *pair* is a master and its slave. *Lite topics* are lightweight topics inside a parent topic, and
+*lite groups* read them. A `WrongFigure` means that delivery was right, but a reported count was
+not. `plant` lets a test put a bug into the brokers; `sound` puts none.
 """
 
 from collections.abc import Awaitable, Callable
@@ -121,7 +130,8 @@ class MixedRun:
         await self._brokers.add_broker(BROKERS[0])
         if plan.mode is BrokerMode.ASYNC_PAIR:
             self._tasks.start_soon(self._pairs.watch_failovers)
-        if plan.mode.has_pairs and plan.mode is not BrokerMode.PAIR:  # which must recover alone
+        # An operator attends to all pairs but the default kind, which must recover by itself.
+        if plan.mode.has_pairs and plan.mode is not BrokerMode.PAIR:
             for broker in BROKERS:
                 self._tasks.start_soon(self._pairs.attend, broker)
         for step in plan.steps:
@@ -276,6 +286,7 @@ class MixedRun:
             await self._await_start(member)
 
     async def _await_start(self, member: MixedMember) -> None:
+        """Wait a few seconds at most until a member has joined its group."""
         if not self._faults.is_calm:
             self._model.join_during_fault(member.group)
         await until(lambda: member.has_joined, JOIN_S)

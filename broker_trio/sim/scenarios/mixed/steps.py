@@ -1,7 +1,15 @@
 """Defines the random steps of the simulation `mixed`, each of which reads as a sentence.
 
+That simulation plays client work, operator's commands and faults on a simulated cluster, and checks
+that each group gets its messages. draw.py draws a *plan*, a list of steps, from a seed, and run.py
+carries it out. A plan that fails is printed as its sentences.
+
 Every step may be taken in every state, and does nothing where it makes no sense. So any part of a
-list of steps is a list of steps too, which shrinking relies on.
+plan is a plan too, and a failed one can be *shrunk* by leaving steps out.
+
+A *pair* is a master and its slave, and a *switchover* swaps their roles. *Lite topics* are
+lightweight topics inside a parent topic. In a *shared* lite group one subscriber gets each message,
+in an *exclusive* one the last subscriber gets all, and a *wildcard* group reads every lite topic.
 """
 
 from enum import StrEnum
@@ -15,7 +23,7 @@ EVERY_TAG: Final = "*"
 TAGS: Final = ("red", "blue")
 LITE_TOPICS_A_TAG: Final = 3
 RETRIES: Final = 2  # of every group
-LEASE_S: Final = 10.0
+LEASE_S: Final = 10.0  # how long a popped message stays invisible to other consumers
 
 
 def list_lite_topics(tag: str) -> list[str]:
@@ -84,7 +92,7 @@ class MessageForm(StrEnum):
 
 
 class Handling(StrEnum):
-    """What a handler does with a message, until an operator sends it back as a dead letter."""
+    """What handlers do with a message. They succeed once it is a dead letter that was sent back."""
 
     SUCCEEDS = "succeed"
     FAILS_ONCE = "fail once"

@@ -4,6 +4,9 @@ Java's client pulls again at once after any response but an error. If the connec
 meanwhile, that pull waits for its timeout of 30 s. So the last response of a stopping master must
 be a refusal. The members of groups in a mixed run use our client, which is served to the end. This
 module therefore imitates Java's, and MixedFaults runs it beside each clean stop of a broker.
+
+A *mixed run* simulates random client work and faults, and `MixedFaults` injects its faults. I56
+(`BACKS_OFF`) is the invariant's number in docs/internals/promises-proved.md.
 """
 
 from contextlib import suppress
@@ -29,6 +32,7 @@ from broker_trio.wire.frames.serialize import encode
 HOST: Final = "java-consumer"
 JOIN_S: Final = 0.05  # for the connection and the heartbeat, before the broker is stopped
 LAST_RESPONSE_S: Final = 0.05  # for a response that is on its way when the broker exits
+# The response codes after which Java's client pulls again at once.
 PULLS_AGAIN: Final = (
     ResponseCode.SUCCESS,
     ResponseCode.PULL_NOT_FOUND,

@@ -1,13 +1,19 @@
 """Sends failover commands to a simulated pair as operators do, right and wrong ones.
 
-An *action* is one such request to a replica: `promote` makes it the master, `degrade` lets a master
-acknowledge without its slave, `restore` undoes that, and `fence` forbids it to become the master
-until `rejoin`. `trouble` runs the pair under load, and checks for lost messages at the end.
+A *pair* is a master and its slave. An *action* is one failover request to a replica: `promote`
+makes it the master, `degrade` lets a master acknowledge without its slave, `restore` undoes that,
+and `fence` forbids it to become the master until `rejoin`. `force` promotes it although messages
+may be lost. A *switchover* is a planned change of master. `broker-trio sim` runs these scenarios:
 
 pair_switchover   planned switchovers again and again, some of them interrupted by a fault
 pair_mistakes     actions without reading `pair status`: the wrong broker is promoted, twice,
                   or both are; degrades, unfinished switchovers, fences; machines die meanwhile
 pair_loss         an operator accepts a loss, which must be no larger than announced
+
+`trouble` runs the pair under load. When its block ends, it repairs all and checks for lost
+messages; `run.verdict` then has the counts. Unless `on_call` is False, an operator also follows the
+advice of `pair status` every few seconds, as `follow` does once. `pair.fault` only records a fault.
+`plant` lets a test put a bug into the brokers; `sound` puts none.
 """
 
 from typing import Final
@@ -21,6 +27,9 @@ from broker_trio.sim.scenarios.pair.run import PairRun, chance, trouble
 from broker_trio.sim.world import World
 
 ROUNDS: Final = 5
+# Besides plain actions: "twice" promotes one replica twice, "both" promotes both at once,
+# "handover" is a switchover without safety checks, and "half" is one that stops after pausing the
+# master.
 MISTAKES: Final = (
     "promote", "promote", "twice", "both", "degrade", "restore", "half", "handover", "fence",
 )  # fmt: skip

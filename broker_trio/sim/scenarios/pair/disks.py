@@ -1,12 +1,17 @@
 """Lets the disks of a pair fail or fill up, or replaces them by empty or old ones.
 
+A *pair* is a master and its slave. `broker-trio sim` runs these three scenarios:
+
 pair_eio          a write, fsync or rename fails: that broker exits by StoreFailed
 pair_full         the disk of master or slave is full, and has space again
 pair_other_disk   a broker restarts with an empty disk, or with an old copy of its own disk
                   without pair.cbor, the file with its identity and role: it must not count as in
                   sync until it has copied everything
 
-`trouble` runs the simulated pair under load, and checks for lost messages at the end.
+`trouble` runs the simulated pair under load, with an operator who follows the advice of `pair
+status`. When its block ends, it repairs all and checks for lost messages; `run.verdict` then has
+the counts. `pair.fault` only records a fault. `disk.put_in` replaces a disk by an image, or by an
+empty one. `plant` lets a test put a bug into the brokers; `sound` puts none.
 """
 
 import errno
@@ -110,6 +115,7 @@ async def pair_other_disk(world: World, *, plant: Plant = sound) -> PassedRun:
             image = pair.node(victim).disk.image()
             if victim == name:
                 await run.operator.promote(keeper)
+            # A synchronous master must be told to go on without its slave.
             elif run.mode.copies == 2:
                 await run.operator.follow()
             await _until_master(run, keeper)
@@ -125,7 +131,7 @@ async def pair_other_disk(world: World, *, plant: Plant = sound) -> PassedRun:
                     continue  # the victim may have the only complete log: keep its disk
                 await pair.end(victim, power=True)
                 pair.node(victim).disk.put_in(image)
-                pair.node(victim).disk.restart()
+                pair.node(victim).disk.restart()  # switch the disk on, to delete the file
                 if pair.node(victim).disk.exists(STATE_PATH):  # the runbook says to delete it
                     pair.node(victim).disk.unlink(STATE_PATH)
                 pair.node(victim).disk.crash(power=False)

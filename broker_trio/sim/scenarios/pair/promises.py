@@ -5,12 +5,19 @@ replicate asynchronously, C and D synchronously; B and D also fsync before they 
 *degraded* pair acknowledges without its slave. A master writes only while it has a *lease*, which
 its slave or most nameservers renew.
 
-    seed % 48 = 8 × row + column      rows D, C, B, A, D degraded, C degraded; columns as there
+The seed picks the cell. The columns are the eight faults of `COURSES`, in that order:
+
+    seed % 48 = 8 × row + column      rows D, C, B, A, D degraded, C degraded
 
 Each run brings a pair into the mode of its row, causes one fault, and checks the cell: from when
 until when sends are refused, which action ends that, and that no other send is refused. The
 checkers of every run find lost messages. The seed also decides which broker comes back, which way
 a link is cut, and whether one machine loses power or both.
+
+`trouble` runs the pair (a master and its slave) under load, and judges it when its block ends. A
+failed `claim` violates I19, recovery in time. The operator's actions are `promote` (become the
+master), `degrade`, and `force` (promote although messages may be lost). `pair.fault` only records a
+fault. `plant` lets a test put a bug into the brokers; `sound` puts none.
 """
 
 import errno
@@ -31,7 +38,9 @@ from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 
 LEASE_S: Final = 6.0
-WAIT_S: Final = 7.12  # a lease, 2 % for clock drift, and a heartbeat
+# How long a new master waits if the old one could acknowledge alone: a lease, 2 % for clock drift,
+# and a heartbeat.
+WAIT_S: Final = 7.12
 SLAVE_TIMEOUT_S: Final = 3.0
 SLACK_S: Final = 1.5  # for requests, routes, and a client's next attempt
 BACK_S: Final = 15.0  # a start, its epoch record, and the clients
@@ -165,7 +174,7 @@ class Cell:
         await self.acknowledged()
 
     async def learner(self) -> None:
-        """Start the slave of a degraded pair, which is not in sync yet."""
+        """Start the slave of a degraded pair, and wait until it copies; it is not in sync yet."""
         await self.run.up(self.slave)
         follows = await until(lambda: self.pair.follows(self.slave), BACK_S, 0.01)
         self.claim(follows, f"{self.slave} does not follow after {BACK_S:g} s")
@@ -279,13 +288,18 @@ async def slave(cell: Cell) -> None:
 
 
 async def _degrade_for_a_new_store(cell: Cell) -> None:
-    """A slave that may have lost confirmed messages returns as a new store (failover rule 9)."""
+    """Check that sends stay refused after the slave's return, until the master degrades.
+
+    In mode C a power loss may take messages that the slave had confirmed. So it returns with a new
+    identity, which does not count as in sync.
+    """
     await cell.learner()
     await cell.refused_without_slave()
     await _degrade_master(cell)
 
 
 async def _slave_again(cell: Cell) -> None:
+    """End the refusals, either by degrading the master or by bringing the slave back."""
     if cell.rng.random() < 0.5:
         await _degrade_master(cell)
     else:
@@ -301,7 +315,7 @@ async def _degrade_master(cell: Cell) -> None:
 
 
 async def between(cell: Cell) -> None:
-    """The nameservers confirm the lease; a slave that is cut off counts as lost."""
+    """Cut the replicas apart. The nameservers renew the lease, and the slave counts as lost."""
     if cell.degraded:
         await cell.learner()
     cell.cut(cell.slave)
@@ -316,7 +330,7 @@ async def between(cell: Cell) -> None:
 
 
 async def nameservers(cell: Cell) -> None:
-    """The slave confirms the lease; without a slave only the nameservers can."""
+    """Cut the master off from most nameservers. It keeps its lease only if it has a slave."""
     names = cell.rng.sample(cell.pair.nameserver_names, cell.rng.choice((2, 3)))
     cell.cut(*names)
     if cell.degraded:

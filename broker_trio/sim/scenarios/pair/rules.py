@@ -1,33 +1,34 @@
-"""Plays ten courses of events in which a pair needs the rules of docs/internals/failover-rules.md.
+"""Tests the safety rules of failover with ten scripts of badly timed faults and commands.
 
-Without its rule each course would lose messages or make two masters. Each has about a dozen steps,
-which random faults would hardly ever cause in that order. The seed draws the times and the brokers.
+This is the scenario `pair_rules` of `broker-trio sim`. It runs a simulated *pair*, a master and its
+slave, with three nameservers. Each script would lose messages or make two masters if brokers lacked
+one rule of docs/internals/failover-rules.md, and its docstring states that rule. Random faults
+would hardly ever come in such an order. The seed picks the script, its pauses, and which nameserver
+plays which part.
 
-The pair is simulated. Modes A and B replicate asynchronously, C and D synchronously. An *epoch
-record* names the master and the in-sync replicas; both brokers and the nameservers store it. A
-master writes only while it has a *lease*, which its slave or most nameservers renew, and it is
-*degraded* while it acknowledges without its slave. A *store id* identifies the contents of one
-disk. A record's `prev` and `floor` show whether its master holds every acknowledged message.
+The scripts assert almost nothing themselves. `trouble` keeps clients sending, and checks all the
+time that at most one replica may acknowledge alone. After the script it repairs everything, and
+checks that no acknowledged message is lost beyond what the mode allows. Modes A and B replicate
+asynchronously, C and D synchronously; B and D also fsync before they acknowledge.
 
-    script      mode   course                                                    needs
-    isolated    A, B   the master reaches one nameserver or none, but all its    rule 4: a majority
-                       clients; the slave is promoted at once
-    late        A, B   responses of nameservers take longer than a lease         rule 4: send time
-    rivals      A, B   both brokers are promoted at the same time                store id in epochs
-    handover    A, B   a switchover loses its link before the master agreed      rule 14
-    forgotten   A, B   a nameserver loses its disk, then reaches only the old    rule 15: others'
-                       master                                                    records
-    too_soon    C, D   the same between two responses to a degraded master       rule 15: the wait
-    again       C, D   a degraded master dies; the slave is promoted again and   rule 1: `floor` and
-                       again, and told to degrade                                `prev`
-    blank       C, D   the slave's disk is empty; the master forgets what the    rules 6 and 9:
-                       slave had confirmed, and dies meanwhile                   store ids
-    unkept      C, D   a degraded master loses power while it saves its record   an fsync before it
-                                                                                 acts on the record
-    fenced      all    master and two nameservers are off; the slave writes      rule 12: --fenced
-                       without a lease, until they are back
+Terms:
 
-The seed picks the script: `SCRIPTS[seed % 10]`.
+    epoch record   names the master and the in-sync replicas; brokers and nameservers store it
+    epoch          the number of such a record, which grows with each change
+    lease          a master's time-limited permission to write
+    store id       identifies the contents of one disk; an emptied disk gets a new one
+
+`send_action` sends one of these commands to a replica, without the command line's safety checks:
+
+    promote         become the master
+    degrade         acknowledge without the slave; the master is then *degraded*
+    resume          write again, after pausing for a switchover (a planned change of master)
+    fence, rejoin   forbid the replica to be the master, and allow it again
+    force           promote although messages may be lost; `RISK` says who accepts that, and why
+
+`pair.kill` kills a process, or with `power` cuts its machine's power. `pair.end` also waits for the
+exit, and `run.down` mostly strikes in the middle of disk work. `pair.fault` and `world.log` only
+record an event.
 """
 
 from collections.abc import Awaitable, Callable, Iterator
@@ -46,18 +47,25 @@ from broker_trio.sim.stream import WINDOW_BYTES
 from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 
-WAIT_S: Final = 7.2  # until the next master may write after one that could write alone
-BEHIND_S: Final = 3.0  # time for it to write
-LATE_S: Final = (5.0, 8.0)
+# A new master first waits this long, so that the lease of one that could write alone has expired.
+WAIT_S: Final = 7.2
+BEHIND_S: Final = 3.0  # further time, in which a wrong master would acknowledge sends
+LATE_S: Final = (5.0, 8.0)  # bounds of a response's delay; a lease lasts 6 s
 AGAIN: Final = 3  # promotions in a row
-NARROW_BYTES: Final = 4 << 10
+NARROW_BYTES: Final = 4 << 10  # a TCP window that slows replication down
 SLOW: Final = 200.0  # factor of a disk's waits, so that saving an epoch record takes seconds
 
 
 async def pair_rules(world: World, *, plant: Plant = sound) -> PassedRun:
-    """One of ten sequences of badly timed faults and commands, chosen by the seed."""
+    """One of ten sequences of badly timed faults and commands, chosen by the seed.
+
+    `plant` lets a test put a bug into the brokers, to prove that it is found; `sound` puts none.
+    Returns the run's counts, or raises `Violation`.
+    """
     script, letters = SCRIPTS[world.seed % len(SCRIPTS)]
     world.log("script", script.__name__)
+    # No operator repairs the pair during the script (`on_call`). The mode changes only after all
+    # scripts have had a seed (`shift`), so that each script meets each of its modes.
     async with trouble(world, plant, letters=letters, on_call=False, shift=len(SCRIPTS)) as run:
         await script(run)
     return run.verdict
@@ -81,7 +89,11 @@ async def _pause(run: PairRun, low_s: float = 0.05, high_s: float = 0.4) -> None
 
 
 async def isolated(run: PairRun) -> None:
-    """Clients still reach a master that is cut off, while its slave is promoted."""
+    """Promote the slave while clients still reach the master, which is cut off.
+
+    The master reaches one nameserver at most, and must stop writing. Rule 4: only the slave or a
+    majority of the nameservers can grant a lease.
+    """
     master, slave, names = _sides(run)
     _cut(run, master, slave, *names[1:])
     _cut(run, names[0], run.rng.choice((master, slave)))
@@ -91,7 +103,11 @@ async def isolated(run: PairRun) -> None:
 
 
 async def late(run: PairRun) -> None:
-    """The nameservers' confirmations arrive later than the lease lasts."""
+    """Delay the nameservers' responses to the master by about a lease, and promote the slave.
+
+    Rule 4: a lease counts from when its request was sent. Counted from the response, it would still
+    run when the new master begins to write.
+    """
     master, slave, names = _sides(run)
     for name in names:
         run.pair.fault("delay", name, master)
@@ -106,9 +122,13 @@ async def late(run: PairRun) -> None:
 
 
 async def rivals(run: PairRun) -> None:
-    """Two operators promote both brokers at the same time."""
+    """Promote both brokers at the same time, so that both choose the same epoch counter.
+
+    An epoch also contains its master's store id. So the two differ, and only one can win.
+    """
     master, slave, _ = _sides(run)
     kept = run.pair.kept(master)
+    # The highest epoch counter that the master has saved; both commands ask for a higher one.
     above = 0 if kept is None else kept.promised.counter
     for name in (master, slave):
         run.pair.fault("order", "promote", name)
@@ -120,7 +140,11 @@ async def rivals(run: PairRun) -> None:
 
 
 async def handover(run: PairRun) -> None:
-    """A switchover is cut in the middle: the old master runs degraded, and the new one begins."""
+    """Cut the replicas apart in the middle of a switchover, and let the old master resume.
+
+    After a switchover the new master does not wait for the old lease. So by rule 14, its record
+    goes to the nameservers only after the old master has accepted it.
+    """
     master, slave, _ = _sides(run)
     run.pair.fault("switchover", master)
     async with trio.open_nursery() as nursery:
@@ -134,7 +158,12 @@ async def handover(run: PairRun) -> None:
 
 
 async def forgotten(run: PairRun) -> None:
-    """One of the two nameservers that know the new master loses its epoch records."""
+    """Empty the disk of one of the two nameservers that know the new master.
+
+    It then reaches only the old master and the third nameserver, with which it could form a
+    majority for the old master. Rule 15: a nameserver that lost its records grants no lease until
+    it has learnt the highest record from the others.
+    """
     master, slave, (first, second, third) = _sides(run)
     _cut(run, master, slave, first, second)
     _cut(run, slave, third)
@@ -149,7 +178,12 @@ async def forgotten(run: PairRun) -> None:
 
 
 async def too_soon(run: PairRun) -> None:
-    """A nameserver confirms the master, loses its records, and could confirm the slave, too."""
+    """Let one nameserver count towards a majority for each replica, by emptying its disk.
+
+    It accepts the master's record to degrade, and forgets that. A second nameserver completes the
+    master's majority, and then the slave is promoted. Rule 15: a nameserver that lost its records
+    accepts nothing until any lease that it granted has expired.
+    """
     master, slave, (first, second, third) = _sides(run)
     _cut(run, master, slave, second, third)
     await _pause(run)
@@ -168,7 +202,12 @@ async def too_soon(run: PairRun) -> None:
 
 
 async def again(run: PairRun) -> None:
-    """The slave lacks the messages that a degraded master acknowledged alone."""
+    """Promote a slave repeatedly that lacks what its degraded master acknowledged alone.
+
+    Each attempt raises the slave's epoch, yet the nameservers must refuse it. Rule 1: the last
+    epoch in force on a new master (its record's `prev`) must not be older than the oldest epoch
+    whose replicas hold every acknowledged message (the nameserver's `floor`).
+    """
     master, slave, names = _sides(run)
     _cut(run, master, slave)
     await run.operator.send_action(master, "degrade")
@@ -186,10 +225,13 @@ async def again(run: PairRun) -> None:
 
 
 async def blank(run: PairRun) -> None:
-    """A slave with an empty disk copies everything, and must not count before it has it.
+    """Empty the slave's disk, end the master while the slave copies, and promote the slave.
 
-    A master remembers what the slave's store had confirmed for as long as it leads without a break,
-    and refuses a slave with less. Half of the runs make it forget that, by a fence and a rejoin.
+    Rules 6 and 9: only the store that the epoch record names counts as a copy, and the empty disk
+    has a new store id. So the slave must not count before it has everything.
+
+    A master also refuses a slave that has less than it once confirmed, but remembers that only
+    while it leads without a break. Half of the runs make it forget, by a fence and a rejoin.
     """
     master, slave, _ = _sides(run)
     await _put_out(run, slave)
@@ -228,7 +270,12 @@ async def _promote_and_degrade(run: PairRun, slave: str) -> None:
 
 
 async def unkept(run: PairRun) -> None:
-    """A master acknowledges alone only after its record is on disk, or it would forget that."""
+    """Crash a master while it saves its record to degrade, and later promote the slave.
+
+    A replica must fsync a record before it acts on it. Otherwise the master could acknowledge
+    alone, forget that in the crash, and count its slave as in sync although that lacks those
+    messages.
+    """
     master, slave, _ = _sides(run)
     _cut(run, master, slave)
     node = run.pair.node(master)
@@ -253,16 +300,21 @@ async def unkept(run: PairRun) -> None:
 
 
 async def _writes_it_down(run: PairRun, name: str) -> None:
-    """Wait until a replica saves an epoch record, for ten seconds at most."""
+    """Wait until a replica is in the middle of saving an epoch record, for ten seconds at most."""
     with trio.move_on_after(10.0):
         while (replica := run.pair.replica(name)) is not None:
-            if replica.machine.state is not replica.machine.kept:
+            if replica.machine.state is not replica.machine.kept:  # `kept` is the state on disk
                 return
             await trio.sleep(0.02)
 
 
 async def fenced(run: PairRun) -> None:
-    """`promote SLAVE --fenced MASTER`: the slave writes without a lease, on command."""
+    """Force the slave to be the master while the master and two nameservers are off.
+
+    This is `promote SLAVE --fenced MASTER`, by which an operator declares the master off. The slave
+    must then write without a lease, and without waiting for the old one (rule 12). If it does not,
+    that violates I19, recovery in time.
+    """
     master, slave, names = _sides(run)
     await run.down(master, power=True)
     for name in names[:2]:
@@ -293,6 +345,7 @@ async def _put_out(run: PairRun, name: str) -> None:
     run.pair.node(name).disk.put_in(None)
 
 
+# Each script, with the letters of the modes in which it runs; their order does not matter.
 SCRIPTS: Final[tuple[tuple[Callable[[PairRun], Awaitable[None]], str], ...]] = (
     (isolated, "BA"),
     (late, "BA"),

@@ -1,5 +1,7 @@
 """Runs a pair of brokers with producers, consumers and an operator, for all scenarios of pairs.
 
+A *pair* is a master and its slave, here on simulated machines. A scenario looks like this:
+
     async with trouble(world) as run:        a busy pair, in a mode that the seed decides
         …faults on run.pair, actions by run.operator…
     return run.verdict                       after all checkers
@@ -7,6 +9,10 @@
 Producers and consumers go on whatever happens. Every few seconds a careful operator follows the
 advice of `pair status`, the command that judges a pair and names the next step. A scenario that
 wants an operator's mistakes sends those commands itself.
+
+A run is judged twice. While it lasts, `pair.watch` checks the replicas' state, for example that at
+most one may acknowledge alone. At the end, the *checkers* compare the clients' record of sends and
+deliveries with what is stored. Both raise `Violation`.
 """
 
 from collections.abc import AsyncIterator
@@ -62,7 +68,7 @@ class PairRun:
         self.mode = mode
         self.pair = Pair(world, mode, plant=plant, store=store)
         self.operator = Operator(self.pair, may_force=True)
-        self.delays = True
+        self.delays = True  # check that no delayed message is early; off where clocks step
         self.producers = [
             SimProducer(self.pair, "p0", TOPIC, pause_s=0.4, batches=(1, 1, 1, 3)),
             SimProducer(self.pair, "p1", TOPIC, pause_s=0.4, delays=(0, 0, 1)),
@@ -77,6 +83,7 @@ class PairRun:
 
     @property
     def verdict(self) -> PassedRun:
+        """The counts of the run, once it has passed all checks."""
         assert self.done is not None, "the run was not concluded"
         return self.done
 
@@ -151,7 +158,8 @@ async def trouble(
 
     `letters`: the modes from which the seed picks; the pick changes every `shift` seeds. A and B
     replicate asynchronously, C and D synchronously, and B and D use SYNC_FLUSH.
-    `plant`: called with each broker, so that a test can put a bug into it.
+    `plant`: called with each broker, so that a test can put a bug into it. `sound` puts none.
+    `on_call`: an operator follows the advice of `pair status` during the block.
     `light`: only two producers, for scenarios that are about refused sends.
     """
     run = PairRun(world, mode_of(world, letters, shift), plant, store, light=light)

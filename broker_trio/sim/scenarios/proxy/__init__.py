@@ -1,1 +1,4 @@
-"""Scenarios with gRPC proxies, whose clients speak HTTP/2 by `h2`."""
+"""Simulated scenarios with proxies, which translate the calls of gRPC clients for the brokers.
+
+The simulated clients speak HTTP/2 through the package `h2`.
+"""

@@ -1,4 +1,11 @@
-"""A gRPC client on one connection that speaks as the official ones do, for simulations."""
+"""A gRPC client on one connection that speaks as the official ones do, for simulations.
+
+The usual gRPC library needs real sockets and threads. So simulated clients reach a *proxy*, the
+server that translates gRPC for the brokers, with this client. It runs HTTP/2 (the package `h2`)
+over any Trio stream. Start `GrpcChannel.run` as a task; then use `call` or `responses` for one
+request, or `open` and `send` for a stream. A `Proto` is any protobuf message of RocketMQ's gRPC
+API.
+"""
 
 import hmac
 from collections import deque
@@ -18,7 +25,7 @@ from broker_trio.proxy.grpc.call import framed
 from broker_trio.proxy.grpc.schema import POOL, SERVICE, Proto, pb
 
 DATE: Final = "20260101T000000Z"
-FRAME_HEAD: Final = 9
+FRAME_HEAD: Final = 9  # bytes of an HTTP/2 frame's header: length (3), type, flags and stream id
 CONFIG: Final = H2Configuration(validate_outbound_headers=False, normalize_outbound_headers=False)
 PEER_LEFT: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
 
@@ -32,7 +39,7 @@ class CallBroken(Exception):
 
 
 def signed_by(user: str, secret: str, date: str = DATE) -> dict[str, str]:
-    """The metadata of an account."""
+    """Return the gRPC metadata that authenticates calls as this account."""
     signature = hmac.digest(secret.encode(), date.encode(), "sha1").hex().upper()
     parts = f"Credential={user}, SignedHeaders=x-mq-date-time, Signature={signature}"
     return {"x-mq-date-time": date, "authorization": f"MQv2-HMAC-SHA1 {parts}"}
@@ -44,7 +51,7 @@ class ClientStream:
 
     def __init__(self, stream_id: int, response: Proto) -> None:
         self.id = stream_id
-        self.response = response
+        self.response = response  # the protobuf class of the responses
         self.unsent = bytearray()
         self.received = bytearray()
         self.ends = False  # whether the request ends once `unsent` is sent
@@ -134,6 +141,7 @@ class GrpcChannel:
             return
         if isinstance(event, events.DataReceived):
             call.received += event.data
+            # A gRPC message has a flag byte and a length of four bytes in front.
             while len(call.received) >= (size := 5 + int.from_bytes(call.received[1:5])):
                 call.messages.append(call.response.FromString(bytes(call.received[5:size])))
                 del call.received[:size]
@@ -150,6 +158,7 @@ class GrpcChannel:
         call.news.set()
 
     def _push(self, call: ClientStream) -> None:
+        """Send as much of a call's request as HTTP/2's flow control allows."""
         h2 = self.h2
         while call.unsent:
             size = min(h2.local_flow_control_window(call.id), h2.max_outbound_frame_size)

@@ -24,6 +24,8 @@ from broker_trio.sim.scenarios.proxy.channel import PEER_LEFT, CallBroken, GrpcC
 from broker_trio.sim.world import Node
 
 PROXIES: Final = (SENDER, RECEIVER)
+# "cut" parts a proxy from its clients, "cut back" only in the direction to them, and "nameservers"
+# from those; "stall" is a short cut, and "step" a step of the proxy's clock.
 HARMS: Final = ("kill", "power", "stop", "cut", "cut back", "reset", "stall", "nameservers", "step")
 CONNECT_S: Final = 1.0
 
@@ -59,7 +61,7 @@ class SimProxies:
             await node.stop()
 
     async def harm(self, clients: Sequence[str]) -> None:
-        """Strike three times, each time at one proxy; then all is repaired."""
+        """Inject three faults in a row, each at one proxy, and repair each before the next."""
         world = self._cluster.world
         rng = self._rng
         for kind in (HARMS[world.seed % len(HARMS)], *rng.sample(HARMS, 2)):
@@ -126,13 +128,13 @@ class SimCaller:
         try:
             return await channel.responses(method, request, timeout_s)
         except CallBroken as broken:
-            if broken.is_late:  # as its keep-alive would, in the end
+            if broken.is_late:  # a real client's keep-alive would close the connection too
                 await channel.stream.aclose()
             await trio.sleep(0.05)
             raise
 
     async def abandon(self, method: str, request: Proto) -> None:
-        """Make a call on a connection of its own, read nothing, and close that."""
+        """Make a call on a new connection and close it unread, as a client does that dies."""
         with suppress(OSError, *PEER_LEFT), trio.move_on_after(CONNECT_S):
             async with await self._connect() as stream:
                 channel = GrpcChannel(stream, {"x-mq-client-id": self.name})

@@ -1,9 +1,15 @@
-"""Builds the protobuf requests that simulated gRPC clients send to a proxy."""
+"""Builds the protobuf requests that simulated gRPC clients send to a proxy.
+
+A *proxy* translates RocketMQ's gRPC API for the brokers. `pb` holds that API's message classes, and
+a `Proto` is any such message. A `handle` is the receipt handle that identifies one delivery of a
+message.
+"""
 
 from typing import Any
 
 from broker_trio.proxy.grpc.schema import Proto, pb
 
+# The address by which a client claims to have reached the proxy.
 ENDPOINTS: dict[str, Any] = {"addresses": [{"host": "balancer", "port": 443}]}
 
 
@@ -56,6 +62,7 @@ def ack(group: str, topic: str, *handles: str) -> Proto:
 
 
 def change(group: str, topic: str, handle: str, seconds: float) -> Proto:
+    """Build the request that makes a received message visible again after `seconds`."""
     return pb.ChangeInvisibleDurationRequest(
         **_names(group, topic), receipt_handle=handle, invisible_duration=_duration(seconds)
     )

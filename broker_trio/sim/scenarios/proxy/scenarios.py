@@ -2,6 +2,10 @@
 
 `alone` runs the clients of workload.py at a single broker, and `in_pair` at a pair with automatic
 failover. That module is imported late, since it needs the optional packages of the extra `proxy`.
+
+A *proxy* translates gRPC calls for the brokers, and a *pair* is a master and its slave. The
+workload gets `faults`, which injects faults and returns once all is repaired, and it raises if a
+client saw something wrong. `plant` lets a test put a bug into the brokers; `sound` puts none.
 """
 
 from broker_trio.broker.config import TransactionsSection
@@ -10,6 +14,7 @@ from broker_trio.sim.cluster.cluster import Plant, SimCluster, sound
 from broker_trio.sim.scenarios.features.run import Faults, alone, in_pair
 from broker_trio.sim.world import World
 
+# Brokers ask often for the decision of an open transaction, and do not give up within a run.
 PATIENT = TransactionsSection(timeout_ms=1_000, check_interval_ms=2_000, checks_max=1_000)
 
 

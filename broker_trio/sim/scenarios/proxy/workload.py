@@ -1,5 +1,7 @@
 """Runs gRPC producers and consumers of every kind through two proxies, and judges what they saw.
 
+A *proxy* translates gRPC calls for the brokers. The messages take these ways:
+
     plain and transactional messages ─▶ topic mixed ─▶ group simple, group push
     two message groups               ─▶ topic fifo  ─▶ group ordered
 
@@ -9,6 +11,11 @@ receives. No client repeats a message id.
 One call may store its message once at most. Every group must consume each acknowledged or committed
 message (those are *owed*), and none that was rolled back (invariant I42). A proxy receives by pop,
 so a `PopBook` also checks each group's redeliveries and order (I40, I41).
+
+*Pop* leases a message to one consumer for a time, and a message's *fate* is its entry in the book.
+A *simple* consumer receives from the whole topic, and chooses the lease. A *push* consumer receives
+from each queue of its assignment, and the proxy renews its leases. A *message group* is an ordering
+key.
 """
 
 from contextlib import suppress
@@ -42,7 +49,8 @@ CALM_S: Final = 2.0  # before the faults, so that redeliveries are also checked 
 STREAM_S: Final = 20.0  # then a producer opens a new Telemetry stream
 SERVES_S: Final = 30.0
 SETTLED_S: Final = 100.0  # the leases of a proxy that died last for 60 s
-FAILS: Final = 0.15
+FAILS: Final = 0.15  # the chance that a consumer fails at a message while it misbehaves
+# An empty stored record, into which `_as_popped` puts a body.
 BLANK: Final = decode_record(
     b"".join(record_parts("t", 0, 0, 0, 0, 0, 0, bytes(8), 0, bytes(8), 0, 0, b"", b""))
 )
@@ -271,6 +279,7 @@ async def run_workload(cluster: SimCluster, faults: Faults) -> None:
 
 
 async def _judge(producer: GrpcProducer, history: GrpcHistory) -> None:
+    """Check that sends work again, and that every group acknowledges all that it is owed."""
     began = trio.current_time()
     for number in count():
         if await producer.plain(f"last{number}"):

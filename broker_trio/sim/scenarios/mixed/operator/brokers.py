@@ -4,6 +4,11 @@ A *mixed run* simulates a random sequence of client work, faults and operator's 
 *model* tracks which messages each group must still get; to *forgive* one takes it off that list.
 A broker is *drained* when producers no longer get routes to it and its *holdings*, all that would
 be lost with it, are empty.
+
+The run calls `BrokerOperator` for these steps. `desk` has the admin client and the run's other
+parts, and its `insist` repeats a command until it succeeds. `interrupt` tells the model that a
+group may stand still for a while, and get messages again. *Lite topics* are lightweight topics
+inside a parent topic, which members subscribe to by name.
 """
 
 from functools import partial
@@ -72,17 +77,19 @@ class BrokerOperator:
                 group.forgive(names)
             has_subscribed = group.knows_new_broker and self._desk.members.of_group[group.name]
             if group.kind.names_lite_topics and lite_groups > 1 and not has_subscribed:
-                group.forgive(names)  # nor that it will name lite topics which another has read
+                group.forgive(names)  # no broker knows that it wants what another group has read
         cluster.in_service.remove(broker)
         for host in reversed(hosts):
             await cluster.stop(host)
 
     async def _permit(self, code: RequestCode, broker: str) -> None:
+        """Withdraw or restore a broker's write permission, at every nameserver."""
         header = WipeWritePermOfBrokerRequestHeader(broker_name=broker)
         for address in self._cluster.nameserver_addresses:
             await self._desk.client.session.calls.ask(address, code, header)
 
     async def _drains(self, broker: str) -> bool:
+        """Return whether the broker's holdings are empty at two polls in a row."""
         holdings = AllHoldings(
             self._desk.client.session.calls, self._desk.client.session.nameservers
         )

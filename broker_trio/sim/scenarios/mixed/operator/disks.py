@@ -4,6 +4,10 @@ A *mixed run* simulates a random sequence of client work, faults and operator's 
 *model* tracks which messages each group must still get, so each step here tells the model which
 messages it has deleted or may have lost. The cluster is *calm* while no fault is active, and
 `disturbing()` counts a step as a fault.
+
+The run calls `DiskOperator` for these steps. `desk` has the admin client and the run's other parts.
+A broker may be a *pair*, a master and its slave, and a master that *degrades* acknowledges without
+its slave. `world.strike` only records a fault, and `put_in` replaces a disk's files.
 """
 
 from collections.abc import Awaitable, Callable
@@ -25,6 +29,7 @@ from broker_trio.sim.time import until
 FULL_SHARE: Final = 0.88  # of a disk: old segments are deleted, and sends are not refused yet
 RETENTION_MS: Final = 1_000  # between two searches for expired segments
 EXPIRING_S: Final = 12.0  # until all parts of a broker have let go of a segment
+# The files of a store that a backup holds.
 BACKED_UP: Final = (
     "commitlog/*",
     "config/*.json",
@@ -164,7 +169,7 @@ class DiskOperator:
         node = self._cluster.node(host)
         self._cluster.world.strike("segments expire", host)
         for path in node.disk.list_files(LOG_FILES):
-            node.disk.set_modified(path, 1)
+            node.disk.set_modified(path, 1)  # in 1970
         log = self._cluster.parts(host).store.log
         segment_bytes = self._cluster.store.commit_log_segment_bytes
         await until(lambda: log.max_offset - log.min_offset <= segment_bytes, EXPIRING_S, POLL_S)

@@ -6,7 +6,13 @@ Each command also updates the scenario's *model* of what a consumer group must g
     owe, debts   the group must get these messages, as after a reset to the first offset
     forgive      the group need not get them
     expose       the group may get them again
+    interrupt    the group may stand still for a while, and get unfinished messages again
+    allow_skips  the group's offsets may have moved to the end of its queues
     confirm      the command has succeeded; `on_loss` runs if a permitted data loss may undo it
+
+Faults may be active meanwhile, so a command that fails may or may not have taken effect. The model
+then allows both outcomes. To *send back* a dead letter has it delivered again, and to *dismiss* it
+marks it as dealt with. A *lite* group reads lightweight topics inside a parent topic.
 """
 
 from contextlib import suppress
@@ -46,6 +52,7 @@ class OffsetOperator:
         self._allow_rewind(group)
 
     async def reset_to_last(self, group: ModelGroup) -> None:
+        """Reset the group to the end, and note the messages that it has skipped for certain."""
         began_s = trio.current_time()
         positions = [one.position for one in group.list_untouched_debts() if one.position]
         moves = await self._reset(group, "last")
@@ -102,6 +109,7 @@ class OffsetOperator:
         self._model.allow_skips(group, spared={one.name for one in source.list_untouched_debts()})
 
     async def forget(self, group: ModelGroup) -> None:
+        """Stop the group's members and delete its offsets, so that it starts as a new group."""
         await self._desk.members.stop(group)
         began_s = trio.current_time()
         group.forget_start()

@@ -4,6 +4,12 @@ This is the operator of the mixed scenario, which simulates random client work a
 command line, it first makes a *plan*, a command's safety checks and steps, and then carries it out.
 Where a change of master may lose messages, it tells the scenario's *model*, which tracks the
 messages that each consumer group must still get.
+
+A *pair* is a master and its slave, on hosts such as broker-a0 and broker-a1. A *switchover* swaps
+their roles without loss. `promote` makes a replica the master, `degrade` lets a master acknowledge
+without its slave, and `--accept-loss` forces a promotion. `pair status` advises which one is
+needed, and its "finish" means to complete an interrupted one. `desk` has the admin client and the
+run's other parts.
 """
 
 from collections.abc import Callable
@@ -127,6 +133,7 @@ class PairOperator:
                     await self._follow_instruction(broker)
 
     async def _follow_instruction(self, broker: str) -> None:
+        """Run the advised command. Accept a loss only where ASYNC_FLUSH can explain one."""
         view = await self._desk.admin.pairs.look(broker, self._list_replicas(broker))
         instruction = verdict(view).instruction
         self._cluster.world.log("instruction", instruction.verb, instruction.command)

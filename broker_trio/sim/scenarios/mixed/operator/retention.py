@@ -3,6 +3,11 @@
 A *mixed run* simulates a random sequence of client work, faults and operator's commands. *Live*
 settings change without a restart, and a confirmed change must survive faults. Freeing space is the
 command `cluster free`, which must delete no message that a group has yet to read.
+
+The run's *model* tracks what must hold. `model.confirm` records a successful change, with a
+callback in case a permitted data loss undoes it. A lost setting violates the invariant `CONFIRMED`,
+and a deleted unread message `ACCOUNTED`. `desk.insist` repeats a command until it succeeds, and
+`disturbing()` counts a step as a fault.
 """
 
 from functools import partial
@@ -17,8 +22,8 @@ from broker_trio.sim.scenarios.mixed.operator.desk import OperatorDesk
 from broker_trio.sim.scenarios.mixed.operator.disks import DiskOperator
 from broker_trio.sim.scenarios.mixed.steps import TOPIC, ConsumerKind
 
-FIRST_HOURS: Final = 73  # Each change sets one more, so that none deletes a message.
-QUOTA_PER_S: Final = 1_000_000  # The sends pass through it, and never reach it.
+FIRST_HOURS: Final = 73  # each change sets a retention of one hour more, so none deletes a message
+QUOTA_PER_S: Final = 1_000_000  # so high that sends are counted against it, but never refused
 
 
 @final

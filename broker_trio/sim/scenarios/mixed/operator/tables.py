@@ -4,6 +4,11 @@ A *mixed run* simulates a random sequence of client work, faults and operator's 
 *model* tracks which messages each group must still get, and each command here updates it.
 `model.confirm` records a successful change, with a callback in case a permitted data loss undoes
 it. A *lite topic* is a lightweight topic inside a parent topic, and can expire when it is idle.
+
+A broker's *tables* are its topics and groups. `desk.insist` repeats a command until it succeeds,
+and `require_all` fails it unless every broker took part. In the model, `before_pause` has the
+messages that a paused group may still get (None: any). `expose` allows messages to come again, and
+after `forget_start` a group begins as a new one.
 """
 
 from collections.abc import Awaitable, Callable
@@ -29,7 +34,7 @@ LITE_MODES: Final[dict[ConsumerKind, LiteMode]] = {
     ConsumerKind.LITE_EXCLUSIVE: "exclusive",
     ConsumerKind.LITE_WILDCARD: "wildcard",
 }
-NEVER: Final = -1
+NEVER: Final = -1  # as the expiration of lite topics
 
 
 @final
@@ -48,6 +53,7 @@ class TableOperator:
         self._model.confirm(began_s=began_s, on_loss=self._doubt_tables)
 
     def _doubt_tables(self) -> None:
+        """Note that a permitted loss may have undone a change, which must then be repeated."""
         self._may_be_undone = True
         for group in self._model.groups.values():
             group.before_pause = None
