@@ -170,7 +170,7 @@ def print_classic(target: ClusterTarget, view: PairView, *, as_json: bool) -> No
     print_table("", columns, [_classic_row(address, one) for address, one in view.classic.items()])
     for plan in plans.values():
         if plan.already:
-            click.echo(f"\nnothing: {plan.target} is the master; classic.follow no longer applies")
+            click.echo(f"\nnothing to do: {plan.target} is the master, and ignores classic.follow")
         elif plan.refused:
             for check in plan.guards:
                 click.echo(f"{'ok     ' if check.ok else 'not yet'}  {check.text}")

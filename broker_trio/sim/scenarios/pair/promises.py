@@ -11,8 +11,8 @@ The seed picks the cell. The columns are the eight faults of `COURSES`, in that 
 
 Each run brings a pair into the mode of its row, causes one fault, and checks the cell: from when
 until when sends are refused, which action ends that, and that no other send is refused. The
-checkers of every run find lost messages. The seed also decides which broker comes back, which way
-a link is cut, and whether one machine loses power or both.
+checkers of every run find lost messages. The seed also decides which broker comes back, and whether
+one machine loses power or both.
 
 `trouble` runs the pair (a master and its slave) under load, and judges it when its block ends. A
 failed `claim` violates I19, recovery in time. The operator's actions are `promote` (become the
