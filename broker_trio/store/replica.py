@@ -93,17 +93,23 @@ class Splitter:
         return result
 
     def _measure_filler(self, data: bytes, at: int, position: int) -> int:
-        """Return the size of the filler behind the records, or 0 if what follows is incomplete."""
+        """Return the size of the filler behind the records, or 0 if what follows is incomplete.
+
+        `data[at:]` are the bytes after the last whole record. They may be a filler, or the begin of
+        a filler or of a record whose rest is still to come. Anything else raises
+        `RemoteProtocolError`.
+        """
         left = self._segment_bytes - position % self._segment_bytes
         found = check_record(data, at, position)
-        if isinstance(found, RecordInfo):
+        if isinstance(found, RecordInfo):  # `feed` has left it out: no filler fits after it.
             raise self._corrupt(position, f"a record of {found.size}, {left} bytes are left")
-        if isinstance(found, Blank):
+        if isinstance(found, Blank):  # a filler, which must reach exactly to the segment's end
             if found.size != left or left > self._record_bytes_max:
                 raise self._corrupt(position, f"a filler of {found.size}, {left} bytes are left")
             return left if len(data) - at >= left else 0
-        if found.flaw is Flaw.SHORT:
+        if found.flaw is Flaw.SHORT:  # too few bytes to tell a record from a filler
             return 0
+        # A record has arrived in part. Its rest is awaited only if its size is possible.
         if found.flaw is Flaw.CUT and found.size <= min(left, self._record_bytes_max):
             return 0
         raise self._corrupt(position, str(found))
@@ -372,7 +378,13 @@ class ReplicaLog:
         await self._store.index.flush()
 
     async def _find_last_record(self, physical_end: int) -> Entry | None:
-        """Return the last record that begins before `physical_end`."""
+        """Return the last record that begins before `physical_end`.
+
+        Records that wait for their dispatch are the newest, so they are tried first. Otherwise the
+        log is read forward from the last record that a queue knows, since later ones may be in no
+        queue. If the queues know none (-1), it is read from the begin of the segment that has the
+        byte before `physical_end`.
+        """
         for entry in reversed(self._dispatcher.pending):
             if entry.physical_offset < physical_end:
                 return entry
@@ -390,7 +402,7 @@ class ReplicaLog:
         position = last if segment is None or last >= segment.base else segment.base
         while segment is not None and position < physical_end:
             record = await scans.record_at(segment, position, self._log.read)
-            if record is None:
+            if record is None:  # normally the filler, so the next record is in the next segment
                 position = segment.end
             else:
                 found = Entry(*record)

@@ -158,7 +158,8 @@ class Retention:
         """Sweep every `retention_interval_ms` until cancelled. Raises `StoreFailed`.
 
         The space is checked each second. Above `disk_used_ratio_force` the sweep comes at once, so
-        that segments are deleted before sends have to be refused.
+        that segments are deleted before sends have to be refused. It also comes at once for an
+        operator's request, and while queues and index still refer to a deleted segment.
         """
         self._had_space_at = self._clock.monotonic()
         interval_s = self.config.retention_interval_ms / 1000
@@ -394,12 +395,18 @@ class Retention:
     async def _delete_on_request(self) -> int:
         """Delete the segments that an operator asked to free, and return their number.
 
-        Each segment is checked again, since a group may have been reset after the request.
+        Each segment is checked again, since a group may have been reset after the request. The
+        request ends at the first segment that must stay. If it has more segments than one sweep
+        may delete, or a new request has replaced it meanwhile, the next sweep goes on.
+
+        The saved `freed_to` keeps the segments from being fetched back from the other replica. It
+        is raised to the requested offset first, and lowered to what was really deleted at the end.
         """
         freeing = self.freeing
         state = self._findings.state
         if freeing is None:
-            state.freed_to = self.freed_to  # A crash may have ended a request early.
+            # If a crash has interrupted a request, the saved offset is still beyond the deletions.
+            state.freed_to = self.freed_to
             return 0
         state.freed_to = max(state.freed_to, freeing.up_to)
         await self._findings.save()  # On a full disk only the second save succeeds.
@@ -454,6 +461,16 @@ class Retention:
         return 0 if goal is None else max(0, math.ceil((self.used_ratio - goal) * total))
 
     async def _must_delete_oldest(self) -> bool:
+        """Whether the oldest segment must be deleted for space now. It stays in these cases:
+
+        * The disk is not above `disk_used_ratio_force`, or the other replica is taking over.
+        * The store itself needs the segment for its next start.
+        * Pending work needs it (`is_held`), which is logged once.
+        * A group has not consumed it, and `when_disk_full` is "refuse" (`reader`). Producers are
+          then refused, unless the store itself needs the segment anyway.
+        * The log's begin has moved while this waited, so the checks were of another segment.
+        * The policy's goal is reached, or deleting cannot reach it.
+        """
         has_space = self.check_space() <= self.config.disk_used_ratio_force
         if has_space or self._user.choose_space_policy() is SpacePolicy.LEAVING:
             self._is_held = False

@@ -109,7 +109,8 @@ class DiskGauge:
         if self.shortage:
             self._seen_short_at = now
         elif self.is_exhausted:
-            # A write that failed about when the disk was full needs no other explanation.
+            # The disk has room, but it has just refused a write. If it was short at about that
+            # time, the earlier cause stays. Otherwise the cause is taken to be a quota.
             was_full = self.write_failed_at - self._seen_short_at < FAILED_WRITE_S
             self.shortage = before if before and was_full else "quota"
         if self.shortage and self.shortage != before:

@@ -46,7 +46,7 @@ class FirstRecord(NamedTuple):
 class StoreFacts(NamedTuple):
     """Facts about the store's files, known before the log is scanned."""
 
-    clean: bool
+    clean: bool  # the store was closed at its last stop
     marks: Watermarks | None  # None also if they were written for another log
     checkpoint: Checkpoint | None
     segments: tuple[FirstRecord, ...]
@@ -101,6 +101,7 @@ def begin_at(facts: StoreFacts) -> Begin:
             stored = segment.store_timestamp_ms
             if stored and stored <= limit:
                 begin = segment.base
+    # After a clean stop no record is partly written, so the doubt begins beyond any log.
     doubt_from = begin if not facts.clean else 1 << 62
     return Begin(begin, begin, begin, doubt_from, reason)
 
@@ -128,7 +129,15 @@ class RecoveryPlan(NamedTuple):
 def make_plan(
     facts: StoreFacts, begin: Begin, scan: Scan, later: RecordInfo | None
 ) -> RecoveryPlan:
-    """Decide where the log ends. A plan whose `lost` is not empty needs an operator's consent."""
+    """Decide where the log ends. A plan whose `lost` is not empty needs an operator's consent.
+
+    The log ends where the scan has stopped, or at a missing file that lies before the scanned part.
+    The rest is cut off, unless the stop was clean, no file is missing, and only zeros follow, with
+    no later segment. After an unclean stop, the records that may lack an fsync are written again.
+
+    `scan.stop` describes the bytes at which the scan has stopped, and is None if it ran out of
+    segments. `later` is the first valid record that was found beyond them, or None.
+    """
     reason = "its segments are full" if scan.stop is None else str(scan.stop)
     if not facts.segments:
         reason = "there is none yet"
@@ -148,7 +157,15 @@ def make_plan(
 def doubt_end(facts: StoreFacts, *, has_given_up_end: bool) -> EndDoubt:
     """Return which kind of records, if any, the recovered log may have lost at its end.
 
-    Consumers may already have read them.
+    Consumers may already have read them. The first case that applies decides:
+
+        "durable"     even fsynced ones: the operator has accepted a loss (`has_given_up_end`), or
+                      the log is a copy, such as a restored backup, which may be older than the
+                      original
+        "unflushed"   those without an fsync: the stop was unclean, and the host may have lost power
+        ""            none: the stop was clean, or only the process has died
+
+    If an earlier start was interrupted, the watermarks have its result, and the worse one counts.
     """
     earlier = "" if facts.marks is None else facts.marks.end_doubt
     is_new = not facts.segments and not facts.is_restored
@@ -161,7 +178,13 @@ def doubt_end(facts: StoreFacts, *, has_given_up_end: bool) -> EndDoubt:
 
 
 def may_lack_tail(facts: StoreFacts, scan: Scan, later: RecordInfo | None) -> bool:
-    """Whether damage may have ended the scan early, although nothing proves it."""
+    """Whether damage may have ended the scan early, although nothing proves it.
+
+    If so, recovery asks the other replica for the records that follow. Without watermarks, nothing
+    says where the log should end, so any log may be too short. With them, that takes an unclean
+    stop and one of these signs: bytes other than zeros at the scan's end, a record beyond it, a
+    missing file, or a last segment that is full, whose successor may have been lost.
+    """
     if facts.marks is None:
         return bool(facts.segments)
     is_torn = not scan.ends_in_zeros or later is not None
@@ -170,7 +193,11 @@ def may_lack_tail(facts: StoreFacts, scan: Scan, later: RecordInfo | None) -> bo
 
 
 def _describe_loss(facts: StoreFacts, scan: Scan, end: int, later: RecordInfo | None) -> str:
-    """A description of messages that were on disk and are missing now; empty if there are none."""
+    """A description of messages that were on disk and are missing now; empty if there are none.
+
+    The module's docstring lists the cases. The evidence is the watermarks if there are any, else
+    the consume queues and the checkpoint, else only a record (`later`) beyond the log's `end`.
+    """
     behind = "" if later is None else f", a good record follows at {later.physical_offset}"
     if facts.marks is not None:
         durable = facts.marks.log_flushed
@@ -193,6 +220,12 @@ def _describe_loss(facts: StoreFacts, scan: Scan, end: int, later: RecordInfo | 
 
 
 def _describe_loss_with_power_on(facts: StoreFacts, scan: Scan, behind: str) -> str:
+    """Describe a loss beyond the watermarks, if our process has died and its host kept running.
+
+    The page cache then has every write, and only the last one can be incomplete. So it is damage
+    if a valid record follows the scan's end (`behind` names it), or if the file is too short for
+    the record there. After a power loss both are normal, and the result is "".
+    """
     if not facts.has_same_cache or facts.clean or facts.is_foreign:
         return ""
     if behind:

@@ -189,6 +189,11 @@ class Recovery:
     # -- reading ----------------------------------------------------------------------------------
 
     async def _facts(self) -> StoreFacts:
+        """Gather what the files say before the log is scanned. Stale watermarks count as none.
+
+        The store is *foreign* if Apache's broker ran on it last. That shows in a checkpoint that is
+        newer than our watermarks or, without them, in a checkpoint without our file of queue ends.
+        """
         marks = watermarks_file.load_watermarks(self._disk)
         checkpoint = checkpoints.load_checkpoint(self._disk)
         if marks is None:
@@ -207,7 +212,9 @@ class Recovery:
         for segment in self._segments.all:
             first = await scans.first_record(segment) if segment.end > lowest else None
             firsts.append(FirstRecord(segment.base, first and first.store_timestamp_ms))
-        # Somebody may have deleted the file `abort` after a crash.
+        # The file `abort` shows an unclean stop, but somebody may have deleted it. So the stop is
+        # also unclean if we ran last and no clean stop wrote the watermarks. Those without
+        # `has_checksums` are from an older release, and are not used for this.
         was_open = marks is not None and marks.has_checksums and not marks.is_closed
         return StoreFacts(
             clean=checkpoints.stopped_cleanly(self._disk) and (is_foreign or not was_open),
@@ -251,7 +258,13 @@ class Recovery:
         return None if found is None else Entry(*found)
 
     async def _load_derived(self, facts: StoreFacts, begin: Begin) -> None:
-        """Find the files of queues and index, once it is known that the start is not refused."""
+        """Find the files of queues and index, once it is known that the start is not refused.
+
+        They are loaded at once if the watermarks vouch for the log (we ran last, and no file is
+        missing), or if the store has nothing but a log. Otherwise a first scan checks the log, and
+        raises `StoreCorrupt` if messages are lost. If Apache's broker ran last, that scan also
+        finds `durable_end`, up to which its units were surely on disk, for `adopt_queues`.
+        """
         marks = facts.marks
         checkpoint = facts.checkpoint
         has_all = marks is not None and marks.log_flushed <= self._segments.capacity_end
@@ -287,7 +300,11 @@ class Recovery:
             )  # fmt: skip
 
     async def _open_derived(self, facts: StoreFacts, begin: Begin) -> int:
-        """Find the ends of queues and index; returns the offset at which the scan has to begin."""
+        """Find the ends of queues and index; returns the offset at which the scan has to begin.
+
+        That is normally `begin.scan_from`. It is earlier if the queues or the index lack entries
+        of older records, so that the scan dispatches those again.
+        """
         self.progress.begin("opening queues and index", 0)
         ours = await self._is_ours(facts)
         at_end = facts.marks is not None and begin.queues_from == facts.marks.log_flushed
@@ -306,13 +323,17 @@ class Recovery:
         )
         is_index_missing = index_from <= facts.min_offset
         if facts.is_foreign and (is_index_missing or not facts.has_queues):
-            # Derived files were deleted, and Apache's store has no marks that say which queues.
+            # Somebody has deleted the index or the queues of a store that Apache's broker used
+            # last. No file says which queues it had, so all are rebuilt from the log's begin.
             queues_from = facts.min_offset
         if is_index_missing and _had_index(facts, begin):
+            # An index that has lost all its files is rebuilt after the start, not by this scan.
             index_from = self._index.postpone_if_missing(begin.index_from)
         self._was_marked_cut = facts.marks is not None and facts.marks.truncated_at >= 0
         if self._was_marked_cut and index_from > begin.index_from:
-            self._index.truncate(begin.index_from)  # it may have keys of records that were cut
+            # The log was cut earlier, and the index reaches beyond its watermark. The keys there
+            # may be of records that were cut, so they are dropped and dispatched again.
+            self._index.truncate(begin.index_from)
             index_from = begin.index_from
         await trio.lowlevel.checkpoint()
         scan_from = min(begin.scan_from, queues_from, unmarked)
@@ -343,6 +364,7 @@ class Recovery:
             return False
         if not facts.clean:
             return True
+        # Our clean stop leaves no record after `log_flushed`, so one there is another broker's.
         segment = self._segments.find(marks.log_flushed)
         return segment is None or await scans.record_at(segment, marks.log_flushed) is None
 
@@ -355,7 +377,13 @@ class Recovery:
     async def _repair_unmarked(self, facts: StoreFacts, begin: Begin, *, is_ours: bool) -> int:
         """Return the offset from which only the log tells where the queues end.
 
-        Damage from there on is repaired first, while the queues can still name its messages.
+        The file `queues.cbor` has the ends that the queues had when the log ended at `marked_to`.
+        That is 0 if the file is missing or may be outdated (not `is_ours`), and the whole log is
+        then dispatched again. It is -1 if an older release wrote the file. In that case, and after
+        Apache's broker, the queues are trusted up to `begin.queues_from`.
+
+        In the other cases, the log is read from the result up to `log_flushed`. That repairs its
+        damage while the queues can still name the affected messages.
         """
         marked_to = self._queues.marked_to if is_ours else 0
         if facts.is_foreign or marked_to < 0:
@@ -372,16 +400,21 @@ class Recovery:
     async def _scan(
         self, facts: StoreFacts, begin: Begin, scan_from: int, on_entries: scans.OnEntries
     ) -> tuple[scans.Scan, RecoveryPlan]:
+        """Scan the log, repair it wherever the scan stops too early, and return the last plan."""
         plans: list[RecoveryPlan] = []
 
         async def plan_and_repair(scan: scans.Scan) -> bool:
+            """Plan for the offset at which the scan has stopped; return True to scan on."""
             durable = None if facts.marks is None else facts.marks.log_flushed
             later = None
             may_go_on = not scan.ends_in_zeros or not facts.clean
+            # Search for a valid record beyond the stop, unless the log ends as a clean stop leaves
+            # it: with all that the watermarks count, and then zeros.
             if durable is None or scan.end < durable or may_go_on:
                 later = await scans.find_later(self._segments, scan.end)
             now = facts._replace(missing_from=self._segments.missing_from)
             plan = make_plan(now, begin, scan, later)
+            # If the last repair has not moved the end, this plan is final.
             is_stuck = bool(plans) and plans[-1].end == plan.end
             plans.append(plan)
             return not is_stuck and await self._repair_end(now, scan, plan, later)
@@ -400,7 +433,21 @@ class Recovery:
     async def _repair_end(
         self, facts: StoreFacts, scan: scans.Scan, plan: RecoveryPlan, later: RecordInfo | None
     ) -> bool:
-        """Repair the log where a scan has ended too early; returns whether the scan may go on."""
+        """Repair the log where a scan has ended too early; returns whether the scan may go on.
+
+        The first case that applies decides:
+
+        * A file before the scanned part is missing or too short: zeros stand in for its bytes,
+          which are repaired later.
+        * The scan has stopped before `log_flushed`, or the plan reports a loss and a valid record
+          (`later`) follows: the bad record is fetched from the other replica, or given up.
+        * The plan reports another loss: the other replica is asked for the records that follow,
+          unless the operator has accepted the loss already.
+        * No loss is proven, but one is possible: the other replica is asked, at most once a start.
+        * Otherwise the scan has found the log's true end.
+
+        A repair raises `StoreCorrupt` if it needs `accept_damage` and that is not set.
+        """
         problem = f"a bad record ({plan.reason})"
         if plan.end < scan.begin:
             await self._damage.restore_files(plan.end, scan.begin)
@@ -436,7 +483,10 @@ class Recovery:
         self._full = error
 
     async def _judge(self, plan: RecoveryPlan) -> None:
-        """Raise `StoreCorrupt` if durable messages are missing, unless the operator accepted it."""
+        """Raise `StoreCorrupt` if durable messages are missing, unless the operator accepted it.
+
+        With `accept_damage` the loss is recorded instead, and only once if the start scans twice.
+        """
         if not plan.lost or self._has_given_up_end:
             return
         segment = self._segments.find(plan.end)
@@ -453,6 +503,7 @@ class Recovery:
             f"{plan.reason}; {plan.lost}; at least {finding.message_count} messages are missing, "
             f"and {finding.obstacle}; accept_damage opens the store without them"
         )
+        # The log has no file at all, not even one after a missing file (`behind_gap`).
         if not self._segments.all and not self._segments.behind_gap:
             problem = (
                 f"the commit log is missing, but {plan.lost}; mount its disk here, or move it here "
@@ -465,6 +516,10 @@ class Recovery:
     async def _carry_out(
         self, plan: RecoveryPlan, facts: StoreFacts, newest: Entry | None, scan_from: int
     ) -> Watermarks:
+        """Make log, queues and index end at `plan.end`, and return the watermarks on disk.
+
+        `plan.lost` is set here only if the operator has accepted the loss.
+        """
         await checkpoints.mark_open(self._disk, self._process_id)
         if plan.lost:
             await self._forget_what_is_lost(plan, facts, newest)
@@ -488,6 +543,7 @@ class Recovery:
             return await self.finish(plan.end)
         except OSError as error:
             self._tolerate_full(error)
+            # The disk is full, so it keeps the old watermarks, lowered if a loss was accepted.
             kept = facts.marks or Watermarks()
             return kept.cut(plan.end) if plan.lost else kept
 
