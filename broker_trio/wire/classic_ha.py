@@ -53,7 +53,8 @@ class Chunks:
         """`segment_bytes`: the size of a log segment, which no chunk may exceed."""
         self._segment_bytes = segment_bytes
         self._buffer = bytearray()
-        self._offset = self._left = 0  # of the chunk that is being received
+        # The current chunk's next log offset, and its bytes to come. At 0 bytes a header is next.
+        self._offset = self._left = 0
         self._broken = False
 
     def receive_data(self, data: Buffer) -> None:

@@ -100,7 +100,8 @@ _BETWEEN_TOPICS: Final = re.compile(rb'\},"[^"]*":\{')
 def _cut(data: bytes) -> Generator[None, None, InParts | None]:
     """Read a registration in parts, or return None unless it is standard JSON without `$ref`.
 
-    The parts go through `decode_body`, so they are read as tolerantly as any body.
+    After None the caller decodes the body in one go, as it does for a body of over 7 MB. The parts
+    go through `decode_body`, so they are read as tolerantly as any body.
     """
     if b"$" in data and b"$ref" in data:
         return None
@@ -113,8 +114,10 @@ def _cut(data: bytes) -> Generator[None, None, InParts | None]:
         return None
     members: dict[str, Any] = {**outline["topicConfigSerializeWrapper"]}
     last = members.pop("topicConfigTable", {})
+    # `_take_pieces` has left a member `$ref` where it took the leading topics. If the real table
+    # lacks that member, they came from another object that is also called topicConfigTable.
     if topics and last.pop("$ref", None) is None:
-        return None  # the pieces were of another member with the table's name
+        return None
     topics.update(last)
     wrapper = b",".join(b'"%b":%b' % (name.encode(), bytes(one)) for name, one in members.items())
     servers = bytes(outline.get("filterServerList", b"[]"))

@@ -126,10 +126,12 @@ def _learn(entries: bytes, size: int) -> None:
     tries = _tries.get(size, 0)
     if tries >= _TRIES_MAX or len(entries) > 4096:
         return
-    if tries == 0 and len(_tries) >= _LAYOUTS_MAX:
+    if tries == 0 and len(_tries) >= _LAYOUTS_MAX:  # a new size, and the cache is full
         _tries.clear()
         _layouts.clear()
     layout = _Layout(entries)
+    # A layout with a repeated name or an empty value (a length of 0) is left to the loop, which
+    # leaves empty values out. `_Layout.read` would keep them.
     if len(layout.names) == len(set(layout.names)) and all(
         not head.endswith(b"\0\0\0\0") for head in layout.heads
     ):

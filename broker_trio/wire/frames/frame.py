@@ -107,7 +107,7 @@ class FrameBuffer:
         data = self.data
         at = self.at
         left = self.buffered
-        if left < 8:
+        if left < 8:  # The first two fields are incomplete, but a bad `total` is refused already.
             if left >= 4:
                 self._check(_TOTAL.unpack_from(data, at)[0], 0)
             return None

@@ -108,9 +108,11 @@ def popped_messages(
         else:
             start = starts.get(f"{IN_TOPIC} {queue_id}", offset)
             handle = PopHandle(start, *times, IN_TOPIC, broker_name, queue_id, offset)
-        if attempts is not None:
+        if attempts is not None:  # Only our broker sends this list.
             attempt = attempts[index]
         else:
+            # Apache's broker counts earlier deliveries in orderCountInfo for an ordered pop, and
+            # otherwise in the message itself.
             count = counts.get(f"{handle.retry} qo{queue_id}%{offset}")
             attempt = 1 + (count or message.reconsume_times)
         popped.append(PoppedMessage(message, handle, attempt))

@@ -235,7 +235,8 @@ def seal(parts: tuple[bytes, bytes, bytes]) -> tuple[bytes, bytes, bytes]:
 def dispatch_tags_code(topic: str, properties: bytes, store_timestamp_ms: int) -> int:
     """The tags code for a record's entry in the consume queue.
 
-    It is the hash of TAGS or, in SCHEDULE_TOPIC_XXXX, the due time in ms since 1970.
+    It is the hash of TAGS, or 0 without them. A message that waits for its delay level in
+    SCHEDULE_TOPIC_XXXX has its due time there instead, in ms since 1970.
     """
     if topic == SCHEDULE_TOPIC:
         level = find_property(properties, _DELAY)
@@ -278,6 +279,7 @@ def _locate(data: Buffer, at: int) -> "_Spans | Blank | Damage":
 
 
 def _spans(data: Buffer, at: int, size: int, magic: int) -> "_Spans | None":
+    """Locate body, topic and properties; None unless their lengths add up to exactly `size`."""
     end = at + size
     kind = (data[at + 39] >> 4) & 3  # the low byte of sysFlag
     body = at + HEAD_SIZES[kind]
@@ -329,7 +331,9 @@ def _crc_damage(data: Buffer, at: int, spans: _Spans, stored_crc: int) -> Damage
             return Damage(Flaw.BODY_CRC, f"{actual}, stored is {stored_crc}", spans.size)
     sealed = spans.end - CRC_PROPERTY_SIZE
     first = spans.properties_length + 2
-    if sealed == first or (sealed > first and data[sealed - 1] == 2):  # a property begins there
+    # The record's checksum would be the last 20 bytes. They count only if they are a property of
+    # their own: the first one, or one after the separator 0x02.
+    if sealed == first or (sealed > first and data[sealed - 1] == 2):
         pair = bytes(data[sealed : spans.end])
         digits = pair[9:19]
         if pair.startswith(_CRC_PREFIX) and digits.isdigit() and pair.endswith(b"\x02"):

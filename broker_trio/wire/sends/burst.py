@@ -59,7 +59,8 @@ def read_burst(
     """Return the sends from `at` on that have one code and serialisation, and their bytes.
 
     Each wants a response, names its queue, is no retry and no batch, has a body and properties,
-    and takes at most `size_max` bytes.
+    and takes at most `size_max` bytes. The burst ends before the first frame that is incomplete or
+    no such send. That frame is left to the caller, so the list may be empty.
     """
     sends: list[DecodedSend] = []
     begin = at
@@ -85,9 +86,10 @@ def are_alike(one: DecodedSend, other: DecodedSend) -> bool:
 
 
 def _decode_send(serialize: int, header: bytes, body: bytes) -> DecodedSend | None:
+    """Decode one frame, or return None if it is not a send that a burst may have."""
     try:
         command = decode_header(serialize, header)
-        if command.flag or command.code not in _HEADERS:
+        if command.flag or command.code not in _HEADERS:  # A flag marks a response or a oneway.
             return None
         fields = from_ext(command.ext, _HEADERS[command.code])
         properties = (fields.properties or "").encode()

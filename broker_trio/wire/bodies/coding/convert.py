@@ -85,6 +85,7 @@ def check_open(value: object) -> None:
 
 
 def _check_plain(tree: object, path: str, depth: int) -> None:
+    """Refuse an open member with bytes, object keys, numbers out of range, or too many levels."""
     if not depth:
         raise RemoteProtocolError(f"{path}: nested too deeply")
     if isinstance(tree, Mapping):
@@ -150,7 +151,12 @@ def _read_map(key_kind: Any, value_kind: Any, tree: object, path: str) -> dict[A
 
 
 def _queue_of_key(key: object, path: str) -> MessageQueue:
-    """A MessageQueue from a map key in any of the notations that `codec.py` lists."""
+    """A MessageQueue from a map key, which may have one of three notations.
+
+    '{"brokerName":"b","queueId":0,"topic":"T"}'              JSON inside a string
+    (("brokerName", "b"), ("queueId", 0), ("topic", "T"))     fastjson's object as a key
+    ("T", "b", 0)                                             our CBOR
+    """
     tree: object = key
     if isinstance(key, str):
         try:

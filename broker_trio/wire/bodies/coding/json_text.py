@@ -224,6 +224,11 @@ class _Resolver:
         return members
 
     def _target(self, path: str) -> Any:
+        """Return the value at a path from the root, such as `$.a[2].b`.
+
+        The result is `_DROPPED` if the path has another form or leads nowhere, if the value is too
+        large or has a reference itself, and for each reference after the first `REFS_MAX`.
+        """
         self._left -= 1
         if self._left < 0 or not path.startswith("$"):
             return _DROPPED
@@ -244,6 +249,7 @@ class _Resolver:
 
 
 def _is_frozen_ref(key: Any) -> bool:
+    """Whether a map's key is a reference, as in `{{"$ref":"$.a"}:7}`. Those are never followed."""
     return isinstance(key, tuple) and any(isinstance(p, tuple) and p[:1] == (REF,) for p in key)
 
 
