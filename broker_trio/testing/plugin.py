@@ -114,7 +114,11 @@ def _wrap_in_virtual_time(item: pytest.Item) -> Callable[..., object]:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Fail with advice where a fixture needs Trio and the test runs on another loop or on none."""
+    """Fail with advice where a fixture needs Trio and the test runs on another loop or on none.
+
+    There are three mistakes: pytest-trio and another plugin both claim the test; the test is a
+    plain function or runs on asyncio; or it is async, and no plugin runs it.
+    """
     from inspect import iscoroutinefunction  # noqa: PLC0415
 
     names = [name for name in ON_TRIO if name in fixtures_of(item)]
@@ -127,6 +131,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         other = "anyio's plugin" if by_anyio else "pytest-asyncio"
         pytest.fail(TWICE.format(other=other, name=names[0], advice=BOTH[other]), pytrace=False)
     function = getattr(item, "obj", None)
+    # Hypothesis wraps an async test in a plain function, so the test inside is what counts.
     inner = getattr(getattr(function, "hypothesis", None), "inner_test", function)
     if not iscoroutinefunction(inner) or by_asyncio:
         pytest.fail(NOT_ON_TRIO.format(name=names[0]), pytrace=False)

@@ -277,6 +277,7 @@ class _WorkerRun:
             self._scope.cancel()
 
     async def main(self) -> None:
+        """Enter the lifespans and consume until `stop`. An error is kept for `running` to raise."""
         try:
             with self._scope:
                 async with AsyncExitStack() as stack:
@@ -290,12 +291,14 @@ class _WorkerRun:
             self.error = error
             while isinstance(self.error, BaseExceptionGroup) and len(self.error.exceptions) == 1:
                 self.error = self.error.exceptions[0]
+            # During a start or a stop, `running` raises the error at once. In between it does so
+            # only when the application leaves its block, so the error is logged now.
             if self.started.is_set() and not self._stop.is_set():
                 LOG.error("stopped by %r", self.error)  # noqa: TRY400 -- raised later
         finally:
             self.problem = "stopped"
             self.ended.set()
-            self.started.set()
+            self.started.set()  # After a failed start, `running` still waits for this.
 
     async def _consume_all(self) -> None:
         async with anyio.create_task_group() as tasks:

@@ -193,6 +193,8 @@ class HandlerGroup:
         topics = self._topics
 
         async def dispatch(message: Delivered) -> None:
+            # A retry is stored in the group's retry topic, so it goes to the handlers of the topic
+            # that it was first sent to. The stored topic wins, for a handler of dead letters.
             handlers = topics.get(message.record.topic) or topics.get(message.topic)
             if handlers is None:
                 raise _make_no_handler_error(message)
@@ -208,7 +210,8 @@ class HandlerGroup:
             try:
                 try:
                     payload = None if handler.decode is None else handler.decode(message.body)
-                except Exception as error:  # noqa: BLE001 -- a codec's own; no retry would fit
+                except Exception as error:  # noqa: BLE001 -- a codec may raise anything
+                    # A payload that cannot be decoded would fail again, so it gets no retry.
                     self._reject(message, handler, error)
                     return
                 if middleware or handler.middleware:
@@ -224,6 +227,8 @@ class HandlerGroup:
                 stats.in_flight -= 1
                 stats.seconds += seconds
                 stats.buckets[bisect_left(BOUNDS, seconds)] += 1
+                # `chosen` is set by an explicit ack, retry or reject of the message. Without one,
+                # a handler that returns has handled it, and one that raises has it retried.
                 if has_returned and message.chosen is None:
                     stats.handled += 1
                 else:

@@ -114,12 +114,13 @@ def load_app(where: str) -> Worker:
         module = importlib.import_module(module_name)
     except (Exception, SystemExit) as error:
         if isinstance(error, SystemExit) and not error.code:
-            raise  # a signal
+            raise  # A stop signal during the import exits with 0, and is no error.
         missing = error.name if isinstance(error, ModuleNotFoundError) else None
         is_itself_missing = f"{module_name}.".startswith(f"{missing}.")  # or one of its parents
         if is_itself_missing:
             why = f"no module {missing} in {Path.cwd()} or among the installed packages"
             raise ConfigError(f"cannot import {module_name}: {why}") from error
+        # `InvalidArgument` is our own refusal, as of a handler, and needs no traceback.
         if not isinstance(error, InvalidArgument):
             _print_import_error(error)
         why = f"{type(error).__name__}: {error}"
@@ -155,7 +156,9 @@ def run_process(
 ) -> None:
     """Run the application until a signal. Raises what `Worker.running` raises, maybe in a group.
 
-    With `report_fd` it is the supervisor that serves `http`.
+    `report_fd` is the pipe to a supervisor, or None without one. A supervised process leaves the
+    address `http` to the supervisor, and writes its reports to the pipe. If its lifespan or joining
+    a group fails, it writes `START_FAILED`, so that the supervisor does not start another.
     """
 
     has_started = False
@@ -194,7 +197,8 @@ def run_process(
                 os.write(report_fd, START_FAILED)
         raise
     LOG.info("stopped")
-    if app.abandoned and threading.active_count() > 1:  # Python would wait for their threads
+    # Handlers that outlasted the drain may still run in threads, and a normal exit would wait.
+    if app.abandoned and threading.active_count() > 1:
         sys.stdout.flush()
         os._exit(0)
 

@@ -113,6 +113,14 @@ class WorkerSupervisor:
             self._changed.set()
 
     async def _keep_child(self, number: int, signals: StopSignals) -> None:
+        """Run the child with this number, and act when it exits.
+
+        * It was stopped, for a signal or a changed file: it is not replaced here. A non-zero exit
+          code counts as a failure only if it had started.
+        * It exited with an error before it had started: another would fail too, so all children
+          are stopped. With `reload`, only this one stays down, until a file changes.
+        * It exited otherwise, or a signal killed it (a negative code): another one is started.
+        """
         while not self._stopping:
             child = await self._run_child(number)
             pid = child.process.pid
