@@ -61,6 +61,11 @@ class ActionModule(ActionBase):
         )
 
     def run(self, tmp=None, task_vars=None):
+        """Take the lock on this host, and fork the keeper.
+
+        If another run still has the lock after `HANDOVER_S`, this run is made to exit before its
+        next task. Only then is `is_held` true, which ends the loop over the nameservers.
+        """
         super().run(tmp, task_vars)
         self.options = self.validate_argument_spec(OPTIONS)[1]
         self.lock = run_lock.current

@@ -20,7 +20,7 @@ class ActionModule(normal.ActionModule):
         self.task = task
 
     def run(self, tmp=None, task_vars=None):
-        if self.task.async_val:
+        if self.task.async_val:  # With `async`, Ansible polls the module, which runs only once.
             return super().run(tmp, task_vars)
         report_s = str(task_vars.get("progress_seconds", REPORT_S))
         if not report_s.isdecimal() or int(report_s) == 0:

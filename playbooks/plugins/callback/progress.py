@@ -172,11 +172,13 @@ class CallbackModule(Default):
         self._begin_task(task, is_handler=True)
 
     def _begin_task(self, task, is_handler):
+        """Show a task in the status line of a brief play; else name it now or at its result."""
         self._unnamed_task = task
         self._is_handler = is_handler
         if self._is_brief:
             if self._has_named_full_play:
-                # This prints nothing, but a failure would get the name of that play's last task.
+                # An earlier play was shown in full, and the default callback remembers its last
+                # task. This call prints nothing. Without it, a failure would get that task's name.
                 super().v2_playbook_on_task_start(task, is_conditional=False)
             self._show_status(INDENT + task.get_name().rpartition(" : ")[2])
             return
@@ -230,6 +232,7 @@ class CallbackModule(Default):
         super().v2_runner_on_skipped(result)
 
     def v2_runner_on_ok(self, result):
+        """Keep a summary for the end, and print other results briefly, as lines, or in full."""
         lines = result.result.get("msg") if result.task.action in SAYING else None
         is_list = isinstance(lines, list) and all(isinstance(each, str) for each in lines)
         if is_list and "summary" in result.task.tags:
@@ -265,6 +268,16 @@ class CallbackModule(Default):
                 self._show((INDENT + line).rstrip())
 
     def v2_runner_on_failed(self, result, ignore_errors=False):
+        """Print a failed task.
+
+        * A brief play hides a failure that it ignores.
+        * The lines of an `assert` or `fail` with the tag `summary` are the run's verdict. They are
+          kept for the end, and a brief play prints them only there.
+        * A drill prints one line, except for its verdict, and for a loop (`results`), whose failed
+          items have had their lines.
+        * The message of another `assert` or `fail` is printed as lines, unless the failure is
+          ignored or -v is given. Everything else gets Ansible's own output.
+        """
         if self._is_brief and ignore_errors:
             return
         is_verdict = "summary" in result.task.tags and result.task.action in FAILING

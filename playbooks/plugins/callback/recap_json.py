@@ -139,10 +139,12 @@ class CallbackModule(CallbackBase):
             self._note(result, self.failed, "unreachable: %s" % text)
 
     def v2_playbook_on_stats(self, stats):
-        if self.run_lock:
+        """Note the run's outcome and write the recap. For drift.yml, also exit by its verdict."""
+        if self.run_lock:  # A run that changes nothing has no lock.
+            # `dark` is Ansible's count of unreachable hosts.
             has_failed = any(stats.failures.values()) or any(stats.dark.values())
             self.run_lock.set_outcome("failed" if has_failed else "succeeded")
-        reported = stats.custom.get("_run", {})
+        reported = stats.custom.get("_run", {})  # what the playbook has set with set_stats
         if "drift" not in reported:  # Only drift.yml sets this key.
             self._write_recap(stats)
             return

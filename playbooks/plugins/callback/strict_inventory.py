@@ -82,14 +82,19 @@ def is_dynamic(file):
 
 
 def problems_of(loader, sources):
-    """Yield the inventory's problems. It is parsed again, to learn which files Ansible skipped."""
+    """Yield the inventory's problems. It is parsed again, to learn which files Ansible skipped.
+
+    `sources` are the values of -i. One with a comma is a list of hosts, and has no file to check.
+    """
     for source in sources:
         for file in yaml_files_of(source) if "," not in source else ():
             yield from syntax_problems(file)
     paths = [source for source in sources if "," not in source]
     tried = [file for path in paths for file in all_files_of(path)]
     if len(sources) == len(tried) == 1 and is_dynamic(tried[0]):
-        return  # all hosts came from it, and it may be slow
+        # The only source is a script or a plugin. The run has hosts, so Ansible has read it, and
+        # running it again may be slow.
+        return
     inventory = InventoryManager(loader, parse=False)
     parsed = {file for file in tried if inventory.parse_source(file, cache=True)}
     for file in [file for path in paths for file in files_of(path)]:

@@ -67,10 +67,11 @@ class Declared:
         """Compare the brokers with the declaration, change what differs, and end the module.
 
         `coming` names brokers that the same run adds. Check mode plans as if they existed.
+        `before` has the present settings by broker, and `brokers` are those that should have it.
         """
         check = self.module.check_mode
         is_absent = self.params["state"] == "absent"
-        if check and not self.cli.is_installed:
+        if check and not self.cli.is_installed:  # a dry run of the first deployment
             self.module.exit_json(changed=not is_absent, before={})
         names = (self.cli.must(self.kind, "list") or {}).get(self.kind + "s", [])
         before = self.on_brokers() if self.params["name"] in names else {}
@@ -86,12 +87,14 @@ class Declared:
         differs = any(have != want for have in before.values())
         if differs and self.lite_options():
             self.check_lite_change(before)
+        # `change` takes no lite options, so `create` sets them on each broker that has it already.
         if differs and not check and self.lite_options():
             for broker in sorted(before):
                 options = [*self.lite_options(), "--broker", broker]
                 self.cli.must(self.kind, "create", self.params["name"], *options)
         plan = self.change("change", *self.change_options()) if differs else None
         if missing and not check:
+            # One command creates it if it is new and belongs on all brokers; else one per broker.
             self.create(missing if exists or brokers != everybody else [])
         after = dict.fromkeys(sorted(brokers), want)
         self.end(bool(missing or differs), before, after, plan)

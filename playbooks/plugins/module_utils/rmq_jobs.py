@@ -42,6 +42,8 @@ def run_job(wait, work, watch=None):
     `watch` measures the progress and returns its lines. Without it, each new line is progress.
     The job is killed after as many seconds without progress as the module's option `patience` says.
     """
+    # Without the action rmq_progress nothing would run the module again, so the work is done in
+    # this process, without progress and without a time limit.
     if not wait.can_report:
         with tempfile.NamedTemporaryFile("a") as log:
             return work(log)
@@ -57,7 +59,7 @@ def run_job(wait, work, watch=None):
             shutil.rmtree(directory)
             last = "; ".join(lines) or "it has reported nothing"
             raise JobFailed("no progress for %d s: %s" % (wait.stalled_s, last))
-        wait.report(lines)
+        wait.report(lines)  # This ends the module if a report is due. The job goes on.
     try:
         return json.loads((directory / "result").read_text())
     except (OSError, ValueError) as error:

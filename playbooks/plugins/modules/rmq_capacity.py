@@ -175,9 +175,11 @@ def main():
         result = run_job(wait, work, partial(watch, wait))
     except JobFailed as error:
         module.fail_json(msg="the measurement has failed: %s" % error)
-    except FileNotFoundError:
+    except FileNotFoundError:  # `measure` has stopped the load, and removed the job's directory.
         module.fail_json(msg="the load was stopped, as no task had polled for %d s" % ABANDONED_S)
     report = parsed(result["stdout"]) or {}
+    # If the cluster has other clients, the command refuses without --yes. It then prints only its
+    # plan, and the `question` that it would have asked at a terminal.
     needs_consent = result["rc"] == REFUSED and report.get("done") is False
     module.exit_json(
         changed=bool(report.get("pairs")),

@@ -182,6 +182,7 @@ class Changes:
         os.chmod(path, int(wanted["mode"], 8))
 
     def file(self, wanted):
+        """Replace a file whose content, owner, group or mode differs, if `validate` accepts it."""
         path = wanted["path"]
         content = wanted["content"]
         before = read(path)
@@ -192,7 +193,7 @@ class Changes:
             self.note(path, access_of(path), access(wanted))
         else:
             self.note(path, before or "", content)
-        self.ids(wanted)
+        self.ids(wanted)  # Fails before anything is written if the owner or group is missing.
         if self.dry:
             return
         directory = os.path.join(os.path.dirname(path), ".%s.new" % os.path.basename(path))
@@ -215,7 +216,11 @@ class Changes:
             shutil.rmtree(directory, ignore_errors=True)
 
     def apply(self, wanted):
-        """Run commands that have not run with the current files."""
+        """Run the commands of an entry of `apply` if they are due (`late`), and write its stamp.
+
+        They are due if this task has changed one of their files, if the stamp (`note`) is missing
+        or has other hashes, as after an interrupted run, or if the command `holds` fails.
+        """
         note = os.path.join(wanted["notes"], wanted["name"])
         now = {path: wanted["hashes"].get(path) or digest(path) for path in wanted["files"]}
         late = bool(set(self.paths) & set(wanted["files"])) or read(note) != json.dumps(now)

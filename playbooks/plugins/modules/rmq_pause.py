@@ -64,6 +64,8 @@ def main():
         module.exit_json(changed=False, replicas=[])
     words = ["pause", pair, "--for", "%ds" % seconds] if seconds else ["resume", pair]
     result = cli.ask("pair", *words, "--replica", ";".join(module.params["addresses"]))
+    # Two failures get no warning: a pause that reaches no replica, since none can then take over,
+    # and a release without this command, since it has no automatic failover.
     is_needless = seconds and result.code == UNREACHABLE
     if result.code and not is_needless and not result.lacks_command:
         module.warn("broker-trio pair %s: %s" % (" ".join(words), result.problem))

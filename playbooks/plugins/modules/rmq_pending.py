@@ -116,7 +116,12 @@ def has_given_up_records(report: dict[str, Any]) -> bool:
 
 
 def damage_refusal_of(cli: Cli, warn: Callable[[str], None], release: str) -> str:
-    """Which stores a release without repairs could not handle, or ""."""
+    """Which stores a release without repairs could not handle, or "".
+
+    Those are stores with damage that is not repaired yet, or with messages that were given up. A
+    store that gave no report only causes a warning. If the running release lacks `verify --last`
+    (exit code `USAGE`), nothing is checked.
+    """
     if has_repair(release):
         return ""
     result = cli.ask("verify", "--last")  # It prints the reports also when they make it fail.

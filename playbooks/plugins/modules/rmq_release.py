@@ -100,7 +100,7 @@ def unpack(module, bundle, house):
         if have != wheel["sha256"]:
             text = "%s in %s has sha256 %s, the manifest says %s: build and copy the bundle again"
             module.fail_json(msg=text % (wheel["file"], bundle, have, wheel["sha256"]))
-    compiled = house + "/compiled.zip"
+    compiled = house + "/compiled.zip"  # the wheels' bytecode, which a bundle may have
     if os.path.exists(compiled):
         with open(compiled, "rb") as content:
             if hashlib.sha256(content.read()).hexdigest() != manifest.get("compiled"):
@@ -168,6 +168,7 @@ def install(module, directory):
             module.fail_json(msg=text % (params["bundle"], manifest["digest"], wanted))
         python, serves = params["python"] or sys.executable, served(manifest)
         version, cpu = run(module, python, "-c", VERSION).strip(), platform.machine()
+        # `serves` has the Pythons and CPUs that the bundle is for. Without CPUs it fits any.
         if version not in serves["pythons"] or cpu not in (serves["cpus"] or [cpu]):
             text = "%s has no wheels for Python %s on %s: broker-trio bundle --help"
             module.fail_json(msg=text % (params["bundle"], version, cpu))
@@ -209,6 +210,8 @@ def main():
     before = current(root)
     result = {"before": before, "changed": False}
     if params["state"] == "installed":
+        # `have` is the installed digest. It is "" if the release is missing or incomplete, or if
+        # its Python is gone, as after an upgrade of the system. Each of these installs it again.
         have = installed(root, release) if runs(directory) else ""
         if not have or (params["digest"] and have != params["digest"]):
             result["changed"] = True

@@ -99,7 +99,16 @@ def restore(module):
 
 
 def judge(module):
-    """Say what a restore would do, and end the module."""
+    """Say what a restore would do, and end the module. It writes nothing.
+
+    With `folder` the backup is verified first; with the state `allowed`, damage in it is no error.
+    Without `folder`, only `digest` identifies the backup. The data directory then decides:
+
+        it has this backup's store   `already` is true
+        it has any other store       the module fails
+        it has no store              `allowed` passes, and `restored` reports a change in check
+                                     mode; a real restore gets here only without `folder`, and fails
+    """
     params = module.params
     data = Path(params["data"])
     digest = params["digest"]

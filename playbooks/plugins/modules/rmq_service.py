@@ -213,7 +213,7 @@ def main():
     params = module.params
     unit = params["unit"]
     wait = Wait(module)
-    if is_resumed(wait):
+    if is_resumed(wait):  # An earlier run has begun the start: only wait, and return its result.
         run_start(module, wait.state["verb"], unit, wait)
         module.exit_json(**wait.state["result"])
     active = systemctl(module, "is-active", "--quiet", unit)[0] == 0
@@ -222,6 +222,7 @@ def main():
     have = noted(params["stamp"])
     want.update(params["hashes"])
     watched = want.keys() - set(params["applied"])
+    # The release and the files that have changed since the start. A stopped unit is never stale.
     why = sorted(name for name in watched if want[name] != have.get(name)) if active else []
     result = {"active": active, "stale": bool(why), "why": why, "changed": False}
     wait.state["result"] = result

@@ -116,6 +116,15 @@ STORE_SECTION = re.compile(r"^\[store\]$.*?(?=^\[|\Z)", re.MULTILINE | re.DOTALL
 
 
 def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
+    """Compare the running broker with its new file, and fail if that file must not be written.
+
+    A broker that is stopped, too old or silent is not compared, and its restart applies the file.
+    The module fails if the broker would refuse the file, or if `find_refusal` objects to a loss of
+    unread messages. Any other loss is a warning.
+
+    If the loss is limited, `allowed_unread` carries the limit to the reload, which counts again.
+    It is 0 if no loss was found now.
+    """
     params = module.params
     address = params["address"]
     if not cli.is_installed or module.run_command(["systemctl", "is-active", params["unit"]])[0]:
@@ -124,7 +133,8 @@ def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
     if result.code == USAGE:  # The running release lacks the option.
         return report_uncounted(params, "its release is older than 0.11.0")
     if result.code:
-        # This run may be what fixes the broker, so only the playbook drift stops here.
+        # The broker runs, but gave no comparison. This run may be what fixes it, so that is an
+        # error only with `must_compare`, which the playbook drift sets.
         problem = "the settings in force on %s were not compared: %s" % (address, result.problem)
         if params["must_compare"]:
             module.fail_json(msg=problem)
@@ -154,7 +164,18 @@ def is_limited(params: dict[str, Any]) -> bool:
 def find_refusal(
     module: AnsibleModule, cli: Cli, changes: list[dict[str, str]], unread: "int | None"
 ) -> str:
-    """Say why a loss stops the run and how to accept it, or "". 0.11.0 reports no `unread`."""
+    """Say why a loss stops the run and how to accept it, or return "" to let the run go on.
+
+    The first case that applies decides:
+
+        `delete_unread` is set, or `max_unread` covers the loss   the run goes on
+        `max_unread` is set, and is too low                       it stops
+        the file undoes a change that was made at run time        it stops
+        `guard` is set                                            it stops
+        otherwise                                                 it goes on
+
+    `unread` is None with release 0.11.0, which does not report it. No `max_unread` covers that.
+    """
     params = module.params
     limit = params["max_unread"]
     if params["delete_unread"] or (limit and unread is not None and unread <= limit):

@@ -182,7 +182,7 @@ class Inspection:
         )
         if "error" in own:
             self.add(unmet.NAMESERVER, "%s: %s" % (self.params["address"], own["error"]))
-        elif own["missing"]:
+        elif own["missing"]:  # routes that only other nameservers have
             self.add(
                 unmet.ROUTES, "%s shows %s" % (self.params["address"], "; ".join(own["missing"]))
             )
@@ -212,6 +212,7 @@ class Inspection:
         return answering if len(answering) > len(every) // 2 else every
 
     def registered(self, nameserver):
+        """Check that this nameserver responds and lists the broker, and that it accepts sends."""
         address = self.params["address"]
         result = self.cli.ask_once("cluster", "list", nameservers=[nameserver])
         rows = (result.data or {}).get("brokers", [])

@@ -154,7 +154,17 @@ class Topic(Declared):
         return want
 
     def place(self, before, brokers):
-        """Leave out the excluded brokers, and those that the topic has moved away from."""
+        """Leave out the excluded brokers, and those that the topic has moved away from.
+
+        An excluded broker stays in if it has the topic already. Nothing else changes if the topic
+        is new, is as wanted everywhere, or has no declared retention and no excluded broker.
+        Otherwise the topic's retention is read from the brokers, and then:
+
+        * If the inventory declares none (`hours` is None) but the topic has one, it is put on no
+          further broker, with a warning.
+        * If the inventory declares another one than a broker has, it is set here already.
+        * A broker that keeps messages too briefly, and takes no new ones of the topic, is left out.
+        """
         hours = self.params["retention_hours"]
         brokers = brokers.difference(self.params["excluded"]).union(before)
         is_settled = before == dict.fromkeys(brokers, self.wanted())
@@ -179,7 +189,11 @@ class Topic(Declared):
         return before, brokers - left
 
     def read_retentions(self):
-        """The topic's brokers as `topic describe` shows them; None if that cannot be known."""
+        """The topic's brokers as `topic describe` shows them; None if that cannot be known.
+
+        It cannot be known with a release before 0.11.0, or if a broker has not reported. If the
+        inventory declares a retention, the first is a warning, and the second fails the module.
+        """
         name = self.params["name"]
         described = self.cli.must("topic", "describe", name) or {}
         is_declared = self.params["retention_hours"] is not None
@@ -237,6 +251,7 @@ class Topic(Declared):
         """
         minutes = self.params["lite_expiration_minutes"]
         present = [have.get("lite_expiration_minutes", minutes) for have in before.values()]
+        # -1 means never. Only an expiration that is new, or shorter than before, needs the check.
         if minutes == -1 or not any(one == -1 or minutes < one for one in present):
             return
         name = self.params["name"]
@@ -245,8 +260,10 @@ class Topic(Declared):
             self.cli.checked(result, ["topic", "delete", name, "--dry-run"])
             return
         loss = result.data["loss"]
-        # Releases before 0.12.0 have no deletion. Messages wait also if no group has come yet.
+        # Releases before 0.12.0 do not report `deletion`. All stored messages count as unread
+        # then, because they may wait for a group that has not come yet.
         unread = loss["deletion"]["unread"] if "deletion" in loss else loss["messages"]
+        # `uncounted` has the brokers that did not respond. They may have any number of messages.
         if not (unread or loss["uncounted"]):
             return
         text = EXPIRES_SOONER % (name, minutes, result.problem)

@@ -39,8 +39,10 @@ def fail_over(
     pair = options["pair"]
     view = view_of(read["status"], pair)._replace(hosts=options.get("hosts") or {})
     plan = plan_failover(view, options.get("to") or "")
+    # REFUSED: the slave is in sync and `to` is not given, so a switchover fits, which has no risk.
     if plan.outcome is FailoverOutcome.REFUSED:
         return {"failed": True, "rc": REFUSED, "msg": plan.text}
+    # UNREACHABLE: there is no replica to promote that responds. Nothing is fenced then.
     if plan.outcome is FailoverOutcome.UNREACHABLE:
         return {
             "failed": True,
@@ -55,6 +57,7 @@ def fail_over(
         result = run_module(step="promote", to=plan.to, fence=plan.fence)
         if result.get("failed") or result.get("unreachable"):
             return result
+    # If no replica is to be fenced, `plan.text` says why, and is reported in place of this text.
     fenced = f"{view.locate(plan.fence)} {'would be' if is_dry else 'is'} fenced"
     return {
         **result,

@@ -151,6 +151,8 @@ def recovery_plan(
     for plan in report["plans"]:
         broker = plan["backup"]["broker"]
         lines += plan["lines"]
+        # A source such as broker-a/… is the backup that an interrupted run began with. That
+        # recovery is only continued, so `activity` does not stop it.
         is_resumed = sources[broker] != broker
         if is_resumed:
             lines.append(f"{broker} keeps the store that an interrupted run has restored")

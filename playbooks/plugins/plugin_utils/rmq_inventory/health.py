@@ -58,7 +58,9 @@ def find_problems(hostvars: HostVars, hosts: Sequence[str], groups: Groups) -> I
     for host in hosts:
         variables = hostvars[host]
         read = variables.get("host_read") or {}
-        if read and "facts" not in read:  # status.yml does not check a host that it cannot read.
+        # status.yml could not read the host, and so has not checked its servers. That failure is
+        # the host's only problem.
+        if read and "facts" not in read:
             yield from read_result(read, host, "", host, instances)
             continue
         if nameserver := variables.get("health_nameserver"):
@@ -67,7 +69,8 @@ def find_problems(hostvars: HostVars, hosts: Sequence[str], groups: Groups) -> I
         for result in (variables.get("health_brokers") or {}).get("results", []):
             broker = result["broker_each"]
             who = f"{broker['replica']} on {host}"
-            configured = read.get("facts", {}).get("told")  # the instances with a settings file
+            # The instances with a settings file; None in health.yml, which has no `host_read`.
+            configured = read.get("facts", {}).get("told")
             if configured is not None and broker["instance"] not in configured:
                 yield Problem(NOT_CONFIGURED, f"{who}: {NO_SETTINGS}", host)
             else:
@@ -96,7 +99,9 @@ def read_result(
             }
             (line,) = pair_lines([pair_status(asked, instances)])
             yield Problem(cause, f"pair {line}", host)
-        elif cause in (PAIR, NAMESERVER):  # Every broker finds the same, which is shown once.
+        elif cause in (PAIR, NAMESERVER):
+            # Several brokers find the same fault of a pair or a nameserver. Without `who` their
+            # sentences are equal, so the callers show it once.
             yield Problem(cause, text, host)
         else:
             yield Problem(cause, f"{who}: {text}", host, unit)

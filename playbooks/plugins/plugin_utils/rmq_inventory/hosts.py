@@ -249,6 +249,8 @@ def release_problems(
         wanted = (
             option(variables, "runtime_release") or deployed_release({"facts": facts}) or release
         )
+        # A host is compared with the bundle only if it was read, has a usable Python (else
+        # `host_problems` reports that), and has still to install a bundle that some host keeps.
         is_sound = facts and not list(python_problems(variables, {}, ""))
         is_missing = is_sound and wanted in serves and wanted not in facts["releases"]
         # A bundle that can be extended to the host's newer Python is no problem.

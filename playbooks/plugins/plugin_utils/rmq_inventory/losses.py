@@ -108,6 +108,11 @@ class Observations:
         return self._judge_unread_host(host)
 
     def judge_replica(self, replica: Instance) -> Condition:
+        """Judge a replica by its own response, else by its host's files, else by other servers.
+
+        A broker without a pair has no `view`. If it is silent and its host was not read, it counts
+        as alive for as long as a nameserver lists it.
+        """
         view = self.views.get(replica["name"])
         if replica["address"] in self.responding:
             status = view.replicas.get(replica["address"]) if view else None
@@ -205,6 +210,7 @@ def advise_on_replica(seen: Observations, view: PairView) -> Advice | None:
     condition = seen.judge_replica(others[0])
     has_copy = f"{view.describe(master)} has a copy"
     rejoin = f"next: {playbook_command('rejoin')} -e pair={view.broker_name}"
+    # The replica has no store, or runs with another one than the master has on record.
     if condition is Condition.EMPTY or stores.find_replaced(view, master, [replica]):
         reason = (
             f"{view.locate(replica)} has lost its store, and {has_copy}. "

@@ -96,7 +96,8 @@ def restore_loss(verified: TaskResult) -> dict[str, Any]:
     """Summarize the check of a backup before a restore, by the result of `verify --dir`.
 
     It returns `is_checked`, `is_damaged`, `lines` for people, and `good_end`, the log offset at
-    which the last good record ends.
+    which the last good record ends. If the command printed no report, the backup counts as
+    unchecked and not as damaged, and there is no `good_end`.
     """
     found = parsed(verified.get("stdout") or "")
     errors = [
@@ -168,6 +169,8 @@ def failback_plan(
                 {"from": master, "to": to, "host": wanted["host"], "new": view.locate(to)}
             )
         else:
+            # The pair cannot switch now. With a master, its slave must first rejoin and catch up.
+            # Without one, the verdict's own command comes first.
             rejoin = f"{playbook_command('rejoin')} -e pair={name}"
             command = rejoin if master else todo.command or playbook_command("status")
             obstacles.append(

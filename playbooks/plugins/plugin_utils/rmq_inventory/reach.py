@@ -105,10 +105,12 @@ def reachability_targets(
         # The other host's `addresses` as this host resolves them, and the `sources` from which this
         # host's packets would be sent to them.
         route = peers.get(address_of(variables), {})
-        # A wrong address, and a port of another program, are mistakes with their own messages.
+        # No test if the other host is not among `hosts`, was not read, lacks its address, or does
+        # not resolve here. Other checks report a wrong address.
         if other not in hosts or not facts.get("has_address") or not route.get("addresses"):
             continue
-        # Our monitoring programs appear in `taken` too, and their ports are tested.
+        # No test either if a foreign program has the port, which another check reports. Our
+        # monitoring programs appear in `taken` too, and their ports are tested.
         owner = facts["taken"].get(str(port), "").removesuffix(".service")
         if owner and owner not in monitoring_ports(variables, groups):
             continue

@@ -156,6 +156,7 @@ def release_plan(
             parts.append(f"{len(other)} changed to {release}, one at a time ({names})")
         if rest:
             parts.append(f"{rest} on {release} already, compared")
+    # No host gets the bundle's release, as in a cluster that keeps the one that it runs.
     if newest and newest not in wanted.values():
         upgrade = playbook_command("upgrade")
         parts.append(f"{newest}, the bundle's release, is installed by {upgrade}")

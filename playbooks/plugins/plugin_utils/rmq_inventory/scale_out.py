@@ -79,6 +79,8 @@ def unknown_nameservers(
             known = facts.get("told", {}).get(each["instance"])
             if known is None or facts["units"].get(each["unit"]) != "active":
                 continue
+            # The file may name the nameserver although the process has not read it, if a run was
+            # interrupted before the restart. The nameserver then lacks this broker's route.
             waits = each["instance"] in facts["late"] and row
             unseen = waits and any(each["address"] in text for text in row.get("missing", []))
             if address not in known or unseen:
@@ -275,6 +277,8 @@ def scale_summary(
             rows = []
         placed = {topic["name"] for topic in declared if topic_retention_hours(topic)}
         rows = [row for row in rows if row["topic"] not in placed]
+        # A row's `brokers` is the number of brokers with the topic. A topic is reported if another
+        # one is on more brokers. If none is on more than one, all are reported.
         most = max((row["brokers"] for row in rows), default=0)
         fewer = sorted(row["topic"] for row in rows if row["brokers"] < most or most == 1)
         added = ", ".join(new["brokers"])

@@ -93,7 +93,8 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
         "http": {"address": each["http"]},
         **sections(hostvars, groups, host),
     }
-    if option(variables, "broker_disk_full") == "refuse":  # a written default would cause restarts
+    # The default is not written, because that would change existing files and restart the brokers.
+    if option(variables, "broker_disk_full") == "refuse":
         tree["store"]["when_disk_full"] = "refuse"
     if peer:
         tree["replication"] = {
@@ -103,6 +104,8 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
             "peer": peer["address"],
             "key_file": KEY_FILE % each["instance"],
         }
+        # With accounts or TLS, the broker reads the key's own file in place of systemd's copy, so
+        # that rotate.yml can change it without a restart.
         if is_secured(variables):
             file = pair_key_path(variables, each["instance"])
             tree["replication"] |= {"key_file": file, "next_key_file": file + NEXT}

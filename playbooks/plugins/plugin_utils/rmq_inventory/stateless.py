@@ -126,6 +126,8 @@ def stateless_toml(hostvars: HostVars, groups: Groups, host: str, kind: str) -> 
             "cluster_name": option(variables, "cluster_name"),
             "proxies": proxies,
         }
+        # `auth` and `tls` are there only if they are enabled. The canary has an account of its own
+        # in place of the cluster secret, and verifies the proxies' certificates too.
         if "auth" in tree:
             tree["auth"] = canary_auth_section(hostvars, groups, host)
         if "tls" in tree:
@@ -136,7 +138,9 @@ def stateless_toml(hostvars: HostVars, groups: Groups, host: str, kind: str) -> 
         if option(variables, "grpc_proxy_worker_per_core"):
             tree["workers"] = _count_workers(facts_of(hostvars, host))
     else:
-        tree.get("auth", {}).pop("inner_file", None)  # a console signs with people's accounts
+        # A console gets no cluster secret, because it signs with the accounts of its users.
+        # `hosts` are the names by which a browser may open it.
+        tree.get("auth", {}).pop("inner_file", None)
         names = [host, str(variables.get("ansible_host") or "")]
         names += option(variables, "console_names")
         names += [option(variables, "tls_certificate_name")] if "tls" in tree else []
@@ -222,8 +226,9 @@ def _problems(hostvars: HostVars, groups: Groups, host: str, kind: str) -> Itera
         if not NAME.fullmatch(name):
             yield f"{role}_names: {name!r} is not a name; write one like {kind}.example.org"
     if host in (*groups.get("nameservers", []), *groups.get("brokers", [])):
-        return  # modes.py compares these hosts
+        return  # modes.py compares the modes and secrets of nameservers' and brokers' hosts.
     is_installed = kind in facts_of(hostvars, host).get("stateless", [])
+    # A monitor that has a canary only by default may have other modes, until one is installed.
     if is_installed or not has_optional_canary(groups, host):
         yield from list_mode_differences(hostvars, groups, host)
     for nameserver in groups.get("nameservers", [])[:1]:

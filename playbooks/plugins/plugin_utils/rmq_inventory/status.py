@@ -138,7 +138,7 @@ def broker_row(row: Row, known: Mapping[str, Instance]) -> list[Any]:
     rates = ["%.1f" % row[key] if key in row else "" for key in ("in_per_s", "out_per_s")]
     disk = "%.0f %%" % (100 * row["disk_used_ratio"]) if "disk_used_ratio" in row else ""
     version = "" if "error" in row else row.get("version", "")
-    # Only sends are counted, so a slave in sync would seem to have stored nothing.
+    # A slave's cell stays empty: `stored` counts only sends, so it would seem to have nothing.
     stored = "" if row.get("role") == "slave" else row.get("stored", "")
     numbers = [*rates, stored, disk]
     remark = row.get("error") or ""

@@ -236,6 +236,8 @@ def _list_gaps(hostvars: HostVars, groups: Groups, release: str) -> Iterator[tup
             f"no backup is scheduled for {', '.join(unsaved)}",
             f"set broker_backup_schedule: daily, then: {site}",
         )
+    # The drill kills a master, so only a cluster with a slave (a broker_id above 0) needs one.
+    # A host outside --limit has no facts, and may have recorded a drill.
     pairs = [each["name"] for each in brokers if each["id"] > 0]
     known = [facts_of(hostvars, host) for host in hosts_of(groups, SERVER_GROUPS)]
     if pairs and not any(facts.get("has_passed_drill") for facts in known):

@@ -71,7 +71,12 @@ def numbers_of(version: str) -> tuple[int, ...]:
 
 
 def system_of(variables: Variables) -> dict[str, Any]:
-    """The data of a host's family, with its `name`, `cpu`, and the `python` for the servers."""
+    """The data of a host's family, with its `name`, `cpu`, and the `python` for the servers.
+
+    `is_supported` says whether vars/systems.yml lists the distribution and its version.
+    `python_version` is "" if `runtime_python` names an interpreter that does not run on the host.
+    `python_package` is the package that must be installed to get `python`, or "".
+    """
     facts = {**UNREAD, **variables.get("host_now", {}).get("facts", {})}
     os = facts["os"]
     families = known()["families"]

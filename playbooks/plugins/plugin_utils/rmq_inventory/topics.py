@@ -104,17 +104,20 @@ def _read_entry(entry: Mapping[str, Any], variable: str) -> ReadEntry:
             warning := describe_ambiguity(value)
         ):
             warnings.append(f"{variable}: {written} of {entry['name']!r}: {warning}")
+        # Two spellings disagree, as in `queues: 8, read-queues: 4`. The proper key wins.
         if normalized.setdefault(key, converted) != converted:
             warnings.append(f"{ignored}: it contradicts {key}: {normalized[key]}; delete one")
     if "lite_expiration_minutes" in normalized:
-        with suppress(ValueError):  # The module refuses it, for this topic alone.
+        # An unreadable value stays as it is. The module rmq_topic then fails for this topic alone.
+        with suppress(ValueError):
             minutes = normalized["lite_expiration_minutes"]
             refuse_ambiguity(minutes)
             normalized["lite_expiration_minutes"] = Quantity.MINUTES.read_whole(minutes)
     if "retention" in normalized:
         try:
             read_retention(normalized["retention"])
-        except ValueError as error:  # Before 0.11 this key was free for a note.
+        except ValueError as error:
+            # Only a warning: before 0.11 the key had no meaning, so it may hold an operator's note.
             del normalized["retention"]
             warnings.append(f"{variable}: retention of {entry['name']!r} is ignored: {error}")
     return ReadEntry(normalized, warnings)

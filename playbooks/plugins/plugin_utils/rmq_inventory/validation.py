@@ -175,6 +175,8 @@ def unknown_variables(variables: Iterable[str]) -> list[str]:
     written = set(variables)
     for name in sorted(written):
         usual = name.lower().replace("-", "_")
+        # A name without our prefix is ours too if it is another spelling of one of our variables,
+        # such as `Auth-Mode`, and the host does not also have `auth_mode`.
         ours = name.startswith(PREFIXES) or (usual in specs() and usual not in written)
         if ours and name not in specs() and name not in OF_PLAYS:
             near = [usual] if usual in specs() else difflib.get_close_matches(usual, specs(), 1)

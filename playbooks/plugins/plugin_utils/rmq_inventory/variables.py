@@ -127,6 +127,7 @@ def option_value(value: Any, name: str) -> Any:
     if "choices" in spec and value is not None:
         value = read_choice(value, name, spec["choices"])
     if value is None or (isinstance(value, str) and not value.strip()):
+        # A blank value stands for the default only if that is "", or if no role has the variable.
         if default != "" and name not in OF_NO_ROLE:
             example = json.dumps(EXAMPLES.get(name, default))
             raise ValueError(f"{name} is blank; write {example}, or delete the line")
@@ -139,7 +140,7 @@ def option_value(value: Any, name: str) -> Any:
             refuse_ambiguity(value)
             return OF_ROLES[name].read_whole(value)
         found = READERS[spec["type"]](value)
-        if name == "broker_retention":
+        if name == "broker_retention":  # It is only checked here, and returned as written.
             read_retention(found)
         if name in FOR_PROMETHEUS:
             return FOR_PROMETHEUS[name](found)
@@ -183,7 +184,9 @@ def read_items(value: Any) -> list[Any]:
         return [text] if text.startswith("-") else list(read_list(text))
     try:
         return list(_parse_literal(text))
-    except ValueError:  # [10.30.0.0/16] needs no quotes in YAML, and gets none elsewhere
+    except ValueError:
+        # The entries have no quotes, as in [10.30.0.0/16]. YAML allows that, so operators also
+        # write it in INI files and after -e.
         return [each.strip("\"'") for each in read_list(text.strip("[]"))]
 
 

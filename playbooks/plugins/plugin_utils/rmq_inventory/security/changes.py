@@ -215,14 +215,19 @@ def _list_lockouts(query: Facts, data: Facts, variables: Variables, now: float) 
     """Yield the obstacles in `data`, the JSON output of one command.
 
     `account gaps` gives the would-be denials as `gaps`, and the servers as `programs`, each with
-    the time since which it has recorded denials. `client list` gives `connections`.
+    the time since which it has recorded denials. `client list` gives `connections`. An obstacle is
+    a client that the step would lock out, a server that has recorded for less than a day, or one
+    that did not respond. `query` is the command's entry of `lockout_commands`.
     """
     step = query["step"]
     denials = data.get("gaps", []) if step == "auth enforcing" else []
-    # Until the last server had restarted, our own servers left would-be denials too. Servers forget
-    # a would-be denial after a day, and a later start refuses the step anyway.
+    # Would-be denials from before the last server's start are ignored, because our own servers left
+    # some until all had restarted. That hides no client: a start within the last day is an obstacle
+    # itself, and servers forget older denials anyway.
     last_start = max((each["since_ms"] for each in data.get("programs", [])), default=0)
     for denial in (each for each in denials if each["last_ms"] > last_start):
+        # Our proxies and canaries get their accounts after the servers. So unsigned requests from
+        # their hosts are ignored for another hour.
         is_proxy = not denial["user"] and host_of(denial["address"]).strip("[]") in query["proxies"]
         if is_proxy and denial["last_ms"] < last_start + PROXIES_LATER_MS:
             continue
@@ -235,9 +240,10 @@ def _list_lockouts(query: Facts, data: Facts, variables: Variables, now: float) 
         yield f"{who} from {host_of(denial['address'])} would be refused {what} (cause: {denial['cause']})"
     for each in data.get("connections", []):
         host = host_of(each["address"]).strip("[]")
+        # Without accounts, our own servers are listed too: from our hosts, and with no client id.
         if host in query["ours"] and not each["client_id"]:
             continue
-        if each.get("user") == CANARY_ACCOUNT:  # It follows the cluster's modes.
+        if each.get("user") == CANARY_ACCOUNT:  # Our own test client gets the new mode too.
             continue
         who = f"{each['client_id']!r} from {host}" if each["client_id"] else f"a client from {host}"
         if step == "tls disabled":

@@ -189,6 +189,10 @@ def _certificate_problems(
 ) -> Iterator[str]:
     """Yield what is wrong with a host's next certificate.
 
+    The operator's own certificate is checked as it is. Otherwise one is issued from the private CA
+    as a trial. If that finds nothing, it is loaded as a server would load it. On a host that runs
+    with TLS already, a change to an unrelated CA is refused too.
+
     `checked` gives, by address, the name that other servers verify in place of that address.
     """
     if "certificate" in texts:

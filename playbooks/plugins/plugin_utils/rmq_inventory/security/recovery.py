@@ -63,6 +63,7 @@ def secret_recovery_plan(hostvars: HostVars, hosts: Sequence[str]) -> Recovery:
         content = "---\n" + "".join(map(_write_variable, recovered.items()))
         recovery["files"].append({"path": path, "content": content, "mode": "0600"})
         recovery["lines"].append(f"plan: write {', '.join(recovered)} into {path}")
+    # The hosts' CA files may differ, as in the middle of a rotation. The longest one is taken.
     trust = max((result.get("ca", "") for result in results), key=len)
     if trust and not os.path.exists(path := f"{ca_directory(variables)}/ca.pem"):
         recovery["files"].append({"path": path, "content": trust, "mode": "0644"})

@@ -103,8 +103,10 @@ def rotation_problems(
 
 
 def _problems(variables: Variables, what: str) -> Iterator[str]:
+    """Yield why the servers of one host cannot take part in a rotation of `what`."""
     servers = running(variables)
     kind = "tls" if what == "ca" else "auth"
+    # The CA needs TLS, and the cluster secret needs accounts. For a pair's key, either will do.
     if not is_secured(variables) or (
         what != "pair" and security_mode(variables, kind) == "disabled"
     ):
@@ -117,7 +119,8 @@ def _problems(variables: Variables, what: str) -> Iterator[str]:
         elif any(servers[name][each] != security_mode(variables, each) for each in KINDS):
             yield f"{who} has other modes than the inventory: first run {playbook_command('site')}"
         elif what in ROTATED:
-            # Servers may sign with either of two secrets, and a pair has no room for a third.
+            # The host has two secrets from an interrupted rotation, and the inventory names a
+            # third. That is refused: servers may sign with either, and a pair has room for two.
             known = servers[name]["pair"] if what == "pair" else on_host(variables)["inner"]
             new = map(known_as, rotated_secrets(variables, what).values())
             if len(known) > 1 and set(known).isdisjoint(new):
