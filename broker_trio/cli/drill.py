@@ -227,6 +227,7 @@ def run(
     \b
     Exit codes: 0 pass, 1 fail, 3 refused by a safety check, 5 inconclusive.
     """
+    # With --human and no name, the drill is drawn at random, so the trainee must find the cause.
     if what is None:
         if not human:
             raise click.UsageError("name a drill; see broker-trio drill list")

@@ -133,8 +133,12 @@ def init(
             new.read_networks,
         ),
     )
+    # `with_failover_layout` stops asking if the cluster has no pair, so the flag is restored below.
     is_asking = questions.asking
     cluster = with_failover_layout(cluster, questions, pairs, balancer, balancer_sources)
+    # A canary is a monitoring client that sends test messages, best from the applications' network.
+    # Without client networks the firewall admits only the cluster's own hosts, so that question is
+    # left out.
     questions.asking = is_asking and bool(cluster.client_networks)
     question = "Canaries, in the applications' network (HOST,… or empty: the monitors)"
     cluster = replace(cluster, canaries=value("--canaries", canaries, question, new.read_hosts))
@@ -167,10 +171,21 @@ def with_failover_layout(
     balancer: str | None,
     sources: str | None,
 ) -> "NewCluster":
-    """The cluster with its further pairs and its load balancer, by these options or by asking."""
+    """The cluster with its further pairs and its load balancer, by these options or by asking.
+
+    A broker uses one core, so two hosts can carry several pairs. With `--broker a,b --pairs 2`, one
+    pair has its master on a and the other on b (`crosswise`).
+
+    Java clients refresh their routes only every 30 s, and so notice a failover late. A load
+    balancer gives them an address that follows the master. `sources` are the networks from which it
+    connects.
+
+    A cluster of single brokers is asked none of these questions.
+    """
     from broker_trio.ops.install import inventory as new  # noqa: PLC0415
 
-    questions.may_end = True  # scripts that pipe the earlier answers keep working
+    # The remaining questions are optional: piped answers may end here, and the defaults then apply.
+    questions.may_end = True
     has_pair = any(len(hosts) == 2 for hosts in cluster.brokers)
     if not has_pair:
         questions.asking = False
@@ -209,7 +224,7 @@ def is_typed() -> bool:
 
 
 def read_piped_answers() -> Iterator[str]:
-    """The lines of standard input, as any editor saved them. Raises `Failure`."""
+    """Return the lines of stdin, in UTF-8 or UTF-16 and with any line ends. Raises `Failure`."""
     try:
         return iter(decode_text(read_limited(sys.stdin.buffer, ANSWERS_BYTES_MAX)).splitlines())
     except OSError as error:

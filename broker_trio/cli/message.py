@@ -51,7 +51,8 @@ def show_messages(messages: list[MessageExt], *, as_json: bool) -> None:
         for each in messages:
             print_json(message_to_json(each))
         return
-    with_offset_ids = (width() or console().width) >= WIDE  # else: --json, or `message get`
+    # A narrow terminal has no room for the offset ids. --json and `message get` still show them.
+    with_offset_ids = (width() or console().width) >= WIDE
     lite_columns = ["lite_topic", "lite_offset"] if any(map(lite_to_json, messages)) else []
     rows = [
         (
@@ -244,12 +245,16 @@ def print_way(way: dict[str, Any]) -> None:
         (
             row["group"],
             Styled(row["verdict"], VERDICTS[row["verdict"]]),
+            # `place` is the group's committed offset, and -1 without one.
             row["place"] if row["place"] >= 0 else None,
             row["queue_offset"],
             row["detail"],
         )
         for row in way["groups"]
     ]
+    # The text for a table without groups. A message that was not found in its topic (`stored`) has
+    # no verdicts; it may be known from its trace alone. `groups_refused` counts the groups that
+    # this account may not inspect.
     empty = "no group consumes its topic"
     if not way["stored"]:
         empty = "it is not in its topic now" if way["topic"] else "for verdicts add --topic"

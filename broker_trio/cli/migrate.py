@@ -135,6 +135,8 @@ def check(
             "do not promote it; if it is still catching up, run this again",
         )
     if weaker:
+        # `instead` is set for an attribute of a topic or group that has no effect in our broker, so
+        # that no setting can fix it. Any other difference is one of our settings.
         fixes = dict.fromkeys(
             "keep those topics and groups at Apache"
             if one.instead
@@ -157,6 +159,7 @@ async def _addresses(cluster: Cluster, replica: str, apache: str) -> tuple[str, 
         ours = read_address(replica, None)
     except ValueError as error:
         raise click.UsageError(f"REPLICA is NAME/ID or host:port: {error}") from error
+    # Without --apache, ask our broker whom it follows. A status of type `str` is an error's text.
     if not apache:
         await cluster.calls.reach(ours, cluster.calls.timeout_s)
         status = await status_of(cluster.calls, ours, "", within_s=cluster.calls.timeout_s)

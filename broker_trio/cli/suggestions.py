@@ -116,6 +116,13 @@ def suggest(group: str, word: str, siblings: Collection[str], top_level: Collect
     """Return a sentence on what was meant by `word`, or "" if nothing fits.
 
     `group` is empty at the top level, and `siblings` are the commands of that group.
+
+    The first rule that applies decides:
+    - A task that no single command does, such as `stop`: an explanation.
+    - A command in the wrong case, such as `Topic`: that command.
+    - A word from other tools, such as `ls`: the commands in `MEANT`.
+    - A top-level command typed inside a group, such as `topic doctor`: that command.
+    - A synonym inside a group, such as `topic rm`, or else the closest spelling.
     """
     word = word.lower()
     typed = f"{group} {word}".strip()

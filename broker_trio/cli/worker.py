@@ -103,6 +103,9 @@ def worker(
       broker-trio worker billing:app --workers 4 --http 0.0.0.0:9464
     """
     signals = StopSignals()
+    # Several workers, or --reload, need a supervisor, which starts this same command again for each
+    # child. A child has the variable `REPORT_FD`, its pipe to the supervisor, and runs the
+    # handlers.
     report_fd = os.environ.pop(REPORT_FD, None)
     if report_fd is None and (workers > 1 or reload):
         _supervise(target, signals, workers, http, reload=reload)

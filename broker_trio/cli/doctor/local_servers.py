@@ -66,9 +66,11 @@ def check_server(path: Path, endpoint: HttpEndpoint) -> list[Finding]:
             break
         if dropped := trio.run(find_dropped_port, name, address):
             obstacles.append(dropped)
+    # No request could reach the server, so none is sent. Its disk and last exit are still checked.
     if obstacles:
         data = read_data_directory(path)
         return [*obstacles, *explain_silence(name, unit_of(path), data, was_asked=False)]
+    # The address is empty if the file is unreadable or switches HTTP off. `judge` reports both.
     response = trio.run(readiness, endpoint) if endpoint.address else None
     finding = judge(path, endpoint, response)
     if endpoint.address and response is None:

@@ -114,7 +114,11 @@ def read_unit(unit: str) -> UnitProperties:
 def judge_last_exit(
     name: str, unit: str, properties: UnitProperties, *, was_asked: bool
 ) -> Finding:
-    """Describe how the process ended, with the cause that it gave systemd."""
+    """Describe how the process ended, with the cause that it gave systemd.
+
+    `properties` are those of `systemctl show`. A `MainPID` other than 0 means that the process
+    still runs. That is a warning only if it has left a request unanswered (`was_asked`).
+    """
     journal = f"journalctl -u {unit} -n 50"
     if properties.get("LoadState") == "not-found":
         return Finding("info", LAST_EXIT, name, f"not checked: there is no unit {unit}")
@@ -129,6 +133,7 @@ def judge_last_exit(
     if properties.get("Result") == "success":
         text = "it was stopped, or has not started since the boot"
         return Finding("warn", LAST_EXIT, name, text, f"systemctl start {unit}")
+    # No process runs, and the last one has failed.
     text = _describe_failure(properties)
     if ended_at := properties.get("ExecMainExitTimestamp"):
         text = f"{ended_at}: {text}"

@@ -69,6 +69,7 @@ def create(
     """
     if lite_mode is not None and lite_parent is None:
         raise click.UsageError("--lite-mode needs --lite-parent")
+    # Only typed options become changes, so that an existing group keeps its other settings.
     changes: dict[str, int | bool] = {
         **({"retry_max_times": retries} if was_typed("retries") else {}),
         **({"consume_message_orderly": True} if ordered else {}),

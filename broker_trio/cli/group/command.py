@@ -205,12 +205,14 @@ def with_balances(
     balances = [one for each in lags.values() for one in view.shown_balances(each.balances)]
     if not balances:
         return table(lags, moved)
+    # The state "unknown" gets a column only if some message is in it.
     has_unknown = any(balance.counts()["unknown"] for balance in balances)
     states = [state for state in view.STATE_WORDS if has_unknown or state != "unknown"]
     rows = []
     notes = []
     for balance in balances:
         texts = view.figure_texts(balance)
+        # A figure is "12", "~12" for an estimate, or "unknown". Only the first kind is a number.
         cells = [int(texts[one]) if texts[one].isdecimal() else texts[one] for one in states]
         rows.append((balance.topic, balance.stored, *cells))
         if balance.skipped:
@@ -221,6 +223,7 @@ def with_balances(
     figures = (Column(view.STATE_WORDS[state], "whole") for state in states)
     balance_table = make_table("", ("topic", "stored", *figures), rows)
     parts = [table(lags, moved), "", balance_table, *(Text(one_line(note)) for note in notes)]
+    # A group that consumes lite topics also gets a table of those with the most unread messages.
     for each in lags.values():
         if each.lite_backlogs is not None and each.lite_backlogs.rows:
             parts += ["", lite_table("the largest backlogs", each.lite_backlogs)]

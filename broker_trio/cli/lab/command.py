@@ -171,9 +171,12 @@ def list_(ctx: click.Context, *, inventory: bool, lab_name: str, as_json: bool) 
     """List hosts, addresses and active faults. Covers every running lab, or --lab."""
     lab = Lab(lab_name)
     if inventory:
+        # Ansible reads this output. For a lab that is down it gets an empty inventory, not an
+        # error.
         plan = lab.plan if lab.is_up else LabPlan(lab_name, ())
         print_json(files.script_form(files.inventory(plan, str(lab.directory))))
         return
+    # A lab was named, by --lab or by its variable: show only that one.
     if ctx.get_parameter_source("lab_name") is not ParameterSource.DEFAULT:
         show([lab], as_json=as_json)
         return
@@ -185,6 +188,7 @@ def list_(ctx: click.Context, *, inventory: bool, lab_name: str, as_json: bool) 
     if not up:
         raise LabError("no lab is up", "broker-trio lab up")
     show([Lab(name) for name in up], as_json=as_json)
+    # Labs other than the default one (`LAB`) are up, so say which one a plain command acts on.
     if not as_json and up != [LAB]:
         click.echo(whose_turn(up))
 

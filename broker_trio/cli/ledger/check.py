@@ -156,11 +156,16 @@ def promises(report: Report) -> RenderableType:
 
 
 def gaps_table(report: Report) -> RenderableType | None:
-    """The times without any acknowledgement, longest first."""
+    """The times without any acknowledgement, longest first.
+
+    Returns None if nothing was sent (`rto_s` is None), and only the title if no gap is as long as
+    --gaps-over. An *open* gap has no acknowledgement before it, or none after it.
+    """
     if report.rto_s is None:
         return None
     brokers = ", ".join(f"{name} {s:.3f} s" for name, s in sorted(report.rto_by_broker.items()))
-    what = "longest gap (RTO)" if report.recoveries else "longest gap"  # RTO: after a fault
+    # `recoveries` is filled only with --fault-at. The longest gap is then the recovery time (RTO).
+    what = "longest gap (RTO)" if report.recoveries else "longest gap"
     title = f"{what} {report.rto_s:.3f} s   per broker: {brokers}"
     if report.rpo_messages:
         title += f"\nlost (RPO) {report.rpo_messages:,} messages over {report.rpo_s:.3f} s"

@@ -159,12 +159,14 @@ def promote(
     def build(view: PairView) -> commands.PairPlan:
         target = find(view, replica)
         risk = risk_of(operator, reason) if accept_loss or fenced else None
-        # It is the slave of an Apache RocketMQ master, during a migration.
+        # The replica is the slave of an Apache RocketMQ master, during a migration.
         if target.classic is not None:
             return commands.plan_classic(view, target, risk, accept_settings=accept_settings)
-        # It is the only replica left, and most nameservers are lost too.
+        # Both --accept-loss and --fenced: only this replica is left, and most nameservers are lost.
         if risk is not None and accept_loss and fenced:
             return commands.plan_recovery(view, target, risk, lost_host=fenced)
+        # One of the two: --accept-loss promotes a replica that may lack messages, and --fenced one
+        # that cannot reach a majority of the nameservers.
         if risk is not None:
             return commands.plan_force(view, target, risk, fenced_host=fenced)
         return commands.plan_promote(view, target, one_copy=one_copy)

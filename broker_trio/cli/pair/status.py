@@ -61,6 +61,7 @@ def print_status(
         )
 
     view = run(target, fetch_view)
+    # Only slaves of an Apache master have responded: this is a migration, and not yet a pair.
     if view.classic and not view.replicas:
         print_classic(target, view, as_json=as_json)
         return

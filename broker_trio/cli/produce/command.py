@@ -75,7 +75,12 @@ class SendTally:
         return self.failed + self.unknown + self.unreachable
 
     def note(self, line: InputLine, error: BrokerTrioError, failure: BaseException) -> None:
-        """Count one line that has no receipt, and say why for the first few."""
+        """Count one line that has no receipt, and say why for the first few.
+
+        `failure` classifies the error. A line of unknown outcome may be stored, so it stays out of
+        the file of rejected lines. Any other line goes there: at once, or after the overlong line
+        that is being written there in parts (`_waiting`).
+        """
         what = "not stored"
         if isinstance(failure, OutcomeUnknown):
             self.unknown += 1
@@ -248,6 +253,7 @@ def produce(
             click.echo("one message per line, Ctrl-D ends the input", err=True)
         client = client_of(target, group, send_timeout_s=deadline_s, attempts_max=ATTEMPTS_MAX)
         async with client as mq:
+            # This command, for the hint that shows how to convert input in UTF-16.
             again = f"broker-trio produce{nameserver_option(target)} {shlex.quote(topic)}"
             if lite_topic is not None:
                 again += f" --lite-topic {lite_topic}"

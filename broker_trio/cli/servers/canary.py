@@ -75,6 +75,8 @@ def canary(path: Path | None, *, check_only: bool, **given: object) -> None:
     # The server's modules import structlog, so they come after `import_structlog_alone`.
     from broker_trio.canary.app import CanaryApp  # noqa: PLC0415
 
+    # `given` has the options that replace a file. Beside --config they are refused if they were
+    # typed, and ignored if they come from the environment.
     source = click.get_current_context().get_parameter_source
     if path is not None and ParameterSource.COMMANDLINE in map(source, given):
         raise click.UsageError("--config names the cluster and the address: drop the other options")

@@ -77,6 +77,8 @@ def console(path: Path | None, *, check_only: bool, inherited: int | None, **giv
     commands do. People sign in with their own accounts.
     """
     import_structlog_alone()
+    # `given` has the options that replace a file. Beside --config they are refused if they were
+    # typed, and ignored if they come from the environment.
     source = click.get_current_context().get_parameter_source
     if path is not None and ParameterSource.COMMANDLINE in map(source, given):
         raise click.UsageError("--config names the cluster and the address: drop the other options")
@@ -98,6 +100,8 @@ def console(path: Path | None, *, check_only: bool, inherited: int | None, **giv
         return
     streams.serve()
     release_large_blocks_at_once()
+    # With an `inherited` socket, `up` has started this console. It then reports to `up` when it is
+    # ready, and exits with it.
     role = Alone(lambda: app) if inherited is None else AsChild(lambda: app)
 
     # `run_role` is not used, because it takes over the scheduling of garbage collection. Rendering

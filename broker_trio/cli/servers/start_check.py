@@ -58,8 +58,10 @@ def _list_further_listeners(config: BrokerConfig) -> Iterator[tuple[str, str]]:
         yield "vip_channel", neighbour(config.listen, VIP_OFFSET)
     if config.replication.is_on:
         yield "replication.listen", config.replication.listen or neighbour(config.listen, HA_OFFSET)
+    # With `direct_return` the broker binds the balancer's own address, which is a shared one.
     if config.balancer.is_on and not config.balancer.direct_return:
         yield "balancer.listen", config.balancer_listen
+    # The broker accepts Apache's slaves, on the usual replication port.
     if config.classic.serve:
         yield "classic.serve", neighbour(config.listen, HA_OFFSET)
 

@@ -151,6 +151,8 @@ def check_backups(target: ClusterTarget, topic: str, backups: Path | None) -> Ba
     if not found.saved:
         return BackupNote(text=text, saved=0)
     words = ["broker-trio", "topic", "replay", topic, "--since", str(found.first_ms)]
+    # Only brokers write to a group's retry or dead-letter topic. So the command replays into an
+    # ordinary one, for example %DLQ%shop into _DLQ_shop.
     if group_of(topic) is not None:
         words += ["--to", topic.replace("%", "_")]
     command = next_command(shlex.join([*words, "--backups", str(backups.absolute())]), target)

@@ -190,6 +190,7 @@ def up(
             nameservers=nameservers,
             nameserver_port=nameserver_port,
             broker_port=broker_port,
+            # With --nameserver-port 0, the proxy too takes any free port unless one is given.
             proxy_port=(nameserver_port and PROXY_PORT) if proxy_port is None else proxy_port,
             free_block=lambda offsets, taken: ports.free_block(
                 offsets, taken, random.SystemRandom(), hosts.listen

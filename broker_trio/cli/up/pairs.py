@@ -97,17 +97,20 @@ def why_not_healthy(replicas: list[ReplicaSeen], nameserver_option: str = "") ->
     silent = [one.process.label_with_host for one in replicas if one.status is None]
     found = verdict(PairView.of(name, answered))
     todo = found.instruction
+    # There is no master yet. That is a normal start, as long as every replica responds.
     if not found.owner:
         states = [f"{one.process.label_with_host} is {one.state_for_people}" for one in replicas]
         return Obstacle(f"no master yet: {', '.join(states)}", is_passing=not silent)
     if not found.problem:
         return None
+    # The pair needs an operator, and the verdict names the command.
     if todo.command and todo.verb != "wait":
         text = f"{name}: {todo.text}\n next: {todo.command}{nameserver_option}"
         return Obstacle(text, is_passing=False)
     if silent:
         return Obstacle(f"{name}: {found.problem}; no response from {silent[0]}", is_passing=False)
     slaves = [one.process.label_with_host for one in replicas if not one.is_master]
+    # The usual state of a new pair: a slave is connected (`follower`), and not yet in sync.
     is_joining = any(one.is_degraded and one.status and one.status.follower for one in replicas)
     if slaves and is_joining:
         return Obstacle(f"{name}: waiting until {slaves[0]} is in sync", is_passing=True)
@@ -139,6 +142,8 @@ class WatchedPairs:
                 now = trio.current_time()
                 if obstacle.is_passing:
                     passing_at = now
+                # Report a real problem once it has lasted a while, and a normal start only if it is
+                # slow.
                 is_due = now - passing_at >= PROBLEM_AFTER_S or now - began >= SLOW_START_AFTER_S
                 if is_due and now - reported_at >= REPORT_S:
                     reported_at = now

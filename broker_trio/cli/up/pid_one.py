@@ -12,7 +12,12 @@ from broker_trio.cli.common.ending import ending_signals
 
 
 def leave_pid_one() -> None:
-    """Return in a process that is not PID 1. Call it before any thread is started."""
+    """Return in a process that is not PID 1. Call it before any thread is started.
+
+    PID 1 forks, and only its child returns. The parent forwards the ending signals to that child
+    and reaps all processes. When the child exits, the parent exits with the same code, or as a
+    shell does with 128 + N after signal N.
+    """
     if os.getpid() != 1:
         return
     awaited = {*ending_signals(), signal.SIGCHLD}

@@ -198,6 +198,8 @@ def make_plan(
         found_brokers.append(
             Process("broker", instance, name, replica_id, port, directory / instance, peer, hosts)
         )
+    # The console and the proxy get 0, which means any free port, if a server has their usual one.
+    # So does the console if the nameservers' ports are free ones too.
     console_port = nameserver_port + CONSOLE_OFFSET
     is_open = nameserver_port and console_port not in taken
     return UpPlan(
@@ -227,6 +229,8 @@ def toml_of(
             f"broker_name = {json.dumps(process.broker_name)}",
             f"nameservers = {json.dumps([each.address for each in nameservers])}",
         ]
+    # Clients connect to another host than the one that is bound, as with `--listen 0.0.0.0
+    # --advertise HOST` in a container.
     if hosts.listen != hosts.advertised:
         lines += _list_nat_settings(process)
     if hosts.is_exposed and secure is None:
@@ -250,6 +254,10 @@ def toml_of(
 
 
 def _list_nat_settings(process: Process) -> list[str]:
+    """Return the settings with which a server names itself by its advertised address.
+
+    A broker may be unable to reach that address itself, so it connects to `hairpin_host` instead.
+    """
     if process.kind == "nameserver":
         return [f"name = {json.dumps(process.address)}"]
     return [

@@ -424,6 +424,7 @@ def advice(
     ]
     if paired:
         plan = masters[0].plan
+        # The replica ids are 1 and 2, so this is the other one.
         slave = replica_name(plan.broker_name, 3 - plan.replica_id)
         lines += [
             "Kill the master, and watch the slave take over:",

@@ -98,6 +98,8 @@ def verify(
         raise click.UsageError("--give-up, --from-offset and --replica need a broker's NAME")
     target = confirmation.target
     replicas = run(target, partial(fetch_reports, wanted=broker, addresses=addresses or ()))
+    # A pass is a new reading of the stores. With --last, in a dry run, and if --give-up finds
+    # nothing to give up, none runs, and the reports that the brokers already have are shown.
     runs_pass = not last and not confirmation.dry_run
     if give_up and not _confirm_giving_up(replicas, confirmation):
         runs_pass = False

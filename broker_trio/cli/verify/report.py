@@ -44,7 +44,12 @@ def _indent_findings(findings: Iterable[DamageFinding]) -> list[str]:
 
 
 def list_replica_lines(result: ReplicaResult, *, has_verified: bool) -> list[str]:
-    """Describe a replica with the findings of this pass or, without one, all that it has kept."""
+    """Describe a replica with the findings of this pass or, without one, all that it has kept.
+
+    `has_verified` says that this command has run a pass. The report is None if the replica gave
+    none, and its `last` is None before the first finished pass. Damage that still waits for a
+    repair (`damaged`) is listed in any case.
+    """
     report = result.report
     if report is None:
         return [one_line(f"{result.label}: {result.error}")]
