@@ -247,6 +247,8 @@ class Connections:
             and queue.queue_id == message.queue_id
             and (not broker_names or queue.broker_name in broker_names)
         ]
+        # The group does not pop this queue, or several brokers have a queue with that id. The
+        # verdict from the committed offset (`track`) then stands.
         if len(queues) != 1:
             return track._replace(detail="doubtful: its broker is not known" if queues else "")
         address = (await self._brokers.masters()).get(queues[0].broker_name)
@@ -255,8 +257,11 @@ class Connections:
             return track._replace(detail="doubtful: its broker has no master")
         found = await self._offsets.leases(lag.group, queues[0], address, offset)
         lease = next((one for one in found.leases if one.offset == offset), None)
+        # Without a lease it is either acknowledged or still to come. The `cursor` is the first
+        # offset that was never delivered.
         if lease is None:
             return track._replace(verdict="consumed" if offset < found.cursor else "waiting")
+        # No consumer has the message: it waits for its next attempt.
         if lease.is_waiting:
             due = "is not due yet" if lease.due_in_ms else "is due"
             return track._replace(verdict="retrying", detail=f"attempt {lease.attempt + 1} {due}")
@@ -318,16 +323,21 @@ def judge(
         if queue.queue_id == message.queue_id
         and (not broker_names or queue.broker_name in broker_names)
     ]
+    # `committed` is -1 if the group has no such queue. `start` is where it began, or 0 if unknown.
     committed, start = max(queues, default=(-1, 0))
     if message.queue_offset < start:
         return Track(lag.group, "before the group's start", committed)
     wanted = None if online is None else online.subscriptions.get(message.topic)
-    if online is not None and wanted is None and not lag.is_popped:  # its members may differ
+    # Members are online, but the group's subscriptions lack the topic. That proves nothing for a
+    # group that pops, because its members may subscribe to different topics.
+    if online is not None and wanted is None and not lag.is_popped:
         return Track(lag.group, "not subscribed", committed)
     if wanted is not None and wanted.tags_set and message.tags not in wanted.tags_set:
         return Track(lag.group, "other tags", committed)
     if wanted is not None and _is_filtered_out(message, wanted):
         return Track(lag.group, "filtered out", committed)
+    # Brokers report 0 also for a group that has committed nothing. So 0 counts as a start only
+    # while a member is online.
     if committed < 0 or (committed == 0 and online is None):
         return Track(lag.group, "not started", committed)
     return Track(

@@ -455,6 +455,8 @@ class SendBack:
             except StopAsyncIteration:
                 self._left.pop(0)
                 continue
+            # A message is waiting, dismissed, or was sent back before; the first two are dead. Only
+            # waiting ones are sent and yielded, or all three kinds with `everything`.
             is_dead = not walk.queue.was_sent_back(message.queue_offset)
             is_included = self._everything or walk.queue.is_waiting(message.queue_offset)
             topic = ""
@@ -468,6 +470,13 @@ class SendBack:
     async def _note_passed(
         self, walk: _QueueWalk, message: MessageExt, *, is_dead: bool, is_sent: bool
     ) -> None:
+        """Record at the broker that a message was sent back, in this run or an earlier one.
+
+        - It stays dead, because it is dismissed or the filter skipped it: nothing is recorded, and
+          the committed offset stops before it for the rest of the run.
+        - No message before it has stayed dead: the committed offset moves past it.
+        - It was just sent, behind one that stayed dead: it is marked separately.
+        """
         end = message.queue_offset + 1
         if is_dead and not is_sent:
             walk.has_left_one = True

@@ -60,7 +60,7 @@ TOOL_GROUPS: Final = frozenset(
 
 
 class GroupTable(NamedTuple):
-    """The groups of one broker, and by group the topics that it may not read."""
+    """The groups of one broker. `barred` lists the topics that each group may not read."""
 
     configs: dict[str, SubscriptionGroupConfig]
     barred: dict[str, list[str]]
@@ -79,6 +79,7 @@ def listed_in(tables: Iterable[GroupTable], *, system: bool) -> list[str]:
 
 def readers_of(topic: str, named: Iterable[str]) -> list[str]:
     """The users' groups that read a topic; a retry topic is read by its own group."""
+    # A retry topic is named %RETRY%<group>, or %RETRY%<group>+<topic> for pop.
     own = [topic.removeprefix(RETRY_PREFIX).partition("+")[0]] if is_retry(topic) else []
     return sorted({*own, *(group for group in named if not is_hidden(group))})
 
@@ -95,6 +96,10 @@ def known(
 def _change_attributes(
     config: SubscriptionGroupConfig, changes: Mapping[str, str]
 ) -> SubscriptionGroupConfig:
+    """Apply changes such as {"+a": "1", "-b": ""} to the configuration's attributes.
+
+    A removed attribute leaves the marker "-b" behind, with which `_make` has the broker remove it.
+    """
     attributes = dict(config.attributes)
     for signed, value in changes.items():
         if not signed.startswith("-"):
@@ -113,6 +118,9 @@ def _attribute_changes(present: Mapping[str, str], wanted: Mapping[str, str]) ->
     }
 
 
+# Requests to several masters give an `Asked`: their `answers` and their errors (`problems`), by
+# broker name. Its `some()` returns the answers, and raises only if all masters failed. Its `done()`
+# raises if any failed. `with_plain_arguments` turns arguments such as enums into builtin values.
 @final
 @with_plain_arguments
 class Groups:
@@ -155,7 +163,7 @@ class Groups:
         """As `configs`, with the errors of masters that did not respond. Raises `NoSuchGroup`."""
         masters = await self._brokers.masters()
         found = await self._present(group, masters)
-        known(group, found, masters)
+        known(group, found, masters)  # only to raise if no master has reported the group
         return found
 
     async def _present(
@@ -165,6 +173,7 @@ class Groups:
 
         asked = await ask_each(masters, partial(self.config_at, group))
         found = {name: config for name, config in asked.answers.items() if config is not None}
+        # No change is sent to a silent master. `left_alone` rewords its error to say so.
         return Asked(found, left_alone(asked.problems))
 
     async def config_at(self, group: str, address: str) -> SubscriptionGroupConfig | None:
@@ -282,7 +291,13 @@ class Groups:
         accept_loss: bool,
         dry_run: bool = False,
     ) -> dict[str, SubscriptionGroupConfig]:
-        """Write each broker's configuration, unless messages wait for a group that it disables."""
+        """Write each broker's configuration, unless messages wait for a group that it disables.
+
+        `before` has the present configurations, and `after` the wanted ones, by broker name.
+        `refuse` raises only if something would be lost. A master that was silent in `before` gets
+        no request, and makes the change end with an error. A dry run returns `after`, and raises
+        only if no master has responded.
+        """
         disabled = any(
             config.consume_enable and name in after and not after[name].consume_enable
             for name, config in before.answers.items()
@@ -302,6 +317,7 @@ class Groups:
         async def one(name: str) -> SubscriptionGroupConfig:
             config = after[name]
             had = before.answers.get(name)
+            # Brokers take all other fields in full, but attributes only as differences.
             changes = _attribute_changes(had.attributes if had else {}, config.attributes)
             sent = msgspec.structs.replace(config, attributes=changes)
             await self._calls.ask(
@@ -318,6 +334,7 @@ class Groups:
     async def _count_waiting_messages(self, group: str, masters: Mapping[str, str]) -> Loss:
         """The group's unread messages, and its retries that still wait for their delay."""
         pending = PendingCounts(self._calls)
+        # The last argument gives each broker's queue ids, where None means all.
         retries = await pending.loss(retry_topic(group), masters, dict.fromkeys(masters))
         return waiting(await self._offsets.lag(group)).with_pending(retries)
 
@@ -333,10 +350,12 @@ class Groups:
         masters = await self._brokers.masters()
         found = await self._present(group, masters)
         names = list(found.answers)
-        if not names and await self.topics_of(group):  # deleted before, without its offsets
+        # No master has the group, but an earlier deletion may have left its offsets behind. The
+        # request then goes to every master that responds.
+        if not names and await self.topics_of(group):
             names = [name for name in masters if name not in found.problems]
         if not names:
-            known(group, found, masters)
+            known(group, found, masters)  # raises `NoSuchGroup`, or the error of a silent master
         if not accept_loss:
             loss = await self._count_waiting_messages(
                 group, {name: masters[name] for name in names}

@@ -131,6 +131,9 @@ class Messages:
 
         asked = await ask_each(brokers or await self._brokers.readable_of_topic(topic), one)
         found = [each for messages in asked.some().values() for each in messages]
+        # SYSTEM_BUSY comes from a broker that is building its key index, so the result may lack
+        # messages. That is an error, unless the one message with this unique key was found
+        # elsewhere.
         if not (unique and found):
             for problem in asked.problems.values():
                 if isinstance(problem, BrokerRefused) and problem.code == ResponseCode.SYSTEM_BUSY:

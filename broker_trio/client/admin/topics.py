@@ -250,6 +250,8 @@ class Topics:
             config = _with_retention(config, placed.hours)
         has_retention = RESERVE_TIME in config.attributes or RESERVE_TIME in attributes
         is_new_there = broker and broker not in {*before.answers, *problems}
+        # A reserved broker refuses a new topic that lacks the attribute. The value 0, which means
+        # no retention, makes it accept this one.
         if is_new_there and not has_retention and await self._is_reserved(broker, wanted[broker]):
             attributes = ",".join(
                 filter(None, [attributes, f"+{RESERVE_TIME}={NO_TOPIC_RETENTION}"])
@@ -315,20 +317,26 @@ class Topics:
     ) -> tuple[TopicPlacement, dict[str, ClientError]]:
         """Where the topic belongs, and the problems of the brokers that cannot be changed now."""
         problems = before.only(wanted).problems
+        # The topic is to keep its retention, which only the brokers that have it know. So `some`
+        # raises if the topic exists and none of them responds.
         if hours is None and not broker:
-            before.some()  # Only the brokers that have the topic know whether it has a retention.
+            before.some()
         if hours or _has_retention(before.answers):
-            # A pair that is between two masters counts too, or the topic would go elsewhere.
+            # The topic has or gets a retention, so every broker must report its own. A pair without
+            # a master is a candidate too, or a failover would make the topic go elsewhere.
             replicas = await self._brokers.replicas()
             names = {one.broker_name for one in replicas if cluster in {"", one.cluster}}
             candidates = [broker] if broker else sorted(names)
             retentions = (await self.retentions({*candidates, *before.answers})).all()
         else:
+            # The topic has no retention, so it only matters which brokers are reserved. Just those
+            # that would newly get the topic are asked, and the others count as not reserved.
             candidates = list(wanted)
             new = [] if broker else wanted.keys() - before.answers.keys() - problems.keys()
             asked = await read_retentions(self._calls, [(one, wanted[one]) for one in sorted(new)])
-            # An account may create topics without the right to read settings. A reserved broker
-            # then refuses by itself.
+            # A broker that does not respond is left out. One that refuses to show its settings is
+            # kept, since an account may create topics without that right. If that broker is
+            # reserved, it refuses the topic by itself.
             silent = {
                 name: why
                 for name, why in asked.problems.items()
@@ -402,12 +410,16 @@ class Topics:
         route = await self._nameservers.route(topic)
         found = masters(route)
         gone = headless(route)
+        # Only `accept_loss=True` skips the count. False allows no loss, and a `Loss` at most that
+        # one.
         if isinstance(accept_loss, Loss) or not accept_loss:
             confirmed = accept_loss if isinstance(accept_loss, Loss) else None
             loss = await self._losses.whole(topic, route)
             held = f"topic {topic} holds {loss.messages} messages, which would be lost"
             refuse(loss, held, confirmed=confirmed)
-            # A confirmed loss may include a silent broker, at which the topic cannot be closed.
+            # Close the topic for writing and count again, so that no message arrives unnoticed
+            # before the deletion. That is skipped if the caller has confirmed a loss with a silent
+            # broker (`uncounted`), at which the topic cannot be closed.
             if not (dry_run or loss.uncounted):
                 changer = self._changer(topic, found, await self._present(route, topic))
                 await changer.close(confirmed)

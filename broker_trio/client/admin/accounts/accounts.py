@@ -174,6 +174,9 @@ class Accounts:
         holder, me = await self._holder()
         present = {one.name: one for one in await self._fetch_accounts(holder)}
         for one in wanted.values():
+            # An existing account may be listed without secrets. Any other must be valid as it is
+            # given, and so must `anonymous`, the account of unsigned requests, which never has a
+            # secret.
             keeps_secrets = one.secret is None and one.old_secret is None and one.name in present
             if not keeps_secrets or one.name == ANONYMOUS:
                 check_complete(one)
@@ -209,6 +212,10 @@ class Accounts:
     async def _change(
         self, at: str, name: str, before: Account | None, after: Account | None, *, dry_run: bool
     ) -> AccountChange | None:
+        """Turn `before` into `after` at the server `at`; return None if nothing differs.
+
+        `before` is None for an account to create, and `after` for one to delete.
+        """
         header = UserHeader(username=name)
         if after is None:
             if not dry_run:
@@ -223,6 +230,9 @@ class Accounts:
         if not dry_run:
             await self._write_entries(at, before, after)
             differs = differences(before, replace(after, entries=before.entries))
+            # Besides the entries, the account itself is written if its fields differ. It is also
+            # written if a secret is given and this client may not see the present one: only the
+            # server's response then shows whether the secret is new.
             if differs or (before.secret is None and after.secret is not None):
                 code = RequestCode.AUTH_UPDATE_USER
                 if await self._write(at, code, header, _info_of(after)) and not differs:

@@ -146,6 +146,12 @@ def _account(plain: _PlainAccount, notes: list[str]) -> Account:
 
 
 def _entries(kind: str, default: str, lines: list[str], notes: list[str]) -> Iterator[PolicyEntry]:
+    """Yield the entries for an account's topics or groups, from lines such as `orders=PUB`.
+
+    In RocketMQ 4 a named permission replaces the default, while here both would apply. So the rest
+    of the default is denied: with the default PUB|SUB, `orders=PUB` allows Pub and denies Sub.
+    `orders=DENY` denies all actions.
+    """
     if by_default := _actions(default, notes):
         yield read_entry(f"{kind}:*", by_default, policy_type="Default")
     perms = {name.strip(): perm for name, _, perm in (line.partition("=") for line in lines)}
@@ -158,7 +164,7 @@ def _entries(kind: str, default: str, lines: list[str], notes: list[str]) -> Ite
         resource = f"{kind}:{name}"
         actions = _actions(perm, notes)
         yield read_entry(resource, actions or ["All"], decision="Allow" if actions else "Deny")
-        if actions and by_default - actions:  # in RocketMQ 4 a named right replaces the default
+        if actions and by_default - actions:
             yield read_entry(resource, by_default - actions, (), "Deny", "Default")
 
 

@@ -36,6 +36,7 @@ class PassInterrupted(ClientError):
     """A verification did not end, because its broker restarted or began another one."""
 
 
+# `with_plain_arguments` turns arguments such as enums into builtin values.
 @final
 @with_plain_arguments
 class Stores:
@@ -54,6 +55,7 @@ class Stores:
 
     async def add_reports(self, view: PairView) -> PairView:
         """Return the view with the reports of those replicas that give one."""
+        # A `PairView` holds the statuses of a master and its slave, by address.
         asked = await ask_each({address: address for address in view.replicas}, self.report)
         return view._replace(integrity=asked.answers)
 
@@ -77,6 +79,8 @@ class Stores:
         while True:
             await anyio.sleep(pause_s)
             pause_s = min(2 * pause_s, POLL_S)
+            # The pass may run for hours. The wait is given up only if the pass has not been seen
+            # running for `SILENCE_S_MAX`, because the broker is silent or works on something else.
             is_overdue = anyio.current_time() - seen_at > SILENCE_S_MAX
             try:
                 report = await self.report(address)
@@ -96,7 +100,11 @@ class Stores:
 
 
 def _covers(request: VerifyRequest, number: int, progress: PassProgress) -> bool:
-    """Return whether this pass is the requested one, or a later one that reads as much."""
+    """Return whether a pass fulfils the request, whose own pass was to get `number`.
+
+    It must have begun after the request, and read at least the requested part of the log: the whole
+    store (`is_whole`), or everything from an offset that is not behind the requested one.
+    """
     return progress.number >= number and (
         progress.is_whole or progress.from_offset <= request.from_offset
     )

@@ -99,6 +99,7 @@ class LiteAdmin:
         A new one is `ordered`, because only then do Java's and Node's listeners get a batch in
         order. Raises the errors of `check_binding` and `Groups.create`.
         """
+        # `present` is None for a group that is new or not yet bound to this parent.
         present = await self.check_binding(group, parent)
         if ordered is None:
             ordered = present is None or present.consume_message_orderly
@@ -106,8 +107,10 @@ class LiteAdmin:
         if retries is not None:
             changes["retry_max_times"] = retries
         attributes = {f"+{lite.LITE_BIND_TOPIC}": parent}
+        # The group exists and keeps its mode. The mode is sent all the same, so that a broker which
+        # lacks the group creates it like the others.
         if mode is None and present is not None:
-            mode = lite.lite_mode(present)  # for a broker that lacks the group
+            mode = lite.lite_mode(present)
         if mode is not None:
             attributes |= _mode_attributes(mode)
         return await self._groups.create(group, changes, cluster, broker, attributes=attributes)
@@ -134,6 +137,8 @@ class LiteAdmin:
         try:
             configs = await self._topics.configs(parent)
         except NoRoute as error:
+            # The parent may exist after all: a nameserver was silent, or the topic is listed and
+            # only its brokers are away. Then the advice to create it would be wrong.
             if not error.certain or parent in await self._topics.names():
                 raise
             raise InvalidArgument(
@@ -152,6 +157,7 @@ class LiteAdmin:
         for config in present.values():
             if lite.bound_parent(config) == parent:
                 return config
+        # The group exists without this binding. It may get it only if it consumes no topic.
         consumed = [topic for topic in await self._groups.topics_of(group) if not is_retry(topic)]
         if consumed:
             raise InvalidArgument(

@@ -114,6 +114,8 @@ def plan_placement(
     brokers = place_topic(hours, choice, present)
     if not brokers:
         raise PlacementRefused(describe_no_fit(topic, hours, choice), _advise_on_no_fit(hours))
+    # A retention is asked for, but the topic still takes messages on a broker that deletes them
+    # sooner. That is refused, with the commands that move the topic.
     written = [name for name in choice if name in present and present[name].perm & Perm.WRITE]
     if asked_hours and (short := list_too_short(hours, written, retentions)):
         raise _refuse_move(topic, hours, short, brokers, present)

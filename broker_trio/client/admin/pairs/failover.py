@@ -44,7 +44,14 @@ class Failover(NamedTuple):
 
 
 def plan_failover(view: PairView, wanted: str = "") -> Failover:
-    """Plan a failover to the NAME/ID `wanted`, or else to the pair's successor."""
+    """Plan a failover to the NAME/ID `wanted`, or else to the pair's successor.
+
+    - NEEDLESS: an automatic pair already has a working master.
+    - REFUSED: the slave is in sync and no replica was named, so a switchover is the safe way.
+    - UNREACHABLE: the replica to promote does not respond.
+    - PROMOTE: otherwise. The other replica is fenced first if it responds and has itself on record
+      as the master.
+    """
     todo = verdict(view).instruction
     if view.owner is not None and _has_fixed_itself(view, todo, wanted):
         text = f"not fenced, the pair needs no failover: {todo.text}"
@@ -52,7 +59,8 @@ def plan_failover(view: PairView, wanted: str = "") -> Failover:
     if todo.is_slave_in_sync and not wanted:
         return Failover(FailoverOutcome.REFUSED, text=_explain_refusal(view.broker_name, todo))
     target = view.find(wanted) if wanted else successor(view)
-    if target is None:  # Fencing the master would then leave the pair without any.
+    # The replica to promote does not respond. Nobody is fenced, as that could leave no master.
+    if target is None:
         text = f"{view.locate(wanted)} does not respond" if wanted else todo.text
         return Failover(FailoverOutcome.UNREACHABLE, text=text)
     to = label(target)
@@ -71,10 +79,13 @@ def _has_fixed_itself(view: PairView, todo: Instruction, wanted: str) -> bool:
     master = view.owner
     if master is None or master.takeover is None or not view.is_automatic:
         return False
+    # The master's disk hangs, or the other replica is silent: the failover may still be needed.
     if master.takeover.disk_ms >= DISK_HANGS_MS or len(view.replicas) < 2:
         return False
+    # The operator wants the other replica, or has named none while the pair takes no sends.
     if wanted not in {"", label(master)} or (todo.verb in NO_SENDS and not wanted):
         return False
+    # The master got its role automatically, or has no slave in sync that could replace it.
     took_over = any(one.verb in {"takeover", "handover"} for one in master.takeover.orders)
     return took_over or not todo.is_slave_in_sync
 

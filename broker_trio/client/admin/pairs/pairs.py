@@ -119,14 +119,19 @@ class Pairs:
         paused: PairOrder | None = None
         for number, step in enumerate(plan.steps):
             asked = step.order
+            # A switchover has two steps: the master pauses, and then its slave takes over exactly
+            # where the paused log ends, which the response to the first step has reported.
             if asked.verb == "handover":
                 assert status is not None, "a switchover begins where its pause ended"
                 asked = msgspec.structs.replace(asked, end=status.log_end)
             try:
                 status = await send_action(self._calls, step.address, asked)
             except BrokerRefused as error:
+                # The account was refused before anything changed, so that error is raised as it is.
                 if number == 0 and isinstance(error, AccessRefused):
                     raise
+                # The slave has refused to take over. End the master's pause, which leaves the pair
+                # unchanged.
                 if paused is not None:
                     resume = msgspec.structs.replace(paused.order, verb="resume")
                     await send_action(self._calls, paused.address, resume)

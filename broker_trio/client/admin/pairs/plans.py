@@ -135,9 +135,12 @@ def plan_promote(view: PairView, target: MemberStatus, *, one_copy: bool = False
     # only after a new record, even if `target` is the master already.
     stuck = any(kept_of(one).promised > kept.promised for one in view.replicas.values())
     steps = []
+    # A `target` that leads already needs no new record, as when the command is run twice.
     if stuck or not (is_master and target.state in LEADING):
         text = f"{label(target)} creates an epoch record above {view.above} and announces it"
         steps.append(_step(view, target, "promote", text, PairState.MASTER))
+    # The pair needs two copies, so the new master alone could acknowledge nothing. With --one-copy
+    # a second step makes it run degraded.
     if one_copy and settled.min == 2:
         text = f"{label(target)} acknowledges with one copy until a slave is in sync"
         steps.append(_step(view, target, "degrade", text, PairState.MASTER, members=1))
@@ -171,7 +174,9 @@ def _describe_pending_work(target: MemberStatus) -> list[str]:
 
 
 def _advise_on_refused_promote(view: PairView, target: MemberStatus, name: str) -> str:
+    """Return the next command for the case that a safety check refuses the promotion."""
     master = view.owner
+    # Another replica leads, and its slave or the nameservers reach it: a switchover loses nothing.
     if master is not None and master is not target and not is_master_shut_off(view):
         return f"broker-trio switchover {label(master)} {label(target)}"
     if not nameservers_reached(view).ok:
@@ -179,6 +184,7 @@ def _advise_on_refused_promote(view: PairView, target: MemberStatus, name: str) 
             "bring a nameserver back; or, if the other host is certainly off: --fenced HOST; "
             f"or, if the hosts are lost for good: {RECOVER_MAJORITY}"
         )
+    # Another replica may pass all safety checks, for example because it holds more.
     for status in view.replicas.values():
         if status is not target and not against_promoting(view, status):
             return f"broker-trio promote {label(status)}"
@@ -362,14 +368,20 @@ def _proposes(kept: DurableState, *, members: int) -> tuple[PairState, ...]:
 def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) -> PairPlan:
     """Plan that a healthy master pauses, and its slave takes over exactly at its log end."""
     to = kept_of(target)
+    # `unfinished` is the record that the slave made in an interrupted switchover. That switchover
+    # `resumes` if the master has written nothing since. Otherwise the record is outdated, and the
+    # advice is to cancel it by promoting the master again.
     unfinished = to.proposed if to.proposed is not None and to.proposed.handover else None
     resumes = unfinished is not None and unfinished.start == source.log_end
     checks = [not_fenced(target), _master_may_write(source), is_a_member(target)]
+    # The master runs, but neither its slave nor most nameservers can connect to it.
     if is_master_shut_off(view):
         name = "the slave can connect to the master"
         checks.append(PairSafetyCheck(name, False, who_cannot_connect(view)))
     if not resumes:
         checks += _check_room(view, source, target)
+    # If only the next two checks fail, the slave may be about to catch up, as just after another
+    # switchover. The plan is then marked as worth waiting for.
     awaits_slave = not refusal_of(checks)
     checks += [
         _slave_replicates(source, target, resumes=resumes),
@@ -480,6 +492,8 @@ def plan_classic(
     """
     following = target.classic
     assert following is not None
+    # If the operator has accepted a `risk`, no safety check is made at all. `following.settings`
+    # lists the settings in which the two brokers differ.
     checks = [] if risk is not None else apache_checks(target, following)
     if following.settings and risk is None and not accept_settings:
         checks.append(settings_check(following))
@@ -488,6 +502,7 @@ def plan_classic(
     notes = [*_describe_pending_work(target), *map(str, following.settings)]
     if risk is not None:
         notes.append(f"logged: {risk.operator} accepted it: {risk.reason}")
+    # Only a slave of an earlier release reports these: the system topics of features that it lacks.
     for topic, count in sorted(following.unserved.items()):
         notes.append(f"{topic} holds {count} messages; those still pending are not delivered here")
     idle = following.promoted or not all(check.ok for check in checks)
@@ -502,6 +517,8 @@ def plan_classic(
         already=following.promoted,
         next=_advise_on_refused_classic(target, following),
     )
+    # A refusal may end by itself. Apache's master may be shutting down: it no longer responds, but
+    # still replicates. Or it still responds (`answers`), but may just have been told to stop.
     if is_stopping(following):
         return _add_wait(plan, SHUTDOWN_MS / 1_000)
     return _add_wait(plan, CLOSE_S) if following.answers else plan
@@ -554,6 +571,8 @@ def _plan(
 ) -> PairPlan:
     """Build a plan. It has no steps if a safety check fails or nothing is left to do."""
     idle = already or not all(check.ok for check in checks)
+    # A fenced target must rejoin first, whatever else is wrong. The plans without checks are those
+    # that set or lift the fence themselves.
     if checks and kept_of(target).fenced:
         next_ = f"broker-trio pair rejoin {label(target)}"
     return PairPlan(

@@ -117,6 +117,9 @@ async def ask_pair(
             return status if isinstance(status, MemberStatus) else str(status)
 
         asked = await ask_each({address: address for address in addresses}, one)
+        # Here the only problem is `NotAllowed`. `some` raises it if all these servers refuse this
+        # client and no replica has given a status yet. Otherwise a server that refuses counts as
+        # silent.
         reported = asked.answers if found else asked.some()
         silent.update({address: str(why) for address, why in asked.problems.items()})
         silent.update({a: why for a, why in reported.items() if isinstance(why, str)})
@@ -128,6 +131,8 @@ async def ask_pair(
     # Only a replica of a pair reports `kept`, its state on disk. A slave of an Apache master
     # reports `classic` instead.
     members = {a: s for a, s in sorted(found.items()) if s.kept is not None}
+    # Ask the nameservers that the replicas use, since their majority is the one that counts. The
+    # caller's list serves only if no replica has named any.
     known = {address for status in members.values() for address in status.witnesses}
     known = known or set(nameservers)
     nameserver_statuses = await ask(sorted(known))

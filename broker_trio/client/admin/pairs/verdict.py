@@ -138,6 +138,18 @@ def _judge_port(view: PairView) -> PairVerdict | None:
 
 
 def _judge_roles(view: PairView) -> PairVerdict:
+    """Judge a pair by its master and its slave.
+
+    With a master, the state of replication gives a first verdict, in which "ok" means that the
+    slave is in sync. The first of these cases that applies then changes it:
+    - "ok", but the disk of the master or of the slave is full: "free".
+    - "ok", but sends are refused or not routed to the master: "blocked" or "drained".
+    - No problem, but a changed `replication.mode` is not in effect yet: "apply".
+    - The slave is missing, and so are most nameservers: "recover".
+    - "restore" or "wait", and the master refuses sends: its reason is added to the text.
+
+    A disk that is getting short, and trouble with the pair's shared address, only add to the text.
+    """
     master = view.owner
     if master is not None:
         problem, todo = _judge_pair_with_master(view, master)
@@ -198,6 +210,8 @@ def floating_problem(view: PairView) -> str:
     master = view.owner
     if master is None or master.floating is None or master.floating.held:
         return ""
+    # The master lacks the address. That is normal while the former master holds it and forwards
+    # sends (`passing`).
     for one in view.replicas.values():
         if one.floating and one.floating.held and one.takeover and one.takeover.passing:
             return ""
@@ -241,6 +255,7 @@ def _judge_pair_with_master(view: PairView, master: MemberStatus) -> tuple[str, 
 def _judge_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instruction]:
     """Judge a pair whose epoch record has two members."""
     member = kept_of(master).settled.other(kept_of(master).store_id)
+    # The slave on record is not connected: there is either no slave, or one with another store.
     if master.follower != member:
         problem = "the in-sync slave is not attached"
         if not master.follower:
@@ -254,12 +269,15 @@ def _judge_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instr
         )
         return problem, Instruction("degrade", text, f"broker-trio degrade {label(master)}")
     slave = next((s for s in view.replicas.values() if kept_of(s).store_id == member), None)
+    # The right slave is connected, but does not count itself as in sync yet. `slave` is None if it
+    # gave us no status.
     if slave is not None and slave.state not in {PairState.SLAVE, PairState.FENCED}:
         text = (
             f"{view.describe(slave)} is replicating from {view.describe(master)} but not yet in "
             f"sync: {state_name(slave.state)}"
         )
         return role_text(slave), Instruction("wait", text)
+    # The master reports that the slave has fallen too far behind.
     if not any(lag.in_sync for lag in master.slaves):
         behind = "; ".join(lag_text(view.broker_name, lag) for lag in master.slaves)
         problem = f"its slave is attached but not in sync ({behind or 'its master reports no lag'})"
@@ -383,6 +401,12 @@ def lag_text(name: str, lag: ReplicationLag) -> str:
 
 
 def _advise_on_unreachable_port(view: PairView, fact: str) -> Instruction:
+    """Advise on a master that runs, but to which most nameservers cannot connect.
+
+    - Its slave still replicates: "blocked". Repair the network, or switch over.
+    - Its slave is cut off too, and passes all safety checks: "promote" that slave.
+    - No replica can safely replace it: "wait" for the repair.
+    """
     repair = "check the firewall and the address of its host"
     if not is_master_shut_off(view):
         text = f"{fact}; its slave still replicates: {repair}, or switch over from there"
@@ -415,15 +439,18 @@ def _advise_on_unreachable_master(view: PairView, seen: str) -> Instruction:
 
 
 def _advise_on_missing_master(view: PairView) -> Instruction:
+    """Advise on a pair in which no replica has a lease, and no server sees a master."""
     if not view.replicas:
         why = _list_silent(view)
         return Instruction("wait", f"no replica responds: {why or 'none is registered'}")
     replicas = view.replicas.values()
+    # Both stores are empty although the pair has existed before, as with unmounted volumes.
     if len(replicas) > 1 and all(has_new_store(view, one) for one in replicas):
         return _advise_on_new_stores(view)
     if _is_majority_silent(view):
         return _recover(view, "no replica may write")
     for status in view.replicas.values():
+        # This replica is still the master on record, but nobody renews its lease.
         if status.state == PairState.NO_LEASE:
             return _advise_on_missing_lease(view, status)
         if kept_of(status).proposed is not None:
@@ -486,6 +513,12 @@ def _adopt(view: PairView) -> Instruction:
 
 
 def _advise_on_unfinished_command(view: PairView, status: MemberStatus) -> Instruction:
+    """Advise on a replica that has proposed an epoch record which is not in force.
+
+    The advice is to repeat the command that made the record, which is inferred from it. A master's
+    own record with one member comes from `degrade`, and one that adds a member from `undegrade`.
+    Any other comes from `promote`.
+    """
     kept = kept_of(status)
     proposed = kept.proposed
     assert proposed is not None
@@ -494,6 +527,9 @@ def _advise_on_unfinished_command(view: PairView, status: MemberStatus) -> Instr
         verb = "undegrade" if len(proposed.members) > len(kept.settled.members) else verb
     else:
         verb = "promote"
+    # A nameserver refuses the record if it holds a higher epoch, or one which shows that the
+    # replica may lack acknowledged messages. If that leaves no majority, repeating the command is
+    # futile.
     refusing = [
         address
         for address, nameserver in view.witnesses.items()
@@ -518,10 +554,13 @@ def _advise_on_promotion(view: PairView) -> Instruction:
     best = successor(view)
     assert best is not None, "a pair whose replicas are all silent was judged before"
     if not against_promoting(view, best):
+        # The other replica is silent and sends need two copies, so they would fail without
+        # --one-copy.
         alone = len(view.replicas) == 1 and kept_of(best).settled.min == 2
         command = f"broker-trio promote {label(best)}{' --one-copy' if alone else ''}"
         text = f"{view.describe(best)} holds everything acknowledged"
         return Instruction("promote", text, command)
+    # The best replica is refused. One that fails only because of its fence just has to rejoin.
     for status in view.replicas.values():
         if [one for one in promote_checks(view, status) if not one.ok] == [not_fenced(status)]:
             text = f"{view.describe(status)} holds everything acknowledged, and is fenced"
@@ -532,6 +571,8 @@ def _advise_on_promotion(view: PairView) -> Instruction:
         return Instruction(
             "wait", f"no replica may become master: {nameservers_reached(view).fact}"
         )
+    # No replica that responds is safe to promote, but a silent server may change that on its
+    # return.
     if view.silent:
         peers = {one.peer: view.locate(label_of_peer(one)) for one in view.replicas.values()}
         missing = ", ".join(peers.get(address, address) for address in sorted(view.silent))

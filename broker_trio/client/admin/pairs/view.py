@@ -318,6 +318,10 @@ def master_is_gone(view: PairView, target: MemberStatus) -> PairSafetyCheck:
 
     A master that other servers reach but we do not causes only a warning, since clients may not
     reach it either.
+
+    The check also passes if the master runs but neither its slave nor most nameservers can connect
+    to it, and if the target is the master itself. So it fails only for another master that responds
+    to us, has a lease and is not shut off.
     """
     if seen := who_sees_master(view):
         return PairSafetyCheck("the master is unreachable from here", True, f"but {seen}")
