@@ -58,6 +58,8 @@ def _plain_struct(struct: msgspec.Struct) -> msgspec.Struct:
 
 def _plain_scalar(value: Any) -> Any:
     if isinstance(value, str):
+        # For a subclass, such as a `str` enum, `str(value)` could give "Tag.PAID" instead of
+        # "paid".
         return str.__str__(value)
     if isinstance(value, Enum):
         return plain(value.value)
@@ -196,6 +198,7 @@ def check_fields(record: "DataclassInstance") -> None:
         value = getattr(record, field.name)
         if value is None and NONE in kinds:
             continue
+        # A path in an option such as `ca_file` stays a path. Every other value becomes plain.
         if not (isinstance(value, PurePath) and field.name.endswith("_file")):
             value = whole(plain(value)) if int in kinds else plain(value)
             object.__setattr__(record, field.name, value)  # the dataclass is frozen

@@ -367,6 +367,8 @@ class _Call(Generic[T]):
                 self.outcome.set_result(await result if inspect.isawaitable(result) else result)
             except BaseException as error:
                 self.outcome.set_exception(error)
+                # The waiting thread gets every error. A cancellation or an exit must also go on to
+                # the event loop.
                 if not isinstance(error, Exception):
                     raise
 

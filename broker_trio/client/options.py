@@ -125,6 +125,7 @@ class Options:
             object.__setattr__(self, "secret", Secret(secret))  # the dataclass is frozen
         elif not (secret is None or isinstance(secret, Secret) or callable(secret)):
             raise InvalidArgument("secret must be one line of text, or a function that returns it")
+        # A user needs exactly one source of its secret, and without a user there must be none.
         if (secret is not None) + bool(self.secret_file) != bool(self.user):
             raise InvalidArgument("an account needs user=… and one of secret=… and secret_file=…")
 

@@ -55,12 +55,15 @@ class Credentials:
         """Reread the secret file every `FOLLOW_S`, so that a rotation fails no request."""
         while self._has_file:
             await anyio.sleep(FOLLOW_S)
-            # The last secret stays in use. If that is refused, the caller gets this error.
+            # While the file is unreadable, the last secret stays in use. The application gets the
+            # file's error only once a server refuses that secret.
             with suppress(InvalidArgument):
                 self.renew()
 
     def _use(self, secret: Secret) -> None:
         self.secret = secret
+        # The servers' own account names no person, so the user behind `sudo` is added for the
+        # audit.
         self.sign = Signer(
             self.user, secret, by=variable("SUDO_USER") if self.user == CLUSTER_USER else ""
         )
@@ -71,7 +74,9 @@ class Credentials:
             return read_secret_file(self._path)
         try:
             found: object = given() if callable(given) else given
-        except Exception as error:  # it would otherwise end the client from a background task
+        except Exception as error:
+            # The application's function failed. In a background task, an exception of an unexpected
+            # type would end the whole client.
             raise InvalidArgument(f"the secret's function raised {type(error).__name__}") from error
         if not isinstance(found, str | Secret) or not found:
             raise InvalidArgument("the secret's function did not return a non-empty string")

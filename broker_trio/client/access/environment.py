@@ -40,6 +40,8 @@ def complete_from_environment(options: Options) -> Options:
         nameservers, found = merge_profile(nameservers, variable("BROKER_TRIO_PROFILE"), given)
     except ValueError as error:
         raise InvalidArgument(str(error)) from error
+    # Take the account only if the program gave no user, and TLS only if it left `tls` open. If the
+    # environment switches TLS off, a profile's certificate files are left out, since they need TLS.
     wanted: list[str] = []
     if not options.user:
         wanted += ACCOUNT_OPTIONS

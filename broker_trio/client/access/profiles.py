@@ -51,7 +51,9 @@ def read_profile(name: str, *, required: bool = True) -> tuple[tuple[str, ...], 
     try:
         sections = read_toml(read_text(path))
     except (FileNotFoundError, NotADirectoryError, PermissionError) as error:
-        if not required:  # after `su` the home directory may still be another user's
+        # Nobody named a profile, so a missing or forbidden file is no error: after `su`, for
+        # example, the home directory may still be another user's.
+        if not required:
             return (), {}
         raise ValueError(f"no profile {name}: {path}: {error.strerror}") from error
     except (OSError, ValueError) as error:
@@ -83,6 +85,7 @@ def merge_profile(
     nameservers = nameservers or own
     if not name and own and not set(own) & set(nameservers):
         saved = {}
+    # The caller names another user than the profile, so the profile's secret does not apply.
     if given.get("user", saved.get("user")) != saved.get("user"):
         saved.pop("secret_file", None)
     return nameservers, {**saved, **given}

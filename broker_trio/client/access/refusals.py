@@ -45,12 +45,15 @@ def refusal_of(address: str, response: Command, account: str) -> BrokerRefused:
     remark = response.remark or ""
     if response.code != ResponseCode.NO_PERMISSION:
         return BrokerRefused(address, response.code, remark)
+    # The server allows this request only over TLS, so the error names the URL to use.
     if kind == "tls":
         return NotAllowed(address, remark, f"{remark}: rocketmqs://{address}")
+    # The account is known, but lacks a right.
     if kind == "right" or APACHE_RIGHT in remark:
         return NotAllowed(address, remark, remark)
     if is_sign_in_refused(response):
         text = f"{address} does not know this account or secret: {account}"
         missing = f"{address} requires an account: give a user and a secret file"
         return NotSignedIn(address, remark, text if account else missing)
+    # The refusal does not concern an account: the topic is read-only, for example.
     return BrokerRefused(address, response.code, remark)

@@ -311,6 +311,11 @@ class Subscription:
         self._tasks.start_soon(task)
 
     async def _join(self) -> None:
+        """Register with the brokers, take this member's queues, and start the background tasks.
+
+        It then waits a limited time for each queue's starting offset, so that a new group misses no
+        message that is sent after joining.
+        """
         self._in_flight.join_gate()
         for wanted in self.options.filters.values():
             if isinstance(wanted, TagFilter) and wanted.warning:
@@ -318,6 +323,7 @@ class Subscription:
         await self._find_topics()
         if self._lite_topics is not None:
             await self._lite_topics.join()
+        # A lite subscription that no broker has accepted yet registers later, in the background.
         if self._lite_topics is None or self._lite_topics.accepted.is_set():
             self._session.heartbeat.add_consumer(self._describe_registration())
             self._check_admitted(await self._session.heartbeat.beat())
@@ -339,6 +345,7 @@ class Subscription:
             await self._pulled.wait_until_begun()
             if self._pollers is not None:
                 await self._pollers.wait_until_begun()
+        # Some queues have no starting offset yet. Broadcast and lite members commit none anyway.
         if waiting.cancelled_caught and not (self.options.broadcast or self.options.is_lite):
             self._warn_of_missing_starts()
 

@@ -166,6 +166,8 @@ class Deliveries:
             broker_name = None
             try:
                 routed = self._routes.kept_for_send(topic)
+                # A retry, or a send without a usable cached route, may have to wait. The usual
+                # first attempt chooses its queue without an `await`.
                 if failed.count or routed is None or not routed.queues:
                     routed, chosen = await self._wait_for_queue(target, failed, deadline)
                     now = self._now()
@@ -179,6 +181,7 @@ class Deliveries:
                     break
                 attempts_left = attempts_max - attempt + 1 if attempts_max else DEFAULT_ATTEMPTS
                 within_s = attempt_s(left_s, attempts_left)
+                # There is no working connection to this master yet, or no longer.
                 if self._session.remoting.spoken(address) is None:
                     within_s = await self._reconnect(topic, failed.route, address, within_s)
                 result = await carry(address, chosen, within_s, attempt)
@@ -188,9 +191,12 @@ class Deliveries:
                     break
                 await self._react_to_failure(topic, broker_name, error, deadline)
                 failed.count_at(broker_name)
+                # Waiting for a topic that no nameserver knows uses up no attempt, unless the
+                # application allows only one.
                 if attempts_max == 1 or not self._is_topic_unknown(topic, error):
                     attempt += 1
             else:
+                # If sends have been avoiding this broker after a failure, they use it again.
                 if self.windows.faults and self.windows.succeeded(broker_name):
                     self._session.events.emit(BrokerTrusted(broker_name))
                 return result
@@ -234,12 +240,20 @@ class Deliveries:
     def _choose_queue(
         self, target: _SendTarget, routed: KnownRoute, tried: Collection[str]
     ) -> MessageQueue:
+        """Choose the queue of one attempt. Raises `NoRoute` or `NoPermission` if there is none.
+
+        - A given queue, or that of a lite topic, is kept in every attempt.
+        - An ordering key picks its queue among the writable ones, even at a broker that has failed.
+        - Any other send goes round-robin, and avoids the brokers that have failed in this send
+          (`tried`) or lately in others (`faults`).
+        """
         queues = routed.queues
         faults = self.windows.faults
         now = self._now() if faults else 0.0
         fixed = target.queue if target.lite_topic is None else self._find_lite_queue(target, routed)
         if fixed is not None:
             chosen = fixed
+            # An attempt has failed, and the route shows that the queue's broker forbids writing.
             if tried and (brokers := unwritable(routed.route, chosen.broker_name)):
                 raise NoPermission(target.topic, "write", brokers)
             if chosen.broker_name not in routed.masters:
@@ -253,6 +267,7 @@ class Deliveries:
         else:
             turn = next(self._turns.get(target.topic) or self._start_turns(target.topic))
             chosen = next_queue(queues, turn, self.windows, tried, now)
+        # If this broker's time of avoidance is over, this send tests it while others stay away.
         if faults:
             self.windows.probe(chosen.broker_name, now)
         return chosen
@@ -290,8 +305,11 @@ class Deliveries:
         self, topic: str, routed: KnownRoute | None, error: ClientError, deadline: float
     ) -> bool:
         """Whether this failure ends the send. Later sends get a fresh route even then."""
+        # The topic is on a pair, which may be failing over: poll for a new master in the
+        # background.
         if routed is not None and routed.has_slave and _is_away(error):
             self.masters.search(topic)
+        # After an `unknown` outcome the message may be stored, and a resend could duplicate it.
         again = self._session.options.resend_unknown if error.unknown else error.retriable
         if again and self._now() < deadline:
             return False
@@ -310,9 +328,16 @@ class Deliveries:
     async def _react_to_failure(
         self, topic: str, broker_name: str | None, error: ClientError, deadline: float
     ) -> None:
-        """Avoid the broker for a while, and refresh the route if it may be outdated."""
+        """Avoid the broker for a while, and refresh the route if it may be outdated.
+
+        - A refusal in `MOVED`, such as an unknown topic: the route is outdated and is refreshed.
+          The broker works, so it is not avoided.
+        - A refusal in `DEPOSED`, as from a master without a lease, or no response: both are done.
+        - Any other refusal, as from a busy broker: the broker is only avoided.
+        - No broker was chosen (`broker_name` is None): the route is only refreshed.
+        """
         moved = isinstance(error, BrokerRefused) and error.code in MOVED
-        if broker_name is not None and not moved:  # a moved topic is no broker's fault
+        if broker_name is not None and not moved:
             now = self._now()
             known = self.windows.until(broker_name, now)
             window_s = self.windows.failed(broker_name, now)

@@ -173,17 +173,28 @@ class HeldLeases:
             self._end(lease, LeaseAction.ACK)
         elif outcome.verdict is Verdict.REJECTED:
             self._end(lease, LeaseAction.DEAD_LETTER)
+        # The handler called `suspend`: the message comes again later, and no attempt is counted.
         elif outcome.is_suspension:
             self._end(lease, LeaseAction.SUSPEND)
+        # The handler called `retry`, was overdue, or raised an ordinary exception.
         elif outcome.error is None or is_failure(outcome.error):
             self._fail(lease)
         elif isinstance(outcome.error, SystemExit) and outcome.error.code:
-            # Count the attempt. Otherwise the message would stop every process that gets it.
+            # The handler called `sys.exit` with an error code. The attempt counts, or else the
+            # message would stop every process that gets it.
             self._fail(lease)
         else:
-            lease.is_interrupted = True  # `keep` fails it later, unless the subscription closes.
+            # The handler was cancelled or interrupted, as by Ctrl-C. If the subscription is
+            # closing, the message is given back. Otherwise `keep` soon counts a failed attempt.
+            lease.is_interrupted = True
 
     def _fail(self, lease: HeldLease) -> None:
+        """End a failed attempt with a retry, or with a dead letter if it was the last one.
+
+        The client decides that for Apache's broker, and if the subscription has `retries_max`.
+        Otherwise our broker applies the group's limit. A message whose lease was lost (`dropped`)
+        is never made a dead letter here, because another member may have it.
+        """
         knows_limit = lease.is_apache or self._options.retries_max is not None
         is_spent = knows_limit and self._options.spent(lease.attempt) and not lease.dropped
         self._end(lease, LeaseAction.DEAD_LETTER if is_spent else LeaseAction.RETRY)
@@ -200,7 +211,12 @@ class HeldLeases:
             self._continue_sequence(lease)
 
     def _continue_sequence(self, ended: HeldLease) -> None:
-        """Offer the next message of the lite topic to handlers, or give all the others back."""
+        """Offer the next message of the lite topic to handlers, or give all the others back.
+
+        The next one is offered only if `ended` was acknowledged or became a dead letter, neither
+        lease was lost (`dropped`), the next one has not expired, and the subscription is open.
+        Otherwise the broker must deliver the rest again, to keep their order.
+        """
         following = self._sequences.advance(ended)
         if following is None:
             return
@@ -241,9 +257,11 @@ class HeldLeases:
             await anyio.sleep(min(POLL_S, lease_s / 8))
             now = anyio.current_time()
             waiting = self._waiting
+            # More messages wait here than tasks want, so the oldest go back for other members.
             while len(waiting) > self._wanted and waiting[0].held.since < now - SURPLUS_S:
                 self._end(waiting.popleft(), LeaseAction.GIVE_BACK)
             for lease in self._leases:
+                # The handler was cancelled and the subscription has outlived it: a failed attempt.
                 if lease.is_interrupted and not self.is_closed:
                     self._fail(lease)
                 elif not lease.dropped and lease.expires < now + lease_s / 2:

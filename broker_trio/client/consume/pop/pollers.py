@@ -96,6 +96,7 @@ class Pollers:
                 member.note_read_error(source.topic, error)
                 if not backoff.failures and not self._leases.is_closed:
                     member.emit(PullFailed(member.group, source, str(error)))
+                # The next pop is a long poll, so that a failing broker reserves no idle tasks.
                 has_backlog = False
                 member.session.routes.suspect()
                 await backoff.pause()
@@ -119,6 +120,7 @@ class Pollers:
         leases = self._leases
         options = self._member.options
         count = min(await leases.wait_for_demand(), POP_COUNT_MAX)
+        # The subscription has closed.
         if not count:
             return False
         reserved = count if has_backlog else 0
@@ -134,12 +136,14 @@ class Pollers:
             leases.reserve(-reserved)
         wanted = options.filters.get(source.topic, EVERYTHING)
         for lease in popped.leases:
-            # Do not filter again behind our broker. It compares the tags exactly, and a redelivery
-            # that matched the group's previous filter must still be handled.
+            # Apache's broker compares only the hashes of tags, so its messages are filtered again.
+            # Those of our broker are not: it compares exactly, and a redelivery that matched the
+            # group's previous filter must still be handled.
             matches = not lease.is_apache or bool(wanted.only([lease.held.message]))
             leases.add(lease, matches=matches)
         if popped.leases:
             self._member.changed()
+        # A long poll came back empty at once. Pause, or this would be a busy loop.
         elif wait_s and anyio.current_time() - asked < QUICK_S:
             await anyio.sleep(IDLE_S)
         return popped.has_more
@@ -156,7 +160,9 @@ class Pollers:
                 raise
             if self._leases.is_closed:
                 return PopResult([], has_more=False)
-            lite_topics.note_outdated(broker_name)  # a new master, or one that has restarted
+            # The broker does not know this member's lite topics, as after a failover or a restart.
+            # Send them again, and repeat the pop.
+            lite_topics.note_outdated(broker_name)
             await lite_topics.sync(broker_name)
             popped = await self._calls.pop_lite(source.topic, broker_name, count, 0.0)
         wanted = []

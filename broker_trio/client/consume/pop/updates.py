@@ -72,7 +72,16 @@ class LeaseUpdates:
         del self._due[broker_name]
 
     async def _send(self, leases: Sequence[HeldLease], errors: list[ClientError]) -> None:
-        """Send one request. Its leases stay due if it fails, or if they get a new action."""
+        """Send one request. Its leases stay due if it fails, or if they get a new action.
+
+        - It succeeds: the lease is finished, unless the request was a renewal.
+        - NO_MESSAGE: the broker no longer has this lease, for example because the message was
+          delivered again. The lease counts as lost (`dropped`), and the request is not repeated.
+        - Any other error: the request is repeated, until `GIVE_UP_S` after the lease's expiry. Then
+          the lease counts as lost too.
+        - The action has changed meanwhile, as when a handler ends during a renewal: the new one is
+          sent in a later round.
+        """
         first = leases[0]
         due = self._due[first.queue.broker_name]
         action = first.action

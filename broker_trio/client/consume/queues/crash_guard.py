@@ -101,7 +101,11 @@ class CrashGuard:
         return admitted
 
     async def _choose(self, batch: list[Taken]) -> list[Taken]:
-        """Choose the leading messages that may run. Removes a discarded message from `batch`."""
+        """Choose the leading messages that may run. Removes a discarded message from `batch`.
+
+        Messages without a crash in their history are chosen together, up to the first suspect. A
+        suspect at the head of the batch is either discarded (`_judge`) or chosen alone.
+        """
         chosen: list[Taken] = []
         for taken in batch:
             history = await self._report_start(taken) if taken.held.is_repeat else NO_HISTORY
@@ -109,7 +113,7 @@ class CrashGuard:
                 chosen.append(taken)
                 continue
             if chosen:
-                break  # the suspect begins the next batch
+                break  # A suspect follows harmless messages: they run first, and it goes back.
             # A crash counts as an attempt only if the message ran alone. The client counts that
             # for a pulled message (from a `ProcessQueue`), and the broker for a popped one.
             if history.crashed_alone and isinstance(taken.source, ProcessQueue):
@@ -120,6 +124,7 @@ class CrashGuard:
                 self._discard(taken, outcome)
                 return []
             return [taken] if await self._isolate(taken) else []
+        # None of the chosen is a suspect, but they must wait while another message runs alone.
         while self._gate.holder is not None and self._may_hand_out(batch[0]):
             await self._gate.wait()
         return chosen if all(map(self._may_hand_out, chosen)) else []
@@ -143,7 +148,12 @@ class CrashGuard:
         return Outcome(Verdict.REJECTED, cause=CAUSE)
 
     async def _isolate(self, taken: Taken) -> bool:
-        """Close the gate and wait for all handlers; returns whether the message may run now."""
+        """Close the gate and wait for all handlers; returns whether the message may run now.
+
+        It first waits until no other suspect holds the gate. Each wait ends early, with False, if
+        the subscription closes, is paused or loses the message. The broker is told last that the
+        message runs alone, so that a crash from then on is blamed on it.
+        """
         gate = self._gate
         while gate.holder is not None and self._may_hand_out(taken):
             await gate.wait()

@@ -198,7 +198,9 @@ class Delivered(Received, HandledInBlock[Outcome]):
         if self._left:
             raise MessageSettled(self.message_id)
         self.chosen = outcome
-        if not self._entered and self._is_on_loop():  # else a block that follows settles it
+        # Inside a block the outcome waits for the block's end. In another thread, it waits for a
+        # block that follows, because only the event loop may settle.
+        if not self._entered and self._is_on_loop():
             self.settle(self.leave(None))
 
     def _is_on_loop(self) -> bool:
@@ -226,6 +228,8 @@ class Delivered(Received, HandledInBlock[Outcome]):
         self._left = True
         if self.chosen is None and error is None:
             return PLAIN_ACK
+        # A call of `ack`, `retry` or `reject` (`chosen`) decides, even if the handler raised
+        # afterwards. An exception without such a call means a retry.
         chosen = self.chosen or Outcome(Verdict.RETRY)
         return chosen._replace(error=error, cause=_cause_text(chosen.cause, error))
 

@@ -119,6 +119,9 @@ class InFlightMessages:
                 continue
             taken = self._inbox.take(anyio.current_time())
             if taken is not None:
+                # A *repeat* was delivered before and never settled, so it may have killed a
+                # process. While the gate has a `holder`, such a message runs alone and all others
+                # wait. If the guard does not admit the message, it has put it back or discarded it.
                 needs_guard = taken.held.is_repeat or self._gate.holder is not None
                 if needs_guard and not await self._guard.admit([taken]):
                     continue
@@ -176,6 +179,8 @@ class InFlightMessages:
         now = anyio.current_time()
         while len(batch) < size and (taken := self._inbox.take(now)):
             batch.append(taken)
+        # As in `next`, the guard sees a batch that has a repeat, or that comes while a message runs
+        # alone. It may admit only the first messages, or none.
         if batch and (self._gate.holder is not None or any(one.held.is_repeat for one in batch)):
             batch = await self._guard.admit(batch)
         found = [Delivered(one.source, one.held, self.settle, None, self._thread) for one in batch]
@@ -230,15 +235,19 @@ class InFlightMessages:
             what = f"attempt {message.attempt} of message {message.message_id} of {message.topic}"
             if message.lite_topic is not None:
                 what += f", lite topic {message.lite_topic}"
+            # An ordinary exception is logged and dropped, unless the option is `on_error="raise"`.
+            # The task's own cancellation, Ctrl-C or `sys.exit` always goes on to the caller.
             dropped = is_failure(error) and self._member.options.on_error == "retry"
             if dropped:
                 self._member.log.handler_failed(what, error, anyio.current_time())
             elif isinstance(error, anyio.get_cancelled_exc_class()):
                 self._cancelled.append(CancelledHandler(f"cancelled in {what}", error))
-        if self._handed_out.pop(id(message), None) is not None:  # else it was overdue
+        # An overdue message has been settled as failed already, so its late outcome is ignored.
+        if self._handed_out.pop(id(message), None) is not None:
             self._apply_outcome(message, outcome)
             if message.held.is_repeat:
                 self._guard.end(message.held, error)
+            # A message that must run alone may be waiting for this handler to end.
             if self._gate.holder is not None:
                 self._gate.notify()
         return dropped
@@ -265,6 +274,7 @@ class InFlightMessages:
     def _apply_outcome(self, message: Delivered, outcome: Outcome) -> None:
         if self._traces and (step := self._traced.pop(id(message), None)):
             self._traces.settled(step, outcome)
+        # The handler has named no delay for its retry, so `retry_delay` decides, if it is set.
         if outcome.verdict is Verdict.RETRY and not outcome.level:
             outcome = self._apply_schedule(message, outcome)
         source = message.source
@@ -275,7 +285,9 @@ class InFlightMessages:
         if outcome.verdict is Verdict.ACKNOWLEDGED:
             source.resolve(offset)
         elif source.dropped:
-            source.put_back(offset, 0.0)  # unresolved: the queue's new member gets it
+            # The handler failed after its queue was given up or reset. The message stays
+            # unresolved and is not sent back: whoever reads the queue next gets it.
+            source.put_back(offset, 0.0)
         else:
             self._retry_or_send_back(message, source, outcome)
         self._wake_after_change(source)
@@ -297,7 +309,11 @@ class InFlightMessages:
             self._member.changed()
 
     def _has_used_up_retries(self, message: Delivered, outcome: Outcome) -> bool:
-        """Whether this was the last attempt. Without `retries_max`, only the broker knows."""
+        """Whether this was the last attempt. Without `retries_max`, only the broker knows.
+
+        It is False in a broadcast, which has no retries, and for a message that another member gets
+        as well (`revoked`). It is also False if the handler was cancelled instead of failing.
+        """
         options = self._member.options
         if options.retries_max is None or options.broadcast or message.revoked:
             return False
@@ -323,6 +339,13 @@ class InFlightMessages:
     def _retry_or_send_back(
         self, message: Delivered, source: ProcessQueue, outcome: Outcome
     ) -> None:
+        """Deal with a pulled message that has failed or was rejected.
+
+        - Broadcast: there are no retries, so the message is skipped.
+        - Ordered, with retries left: it stays at the head of its queue, which pauses.
+        - Rejected, or ordered without retries left: the broker makes it a dead letter (`REJECT`).
+        - Otherwise: it goes back to the broker, which retries it or makes it a dead letter.
+        """
         member = self._member
         options = member.options
         rejected = outcome.verdict is Verdict.REJECTED
@@ -351,6 +374,11 @@ class InFlightMessages:
         self._member.changed()
 
     def _wake_after_change(self, source: ProcessQueue) -> None:
+        """Wake the queue's puller, and the subscription's other tasks if one may be waiting.
+
+        Tasks wait for a free handler, for the next message of an ordered queue, and for the last
+        handlers of a closed subscription or of a queue that is given up (`dropped`, `sealed`).
+        """
         if source.ordered:
             self._member.inbox.mark(source)  # its next message was waiting for this one
         self._poke(source)

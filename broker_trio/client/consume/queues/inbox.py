@@ -114,6 +114,8 @@ class Inbox:
         while self._line:
             held = self._line.popleft()
             found = held.take(now)
+            # A queue with further messages goes to the end of the rotation. An ordered one leaves
+            # it, because its next message must wait for this one.
             if found is not None and held.waiting and not held.ordered:
                 self._line.append(held)
             else:

@@ -50,6 +50,8 @@ class MemberOffsets:
         Raises any `ClientError` of its requests.
         """
         member = self._member
+        # Brokers keep no offsets for a broadcast. It resumes where this subscription left the
+        # queue.
         if member.options.broadcast:
             offset = self.known.get(queue)
             return await self._start(queue, late=late) if offset is None else offset
@@ -57,9 +59,12 @@ class MemberOffsets:
         position = await member.calls.position(address, queue)
         self.pulled_before[queue] = position.pulled
         offset = position.committed
+        # The group has no committed offset in this queue yet.
         if offset is None or offset < 0:
             offset = await self._start(queue, late=late)
-            if not isinstance(member.options.start, Mapping):  # Explicit offsets may skip messages.
+            # If the group has started in other queues of the topic, `limit` moves the start back to
+            # the first message stored since then. Offsets that the program gave are used unchanged.
+            if not isinstance(member.options.start, Mapping):
                 offset = position.limit(offset)
             self._starting.add(queue)
         # Repeat a failed first commit even if the broker now reports that offset: the broker also
@@ -71,6 +76,7 @@ class MemberOffsets:
         return offset
 
     async def _start(self, queue: MessageQueue, *, late: bool) -> int:
+        """Return the offset that the option `start` means in this queue."""
         calls = self._member.calls
         start = self._member.options.start
         address = await self._member.address(queue)
@@ -82,22 +88,26 @@ class MemberOffsets:
         if start == "last":
             if not late:
                 return await calls.end(address, queue)
+            # The queue was found only later, so its end would skip what was sent since joining.
             return await calls.offset_of_time(address, queue, self._joined_ms - CLOCKS_DIFFER_MS)
         if not isinstance(start, str) and queue in start:
             return start[queue]
+        # `start` is "first", or gives offsets only for other queues.
         return await calls.begin(address, queue)
 
     async def has_reached(self, queue: MessageQueue, end: int) -> bool:
         """Whether the group has settled a queue below `end`, whichever member reads it."""
         member = self._member
         calls = self._member.calls
+        # `held` is None unless this member pulls the queue. The broker's offset then decides.
         held, address = member.inbox.get(queue), await member.address(queue)
         offset = (
             (await calls.committed(address, queue) or 0) if held is None else held.commit_offset
         )
         if offset >= end or held is None or len(held):
             return offset >= end
-        # A broker does not end a waiting pull for messages that the filter skips.
+        # This member has settled all that it fetched, yet is short of `end`. The rest may be only
+        # messages that the filter skips. They do not end a waiting pull, so ask without waiting.
         wanted = member.options.filters.get(queue.topic, EVERYTHING)
         rest = await calls.pull(address, queue, offset, filter=wanted, count=1, wait_ms=0)
         return not rest.messages and rest.next_offset >= end

@@ -126,7 +126,15 @@ class PulledQueues:
     async def _retire(
         self, queue: MessageQueue, held: ProcessQueue | None, *, is_lock_lost: bool
     ) -> None:
-        """Commit and unlock. An ordered queue stays locked until its handler has ended."""
+        """Commit and unlock. An ordered queue stays locked until its handler has ended.
+
+        With the option `handover` the queue is `sealed`: it hands out no more messages, and its
+        running handlers get `drain_s` to end. Any other unordered queue waits for no handler.
+        `held` is None if the queue had not begun.
+
+        After a reset, the reset's offset is committed instead of the queue's. After a lost lock
+        nothing is committed or unlocked, because another member may have the queue.
+        """
         if held is not None and self._options.ordered:
             await self._member.settled(held, self._options.handle_timeout_s)
         elif held is not None and held.sealed:

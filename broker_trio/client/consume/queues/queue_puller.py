@@ -122,6 +122,8 @@ class QueuePuller:
         member = self._member
         held = member.inbox.get(self.queue)
         assert held is not None, f"{self.queue} is read and not held"
+        # The prefetch is full. Wait for `poke`, and check for a reset every `FULL_S`, except in a
+        # broadcast, which has no offset at the broker.
         if not member.inbox.has_room(held):
             self._room = anyio.Event()
             with anyio.move_on_after(None if member.options.broadcast else FULL_S) as waiting:
@@ -141,6 +143,8 @@ class QueuePuller:
             return
         self._note_success()
         self._replica = pulled.suggested_id
+        # The broker names another offset: messages were deleted, or an operator has reset the
+        # group.
         if pulled.moved:
             await self._move_to_offset(held, pulled.next_offset)
         else:
@@ -205,9 +209,12 @@ class QueuePuller:
     async def _move_to_offset(self, held: ProcessQueue, offset: int) -> None:
         """Continue at the offset that the broker named, and drop the prefetched messages."""
         member = self._member
+        # A broadcast member is sent backwards. It commits nothing, so the broker cannot know which
+        # fetched messages are unhandled. It goes back at least to the first of those.
         if member.options.broadcast and offset < held.next_offset:
-            offset = min(offset, held.commit_offset)  # No broker knows what is still unhandled.
-        # Even a reset to `next_offset` is a move, because it skips the prefetched messages.
+            offset = min(offset, held.commit_offset)
+        # The event names the offset that was left. A reset to exactly `next_offset` still skips the
+        # fetched messages, and is reported as a move from the first unresolved one.
         before = held.commit_offset if offset == held.next_offset else held.next_offset
         if offset != before:
             member.emit(OffsetMoved(member.group, self.queue, before, offset))

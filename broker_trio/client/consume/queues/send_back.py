@@ -122,8 +122,9 @@ class Returns:
         # unsafe with `handover`: while a group holds queue locks, Apache's brokers and our older
         # ones turn every such send into a dead letter.
         may_send = one.level != REJECT and not member.options.hands_over
+        # The message's broker has just been silent: use the fallback without another timeout.
         if may_send and anyio.current_time() < self._silent.get(broker, 0.0):
-            return await self._send_instead(one)  # Do not wait for another timeout.
+            return await self._send_instead(one)
         try:
             address = await member.session.broker_address(broker)
             await member.calls.send_back(
@@ -137,9 +138,12 @@ class Returns:
         except ClientError as error:
             if isinstance(error, NoAnswer | Unreachable):
                 self._silent[broker] = anyio.current_time() + SILENT_S
+            # The fallback follows at once only if it is allowed and the message is surely not
+            # stored. A request without a response may have been carried out, so the caller pauses
+            # and tries again.
             if not may_send or isinstance(error, NoAnswer):
                 self._note(message, error)
-                return False  # a request without a response may have been carried out: repeat it
+                return False
             return await self._send_instead(one)
         self._silent.pop(broker, None)
         self._failing = False
