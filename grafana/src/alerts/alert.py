@@ -16,15 +16,19 @@ from typing import Final
 
 PLAY: Final = "ansible-playbook -i inventory/mine broker_trio.cluster."
 """The start of a playbook's command in a runbook."""
-PAIR: Final = "`broker-trio pair status broker-a` shows both replicas, and what to do if the pair is not healthy."
+PAIR: Final = "`broker-trio pair status broker-a` shows both replicas, and a verdict on what to do."
 """The first step of many runbooks."""
 ASK_PAIR: Final = "Next: broker-trio pair status {{ $labels.node_id }}"
 """Ends the description of a paging alert on a pair. Only this command tells its states apart."""
 IF_RECOVER: Final = (
-    "If it says `recover`, start the nameservers that it names. Only if their hosts are lost for "
-    f"good, `{PLAY}recover_majority` shows what may be lost, and recovers on the survivor."
+    "If it says `recover`, most nameservers are silent: start those that it names. Only if their "
+    f"hosts are lost for good, `{PLAY}recover_majority` shows what may be lost, and recovers "
+    "without them."
 )
-"""The step in those alerts' runbooks for a pair without a majority of the nameservers."""
+"""The step in those alerts' runbooks for a pair without a majority of the nameservers.
+
+Its "it" is the verdict, which the text before it must name.
+"""
 
 BROKER: Final = 'cluster="c",node_type="broker",node_id="a",instance="a1"'
 BROKER_2: Final = 'cluster="c",node_type="broker",node_id="a",instance="a2"'

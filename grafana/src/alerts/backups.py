@@ -96,7 +96,7 @@ BACKUPS: Final = (
             "`broker-trio pair status broker-a` names the slave. On its host, the journal of the unit `broker-trio-ship@INSTANCE` has the cause.",
             f"`{PLAY}site` tries the bucket, and names any missing permission.",
         ],
-        remedy="Give it to the access key. If a piece is lost, set a new `prefix`, to which the whole log is uploaded. The next hourly audit resolves the alert.",
+        remedy="Add that permission to the access key. If a piece is lost, set a new `prefix`, to which the whole log is uploaded. The next hourly audit resolves the alert.",
         checked_at="100m",
         fires=[{f"{UPKEEP}{{{BACKUP}}}": "1x420", f"{UPKEEP}{{{OTHER_BACKUP}}}": "0x420"}],
         silent={f"{UPKEEP}{{{BACKUP}}}": "1x240 0x180"},

@@ -3,8 +3,8 @@
 A broker is usually a *pair*: a master and its slave, which share the broker name in the label
 `node_id` and differ in `instance`. A master may write only while its slave or most nameservers
 renew its *lease*. An operator can *drain* a broker, which takes it out of producers' routes
-(`write_wiped` in metrics). "If it says `promote`" in a step refers to the advice that `broker-trio
-pair status` prints.
+(`write_wiped` in metrics). "If it says `promote`" in a step refers to the *verdict*, with
+which `broker-trio pair status` ends.
 
 `python -m grafana.src` makes a Prometheus rule, a runbook and promtool tests of each `AlertRule`.
 `fires` and `silent` are the series of those tests, with a sample every 15 s: "1x4 0x8" is five
@@ -61,18 +61,19 @@ BROKERS = (
         description=f"Sends to its topics fail or go to other brokers. {ASK_PAIR}",
         dashboard="bt-ha",
         panel="Writable replicas",
-        meaning="Prometheus sees no ready master of this broker, and neither its slave nor a nameserver is in contact with one. Automatic failover takes seconds, so if it is on, something prevents it. With manual failover, the pair waits for you. The alert ignores a broker that an operator has drained.",
+        meaning="Prometheus sees no ready master of this broker, and neither its slave nor a nameserver is in contact with one. Automatic failover takes seconds, so if it is on, something prevents it. With manual failover, the pair waits for you. The alert ignores a broker that is closed to producers (drained).",
         affected="Topics that exist only on this broker take no sends; other topics have less capacity. Consumers can still read from the slave.",
         steps=[
-            "`broker-trio pair status broker-a` shows which replicas respond and which command to run. Outside the cluster, add `-n HOST:PORT` of a nameserver to each command. If it cannot resolve a name, or says that the master is unreachable from here, repair DNS or the network, and do not promote.",
-            "With automatic failover, the lines under *automatic failover: on* name what prevents it. If the pair is paused, resume it as [TakeoverOff](TakeoverOff.md) describes.",
-            "If it says `wait`, bring back what it names. A master that ran without its slave has the only copy of the latest messages.",
-            "If the master's host is up, `broker-trio doctor --host` there shows whether the broker is starting, or why it has exited. If neither replica runs, do what it advises on both hosts, and skip the remaining steps. Waiting loses no messages: unless the slave is promoted, the master resumes its role.",
-            f"If it says `promote`, run `broker-trio promote broker-a/2 --one-copy --dry-run` with the replica that it names. That shows what could be lost; run it again without `--dry-run`. `{PLAY}failover -e pair=broker-a` does the same, and refuses if acknowledged messages may be missing.",
-            "If it says `finish`, `rejoin` or `adopt`, run the command that it shows. If it says `loss`, mount any missing volume first. Then restore a backup if both stores are empty, or else accept the loss with the command that it shows.",
+            "`broker-trio pair status broker-a` shows which replicas respond, and ends with a verdict. Outside the cluster, add `-n` with a nameserver's address and port to each command. If a name is not resolved, or the output has “the master is unreachable from here”, repair DNS or the network, and do not promote.",
+            "Any lines under *automatic failover: on* name what prevents a failover. If an operator has paused it, resume it as [TakeoverOff](TakeoverOff.md) describes.",
+            "If the master's host is up, `broker-trio doctor --host` there shows whether the broker is starting, or why it has exited. If the master will be back soon, wait: it resumes its role, and waiting loses no messages. If neither replica runs, follow that command's advice on both hosts, and stop here.",
+            "Otherwise take only one of steps 4 to 7, according to the verdict. If it says `wait`, bring back the servers that it names. A master that ran without its slave has the only copy of the latest messages.",
+            f"If it says `promote`, run `broker-trio promote broker-a/2 --one-copy --dry-run` with the replica that it names. Read what could be lost, and repeat without `--dry-run`. `--one-copy` lets the new master accept sends without a slave. Alternatively, run `{PLAY}failover -e pair=broker-a`. Both refuse if acknowledged messages may be missing.",
+            "If it says `finish` (an action was interrupted), `rejoin` (a replica is barred from being the master) or `adopt` (nameservers have forgotten the master), run the command that it shows, and return to step 1.",
+            "If it says `loss`, no store is sure to be complete. Mount any missing volume first. If the verdict stays, accept the loss with the command that it shows. If both stores are empty, restore a backup instead.",
         ],
-        remedy=f"The pair now runs degraded, with one copy. Start the old master: it becomes the slave and is in sync about ten seconds after it has caught up. `{PLAY}rejoin -e pair=broker-a` starts it and waits for that.",
-        if_that_fails=f"{IF_RECOVER} Do not start a second master. If the broker was removed on purpose, remove it from Prometheus' targets, as the playbook `broker_trio.cluster.decommission` does.",
+        remedy=f"After a promotion, the pair has one copy. Start the old master: it becomes the slave and is in sync about ten seconds after it has caught up. `{PLAY}rejoin -e pair=broker-a` starts it and waits for that.",
+        if_that_fails=f"Read the verdict again. {IF_RECOVER} Do not start a second master. If the broker was removed on purpose, remove it from Prometheus' targets, as the playbook `broker_trio.cluster.decommission` does.",
         checked_at="2m",
         fires=[
             {
@@ -101,7 +102,7 @@ BROKERS = (
         examples={"value": "2"},
         dashboard="bt-ha",
         panel="Roles over time",
-        meaning="Both replicas accept writes. The one with the higher epoch (term number) is the newer master.",
+        meaning="The replica with the higher epoch (term number) is the newer master.",
         affected="Messages that the replica with the lower epoch acknowledges will be truncated, and may have to be sent again.",
         steps=[
             PAIR,
@@ -132,12 +133,12 @@ BROKERS = (
         description=f"It has no lease or is fenced, and refuses every send with a retriable code. {ASK_PAIR}",
         dashboard="bt-ha",
         panel="Roles over time",
-        meaning="The master is running but may not write. Either an operator has barred (fenced) it, or neither its slave nor a majority of the nameservers renews its write lease.",
+        meaning="The master runs but may not write. Either an operator has barred (fenced) it, or neither its slave nor a majority of the nameservers renews its write lease.",
         affected="Every send to this broker fails.",
         steps=[
-            PAIR,
-            "If it says `wait`, open the network from the master to the servers that it names, or start the slave. Either a slave or a majority of the nameservers gives the master its lease back.",
-            "If it says `promote`, `finish`, `rejoin` or `adopt`, run the command that it shows.",
+            f"{PAIR} Take only the step for that verdict.",
+            "If it says `wait`, open the network from the master to the servers that it names, or start the slave.",
+            "If it says `promote`, `finish`, `rejoin` or `adopt`, run the command that it shows. [BrokerMasterDown](BrokerMasterDown.md) explains these verdicts.",
         ],
         remedy=IF_RECOVER,
         if_that_fails="If the master has its lease again and its slave stays down, start the slave or degrade the pair, as [SendsRefusedNoSlave](SendsRefusedNoSlave.md) describes.",
@@ -266,7 +267,7 @@ BROKERS = (
         examples={"value": "120", "reason": "busy"},
         dashboard="bt-broker",
         panel="Refused sends by reason",
-        meaning="The store does not accept messages. The reason `busy` means that the disk is too slow, and `disk_full` that it is full.",
+        meaning="The reason `busy` means that the disk is too slow, and `disk_full` that it is full.",
         affected="Sends to this broker fail. Some clients try another broker, and the others report an error.",
         steps=[
             DOCTOR,
@@ -287,15 +288,14 @@ BROKERS = (
         dashboard="bt-broker",
         panel="Refused sends by reason",
         meaning="The file system is fuller than `store.disk_used_ratio_refuse` allows, it has no free inode, or the broker keeps a group's unread messages: [UnreadFillsDisk](UnreadFillsDisk.md) then names that group.",
-        affected="Sends to this broker fail. Consumers are not affected.",
+        affected="Sends to this broker fail.",
         steps=[
             "`broker-trio cluster free broker-a --dry-run` says how much of the commit log nobody needs, and prints the command that deletes it. If it names a group instead, follow [UnreadFillsDisk](UnreadFillsDisk.md).",
-            "Run `df -h /var/lib/broker-trio` on the host, and see whether the commit log or other files fill it.",
-            "Run `df -i /var/lib/broker-trio` too: a disk without free inodes is full however much space it has.",
+            "On the host, `df -h /var/lib/broker-trio` shows the space and `df -i /var/lib/broker-trio` the inodes. See whether the commit log or other files use them up.",
             "In a pair, `broker-trio pair status broker-a` names the cause, and the switchover to run if the slave has room.",
             "If the log shows `retention.held`, delayed messages, timers or transactions keep the oldest segment until they are delivered. `broker-trio cluster pending` counts them.",
         ],
-        remedy="Otherwise delete other files, enlarge the disk, or shorten the retention: `broker-trio cluster config broker-a --set retention_hours=48 --dry-run` shows what that would delete. The broker accepts sends again within two seconds. It needs no restart.",
+        remedy="Otherwise delete other files, enlarge the disk, or shorten the retention: `broker-trio cluster config broker-a --set retention_hours=48 --dry-run` shows what that would delete. Sends resume within two seconds, without a restart.",
         if_that_fails="Never delete files of the store yourself. Drain the broker, as [PutsRefused](PutsRefused.md) describes.",
         checked_at="1m",
         fires=[{f'brokertrio_store_refused_total{{{BROKER},reason="disk_full"}}': "0 0 7x10"}],
@@ -485,7 +485,7 @@ BROKERS = (
             "The panel *Longest task step* shows whether one task blocks the loop.",
             "If CPU usage is low, the host is overcommitted or swapping. Check with `vmstat 1`.",
         ],
-        remedy="In that case move other work off the host, or add cores or memory.",
+        remedy="On such a host, stop other work, or add cores or memory.",
         checked_at="6m",
         fires=[
             {
@@ -510,7 +510,7 @@ BROKERS = (
         examples={"value": "85%"},
         dashboard="bt-hosts",
         panel="Open files of all servers",
-        meaning="The process is close to its limit of open files. Each connection and each open segment uses one.",
+        meaning="Each connection and each open segment uses one of the process's file descriptors.",
         affected="None yet. At the limit, the process refuses new connections.",
         steps=[
             "`broker-trio doctor` shows the usage and the limit of each process.",

@@ -48,7 +48,7 @@ CANARIES = (
         meaning="The canary, a test client, cannot send and consume on this path: `direct` to the master, through the `pair_address`, or through a `proxy` that is ready. With `nameservers` it gets no routes. If no other alert fires, the servers are healthy, and the fault lies between them and the clients.",
         affected="All clients that use this path from the canary's network. Open connections may still work.",
         steps=[
-            f"{LOG} shows the cause in the event `canary.path_fails`. If it cannot resolve a name, repair DNS and restart nothing. A timeout means dropped packets or a server that hangs; a refusal quotes the server. If a certificate or the account is refused, go to the last step.",
+            f"{LOG} shows the cause in the event `canary.path_fails`. If a name is not resolved, repair DNS and restart nothing. A timeout means dropped packets or a server that hangs; a refusal quotes the server. If a certificate or the account is refused, go to the last step.",
             f"{PAIR} Run it on a broker's host: the canary's host has no account for it. If the pair is healthy there, the network is at fault.",
             "The panel *Failing paths* narrows it down. Only `pair_address`: the load balancer or the floating address. Only one proxy: its link to the canary or the master. All paths: the canary's own network, account or CA.",
             "If probes time out although the port accepts connections, suspect the MTU. From the canary's host, `ping -c 3 -M do -s 1472 HOST` then fails while `ping -c 3 HOST` works.",
@@ -85,7 +85,7 @@ CANARIES = (
             f"{LOG} shows why it has stopped probing.",
             "`broker-trio cluster list` shows the brokers that it should find.",
         ],
-        remedy=f"Start it with `{PLAY}canaries`, which also writes its settings and its secret again.",
+        remedy=f"Start the canary with `{PLAY}canaries`, which also writes its settings and its secret again.",
         checked_at="4m",
         fires=[{UP: "1x2 0x20", PROBES: "0+15x2"}],
         silent={UP: "1x2 0x4 1x20", PROBES: "0+15x2 _x5 0+15x20"},

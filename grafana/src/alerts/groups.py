@@ -52,8 +52,8 @@ GROUPS = (
         steps=[
             WHY,
             LAG,
-            "`broker-trio client consumers billing` lists the connected consumers. Check that none is missing.",
-            "If they cannot keep up, start more: at most one per queue, unless the group uses POP.",
+            "`broker-trio client consumers billing` shows whether a consumer is missing.",
+            "If the consumers cannot keep up, start more: at most one per queue, unless the group uses POP.",
         ],
         remedy="If the group no longer subscribes to this topic, remove its offsets. `broker-trio offset forget billing orders` shows what that would do.",
         checked_at="20m",
@@ -129,7 +129,7 @@ GROUPS = (
         dashboard="bt-lag",
         panel="Different subscriptions",
         meaning="The members share the queues, but each reads only its own topics and tags from its share. A rolling deployment that changes a subscription does this briefly; two applications with one group name do it permanently.",
-        affected="Only this group is affected. With different filters it skips messages, and the lag does not show that. With different topics some queues are not read.",
+        affected="With different filters the group skips messages, and the lag does not show that. With different topics some queues are not read.",
         steps=[
             "`broker-trio client consumers billing` names the members that differ, and how.",
             "Finish or roll back the deployment. If the members belong to different applications, give each its own group.",
@@ -155,7 +155,7 @@ GROUPS = (
             "`broker-trio dlq peek billing` prints the messages.",
             "After you fix the cause, `broker-trio dlq send-back billing --rate 10/s` shows what it would redeliver. Add `--yes` to do it.",
         ],
-        remedy="If they need no processing, `broker-trio dlq dismiss billing` shows how many it would dismiss. Add `--yes` to do it.",
+        remedy="If the messages need no processing, `broker-trio dlq dismiss billing` shows how many it would dismiss. Add `--yes` to do it.",
         history=REPORTS_OLD_EVENTS,
         checked_at="12m",
         fires=[
@@ -178,7 +178,7 @@ GROUPS = (
         steps=[
             "`broker-trio group lag billing` counts the skipped messages by cause.",
             WHY,
-            "For `retention`: have the producers send the messages again, and make the group faster or the retention longer. `broker-trio cluster config broker-a` shows it as `fileReservedTime`.",
+            "For `retention`: have the producers send the messages again, and make the group faster or the retention longer. `broker-trio cluster config broker-a` shows the retention as `fileReservedTime`.",
             "For `started_later`: the messages may still be stored. `broker-trio offset reset billing orders --to-time 1h` shows what going back one hour would redeliver.",
             "For `damaged`: the broker's log names each record as `reader.corrupt_record`. Check its disk.",
         ],

@@ -22,7 +22,7 @@ OVERDUE_AT = "brokertrio_store_overdue_timestamp_seconds"
 LOSS_S = 3_600
 REPAIR_S = 6 * 3_600
 LAST = "`broker-trio verify broker-a --last`"
-REPLACE = f"To replace the disk, first run `broker-trio verify broker-a`, and go on only if the other replica is verified and has no damage. Then switch over if this is the master, keep the old disk, and run `{PLAY}rejoin -e pair=broker-a -e rebuild=broker-a/1` for the replica with the new one."
+REPLACE = f"To replace the disk, first run `broker-trio verify broker-a`, and go on only if the other replica is verified and has no damage. If this replica is the master, switch over. Swap the disk, keep the old one, and run `{PLAY}rejoin -e pair=broker-a -e rebuild=broker-a/1` for this replica."
 
 
 def happened_within(timestamp: str, seconds: int) -> str:
@@ -49,7 +49,7 @@ INTEGRITY = (
             "If the disk refuses the repair, `journalctl -u broker-trio-broker@INSTANCE -g 'integrity|scrub|corrupt'` on its host names the file and the error.",
         ],
         remedy=REPLACE,
-        if_that_fails="Only if the other replica is lost for good: `broker-trio verify broker-a --give-up --dry-run` shows what would be lost. Run it again without `--dry-run`. If its start stalls, copy the store, and start once with the setting `accept_damage`.",
+        if_that_fails="Only if the other replica is lost for good: `broker-trio verify broker-a --give-up --dry-run` shows what would be lost. Run it again without `--dry-run`. If the broker's start stalls, copy the store, and start once with the setting `accept_damage`.",
         checked_at="2m",
         fires=[{f"{DAMAGED}{{{BROKER}}}": "1x12"}, {f"{SKIPPED}{{{BROKER}}}": "1x12"}],
         silent={f"{DAMAGED}{{{BROKER}}}": "1x2 0x10", f"{SKIPPED}{{{BROKER}}}": "1x12"},
@@ -63,7 +63,7 @@ INTEGRITY = (
         dashboard="bt-broker",
         panel="Last repair and loss",
         meaning="The same messages were damaged on both replicas, there is no other replica, or an operator gave them up. The alert resolves an hour after the loss.",
-        affected="Groups that had not consumed these messages skip them, and count them with the cause `damaged`.",
+        affected="Groups that had not consumed these messages skip them, which raises [MessagesSkipped](MessagesSkipped.md).",
         steps=[
             f"{LAST} lists them by topic, queue and offset.",
             "Keep your backups, which may have them, and the directory `damaged/` of the store, which has the damaged bytes.",
@@ -83,8 +83,8 @@ INTEGRITY = (
         description="Its disk may be failing, or something else changes its files.",
         dashboard="bt-broker",
         panel="Last repair and loss",
-        meaning="A file was damaged or missing, and was copied from the other replica or rebuilt from the commit log. The drill `corrupt_disk` causes this too. The alert resolves six hours after the last repair.",
-        affected="Clients are not affected.",
+        meaning="A file was damaged or missing, and was copied from the other replica or rebuilt from the commit log. The failure rehearsal `corrupt_disk` causes this too. The alert resolves six hours after the last repair.",
+        affected="None.",
         steps=[
             f"{LAST} names the files, and what was wrong with them.",
             "For a deleted or truncated file, find the job or the person that did it. For wrong checksums and read errors, check the disk's health.",
@@ -105,7 +105,7 @@ INTEGRITY = (
         dashboard="bt-broker",
         panel="Verification overdue",
         meaning="A broker reads and checks its whole store once in every `store.scrub_interval_s`, by default a day. For two such intervals, no pass of this replica has succeeded: each was unfinished, or left damage that it could not repair.",
-        affected="Clients are not affected yet.",
+        affected="None yet.",
         steps=[
             f"{LAST} shows for both replicas how far the pass is, and any unrepaired damage. If there is damage, follow [StoreCorruption](StoreCorruption.md).",
             "Otherwise `broker-trio verify broker-a` runs a faster pass on both replicas now. Its success resolves the alert.",

@@ -35,7 +35,7 @@ MONITORING = (
         meaning="The host is off or unreachable from the monitor, or its node exporter has stopped. This alert inhibits `TargetMissing`, `NameserverDown` and `ProxyDown` for the same host. If a replica ran there, you get the alert about its pair first, and this one only if the host is still down when that ends.",
         affected="With automatic failover, a master on this host was replaced within seconds, and its pair runs degraded, with one copy. With manual failover, sends to the pair fail until you promote the slave or degrade the pair, and another alert pages.",
         steps=[
-            f"{PAIR} Run it for each pair with a replica on this host. If it has failed over or runs degraded, clients are served and only the host needs repair.",
+            f"{PAIR} Run it for each pair with a replica on this host. If the pair has failed over or runs degraded, clients are served and only the host needs repair.",
             "Use `ping -c 3 HOST` and the host's console to tell whether it is off or unreachable. If its name is not resolved, repair DNS and restart nothing.",
             "`broker-trio doctor` shows what else does not respond.",
         ],
@@ -61,7 +61,7 @@ MONITORING = (
         affected="None yet. When memory runs out, the kernel kills a process, and a master that is swapped out refuses sends.",
         steps=[
             "`ps -eo rss,comm --sort -rss | head` on the host shows the largest processes.",
-            "If it is a broker, check the panel *Memory*. Usage grows with connections, topics and groups; `broker-trio client list` shows the clients.",
+            "For a broker, check the panel *Memory*. Usage grows with connections, topics and groups; `broker-trio client list` shows the clients.",
         ],
         remedy="Stop or move the process that does not belong there, or add memory to the host.",
         checked_at="8m",
@@ -112,7 +112,7 @@ MONITORING = (
         steps=[
             "`grep -n -e job_name -e scrape_interval /etc/prometheus/prometheus.yml` on the monitor shows the intervals. A job without its own uses the global one."
         ],
-        remedy=f"Set it to `1m` or less and reload Prometheus. If the playbooks wrote the file, set `prometheus_scrape_interval` in the inventory and run `{PLAY}site`.",
+        remedy=f"Set the interval to `1m` or less and reload Prometheus. If the playbooks wrote the file, set `prometheus_scrape_interval` in the inventory and run `{PLAY}site`.",
         history="It needs ten minutes.",
         checked_at="28m",
         fires=[{f'up{{{BROKER_2},job="broker-trio"}}': " ".join(["1 _x7"] * 16)}],
@@ -268,7 +268,7 @@ MONITORING = (
         meaning="Nothing is wrong. Send this alert to an external dead man's switch, which notifies you when it stops arriving.",
         affected="None.",
         steps=[
-            "No action is needed. `amtool alert query alertname=Watchdog --alertmanager.url=http://MONITOR:9093` on the monitor shows whether it reaches Alertmanager.",
+            "`amtool alert query alertname=Watchdog --alertmanager.url=http://MONITOR:9093` on the monitor shows whether this alert reaches Alertmanager.",
             "If it does not, check the disk as [SamplesNotStored](SamplesNotStored.md) describes. `grep -A 4 alertmanagers /etc/prometheus/prometheus.yml` shows where Prometheus sends alerts.",
         ],
         remedy=f"Run `{PLAY}monitoring`, which starts Prometheus and Alertmanager, and connects them.",

@@ -64,7 +64,7 @@ NAMESERVERS = (
         dashboard="bt-ns",
         panel="Ready",
         meaning="At least two nameservers are down, and at most one is left. A rolling restart never stops more than one.",
-        affected="A master that also lacks its slave refuses sends. With no nameserver left, running clients keep their last routes and new clients cannot start.",
+        affected="A master that also lacks its slave refuses sends. With no nameserver left, running clients keep their last routes.",
         steps=[COMPARE],
         remedy=f"Start a nameserver on any reachable host first. `{PLAY}nameservers` starts all of them. If their hosts are lost for good, run `{PLAY}recover_majority`, which first shows what may be lost.",
         checked_at="2m",
@@ -178,8 +178,8 @@ NAMESERVERS = (
         affected="That client cannot send or consume.",
         steps=[
             "Run `journalctl -u broker-trio-nameserver | grep route.not_found` on the nameserver's host. Each line has the client (`peer`) and the `topic`. At most one line is logged in ten seconds, and `untold_before` counts the omitted ones.",
-            "Check `broker-trio topic list` to see whether the topic is missing or misspelled.",
-            "`broker-trio client list` identifies the client. If it has never reached a broker, `ss -Htn 'sport = :9876' | sort -k 5` on the nameserver's host shows its connection.",
+            "`broker-trio topic list` shows whether the topic is missing or misspelled.",
+            "`broker-trio client list` identifies the client. If the client has never reached a broker, `ss -Htn 'sport = :9876' | sort -k 5` on the nameserver's host shows its connection.",
         ],
         remedy=f"Correct the name in the client, or add the topic to `topics` in the inventory and run `{PLAY}topics`.",
         checked_at="12m",
@@ -222,7 +222,7 @@ NAMESERVERS = (
         panel="Drained brokers",
         meaning="An operator closed the broker to producers, and has not reopened it.",
         affected="Topics that exist only on this broker take no sends. For other topics, the other brokers carry its load.",
-        steps=["Return it to service with `broker-trio cluster undrain broker-a`."],
+        steps=["Reopen the broker with `broker-trio cluster undrain broker-a`."],
         remedy="If a decommission was interrupted, run its playbook `broker_trio.cluster.decommission` again instead.",
         checked_at="35m",
         fires=[{DRAINED_A: "1x200"}],
@@ -241,7 +241,7 @@ NAMESERVERS = (
         meaning="This failure rehearsal last passed over 90 days ago.",
         affected="None yet.",
         steps=["`broker-trio drill list` shows which fault the drill injects, and for how long."],
-        remedy=f"At a quiet time, run `{PLAY}drills.DRILL -e pair=broker-a -e confirm=CLUSTER --check`, and then again without `--check`. The first run prints the plan, its expected impact and the safety checks.",
+        remedy=f"At a quiet time, run `{PLAY}drills.DRILL -e pair=broker-a -e confirm=CLUSTER --check`, read the plan and its expected impact, and repeat without `--check`.",
         checked_at="2h",
         fires=[
             {

@@ -121,7 +121,7 @@ PAIRS = (
         meaning="No slave is connected to the master. A starting slave first recovers its store: see the panel *Time left*.",
         affected='With automatic failover, the master runs degraded by default: it accepts sends and keeps one copy. A synchronous pair that is manual, paused, or set to `alone = "refuse"` refuses sends until the slave is back or you degrade it.',
         steps=[
-            f"{PAIR} With automatic failover, the lines under *automatic failover: on* show whether the master runs degraded, or what prevents that.",
+            f"{PAIR} Any lines under *automatic failover: on* show whether the master runs degraded, or what prevents that.",
             f"Start the slave with `systemctl start broker-trio-broker@INSTANCE` on its host, or with `{PLAY}rejoin -e pair=broker-a`, which waits until it is in sync. The pair returns to two copies automatically.",
         ],
         remedy="If the pair refuses sends and the slave will be down for long, run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`. To return to two copies manually, start with `broker-trio undegrade broker-a/1 --dry-run`.",
@@ -146,7 +146,7 @@ PAIRS = (
         steps=[
             PAIR,
             f"If the slave is coming back, the status shows the time left. Wait only if that is short: the master accepts no sends until the slave is in sync. `{PLAY}rejoin -e pair=broker-a` starts a stopped slave.",
-            IF_RECOVER,
+            f"Otherwise act on the verdict. {IF_RECOVER}",
         ],
         remedy="If it says `degrade` and you cannot wait, `broker-trio degrade broker-a/1 --dry-run` explains the risk of running with one copy. Run it again without `--dry-run` to accept sends.",
         if_that_fails="If other brokers have its topics, drain it with `broker-trio cluster drain broker-a`, so that producers use those. Undo that later with `broker-trio cluster undrain broker-a`.",
@@ -169,7 +169,7 @@ PAIRS = (
         meaning="The slave is connected, but does not acknowledge messages in time.",
         affected="Producers wait for the full timeout, and their retries create duplicates.",
         steps=[PAIR, "Check the slave's disk with the panel *Flush latency*."],
-        remedy="If the slave stays slow, stop it and degrade the pair, as [BrokerSlaveDown](BrokerSlaveDown.md) describes.",
+        remedy="If the slave stays slow, stop it and degrade the pair to one copy, as [BrokerSlaveDown](BrokerSlaveDown.md) describes.",
         checked_at="3m",
         fires=[{f'brokertrio_receipts_total{{{BROKER},durability="slave_timeout"}}': "0+10x20"}],
         silent={f'brokertrio_receipts_total{{{BROKER},durability="replicated_disk"}}': "0+10x20"},
@@ -212,7 +212,7 @@ PAIRS = (
         steps=[
             PAIR,
             "On the slave's host, check the kernel's log with `dmesg -T | tail`, and the number of blocked processes (`b`) with `vmstat 1`.",
-            "If the disk hangs, stop the slave with `systemctl stop broker-trio-broker@INSTANCE`. If the pair refuses sends, run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`.",
+            "If the disk hangs, stop the slave with `systemctl stop broker-trio-broker@INSTANCE`. If the pair refuses sends, allow one copy: run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`.",
         ],
         remedy="Start the slave when its disk works again. It continues where it stopped.",
         checked_at="3m",
@@ -263,10 +263,10 @@ PAIRS = (
         steps=[
             PAIR,
             "If the slave is copying the log, let it finish: that status and the panel *Time left* say how long it needs.",
-            f"If it is down, start it with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies once the slave is in sync.",
-            "If that status says `apply`, run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`: the slave rejoins with two copies required.",
+            f"If the slave is down, start it with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies once it is in sync.",
+            "If the verdict is `apply` (the changed mode is not in effect), run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`: the slave rejoins with two copies required.",
         ],
-        remedy="If the slave has caught up but the alert stays, run `broker-trio undegrade broker-a/1 --dry-run`, and then again without `--dry-run`.",
+        remedy="If the slave has caught up but the alert stays, require two copies: run `broker-trio undegrade broker-a/1 --dry-run`, and then again without `--dry-run`.",
         checked_at="40m",
         fires=[
             {
@@ -316,10 +316,10 @@ PAIRS = (
         examples={"cause": "master_dead", **EXAMPLE_ACTION},
         dashboard="bt-ha",
         panel="Automatic failover actions",
-        meaning="The slave promoted itself. The label `cause` gives the reason: the master's process was gone (`master_dead`), its host did not respond (`master_silent`), its disk hung (`master_disk`), it was not allowed to write (`master_idle`), or nobody could connect to it (`master_unreachable`).",
-        affected="Producers waited a few seconds, and a send that got no response may be stored twice. A synchronous pair lost no acknowledged message; an asynchronous one lost what its slave lacked. The pair runs degraded until the old master is back in sync, and does not survive another failure until then.",
+        meaning="The slave promoted itself. The causes are: the master's process was gone (`master_dead`), its host did not respond (`master_silent`), its disk hung (`master_disk`), it was not allowed to write (`master_idle`), or nobody could connect to it (`master_unreachable`).",
+        affected="Producers waited a few seconds, and a send that got no response may be stored twice. A synchronous pair lost no acknowledged message; an asynchronous one lost what its slave lacked. Until the old master is back in sync, the pair has one copy and survives no further failure.",
         steps=[
-            f"{PAIR} If it ends with ok, the pair is healthy, and the roles can stay as they are.",
+            f"{PAIR} With `ok`, the pair is healthy, and the roles can stay.",
             "Find out why the old master failed with `broker-trio doctor --host` on its host.",
         ],
         remedy=f"If the old master is still down, repair its host and run `{PLAY}rejoin -e pair=broker-a`.",
@@ -340,7 +340,7 @@ PAIRS = (
         meaning="The slave was down (`slave_gone`) or stopped replicating (`slave_stalled`), so the master continued without it.",
         affected="Sends waited for up to two seconds. Until the slave is in sync again, new messages have one copy and automatic failover is not possible.",
         steps=[
-            f"{PAIR} If it ends with ok, the pair is healthy again.",
+            f"{PAIR} With `ok`, the pair is healthy again.",
             "For `slave_stalled`, check the slave's disk with `broker-trio doctor --host` on its host.",
         ],
         remedy=f"If the slave is still down, start it with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies automatically.",
@@ -360,7 +360,7 @@ PAIRS = (
         affected="Clients that still use the floating address fail until they next ask a nameserver for routes, which Java clients do every 30 s. While the alert lasts, they also take up to 30 s to notice a failover.",
         steps=[
             PAIR,
-            "On the master's host, read the reason with `journalctl -u broker-trio-address@INSTANCE`.",
+            "On the master's host, `journalctl -u broker-trio-address@INSTANCE` shows the reason.",
             "If the unit is not running, start it with `systemctl start broker-trio-address@INSTANCE`.",
             "If the journal says that another machine holds the address, remove the address from that machine. The unit then takes it by itself.",
         ],

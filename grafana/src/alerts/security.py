@@ -73,9 +73,9 @@ SECURITY = (
         dashboard="bt-security",
         panel="Certificate files",
         meaning="`certificate_file` or `ca_file` is missing or damaged, the key belongs to another certificate, or no CA in `ca_file` signed the certificate.",
-        affected="None until the process is restarted.",
+        affected="None until the process restarts or its certificate expires.",
         steps=[
-            "Do not restart it. `broker-trio doctor --host` on its host names the file and the error, as does the event `tls.reload_failed` in its log."
+            "Do not restart the process. `broker-trio doctor --host` on its host names the file and the error, as does the event `tls.reload_failed` in its log."
         ],
         remedy=f"Run `{PLAY}site`, which writes the files again. The process reads them within 10 s.",
         checked_at="4m",
@@ -121,7 +121,7 @@ SECURITY = (
         dashboard="bt-security",
         panel="Requests by result",
         meaning="An application is misconfigured, or someone is guessing secrets. Requests that the mode `permissive` lets through are not counted.",
-        affected="Only the denied clients are affected. Failures do not lock out an account or an address.",
+        affected="Only the denied clients. Failures do not lock out an account or an address.",
         steps=[
             "`broker-trio account gaps` lists the account, address, resource and cause of each denial.",
             f"For your own application, correct its secret, or add the permission to `accounts` in the inventory and run `{PLAY}site`.",
