@@ -121,7 +121,7 @@ class Pipeline(Dispatcher):
         self, request: Request, route: Route[Any], header: Any
     ) -> Response | Parked | Later:
         """Handle a request that has passed access control. A send is appended, not yet written."""
-        if self._stop_refusals.is_active:  # This spares each request a call until the stop.
+        if self._stop_refusals.is_active:  # The broker is stopping, and refuses some requests.
             refusal = self._stop_refusals.find_refusal(request)
             if refusal is not None:
                 return refusal
@@ -135,16 +135,20 @@ class Pipeline(Dispatcher):
                 result = self._send.handle_send(request, header)
             else:
                 self.audit_request(request, route)
+                # A consumer may start at the offset that it looks up. If the log has lost
+                # messages, `LossGuard` remembers that offset, to judge the consumer's next pull.
                 if code in OFFSET_LOOKUPS:
                     self._losses.watch_lookup(request, header)
                 result = self._router.call_handler(request, route, header)
+                # The response to a change, as of a topic, waits until it is as durable as a send.
                 if route.effect == "changes" and self._role.is_master():
                     result = self._confirmer.respond_when_confirmed(result)
         except MustForward:
             # This replica may not write now. Wakes the forwarding task, `SendForwarder._run_lane`.
             return self._role.queue_for_forwarding(request)
         if self._topics.data_version is not topics_version:
-            # The client will ask for the new topic's route, so the nameservers must have it first.
+            # The request has created or changed a topic. Its client will ask for the route next,
+            # so the response waits until the nameservers have it.
             self._announcer.hold_response(request)
         return result
 

@@ -188,16 +188,20 @@ class PairRequests:
                 await self._propose(verb, action)
 
     async def _propose(self, purpose: EpochPurpose, action: bodies.PairAction) -> None:
+        """Make a new epoch record in which this replica is the master. Raises `Refused`."""
         replica = self._replica
-        automation = replica.automation
+        automation = replica.automation  # None without automatic failover
         if purpose == "handover":
             await self._catch_up(action.end)
             if automation is not None and automation.is_stopping:
                 raise refuse("it is stopping")
         record = await replica.propose(self._build_request(purpose, action))
         replica.requested_epoch = record.epoch
+        # The old master itself asked for this switchover, because it stops or its disk is full.
         if action.automatic and automation is not None:
             automation.note("handover", "master_full" if action.for_space else "master_stops")
+        # In a forced promotion, the operator declared the other host off. That rules out a second
+        # master, so this one needs no lease.
         if action.unleased:
             replica.machine.write_without_lease()
             operator = None if action.risk is None else action.risk.operator
@@ -217,7 +221,7 @@ class PairRequests:
         """Wait for the whole log of the paused master. Making the epoch record then fsyncs it."""
         proposed = self._replica.machine.state.proposed
         if proposed is not None and proposed.handover:
-            return
+            return  # The command is repeated: an earlier one has proposed the record already.
         with trio.move_on_after(CATCH_UP_S):
             await self._replica.reached(end)
         if self._replica.held_end != end or self._log.max_offset != end:

@@ -93,7 +93,12 @@ class SlaveReads:
     def reads_at(
         self, behind: int, far: int, group: SubscriptionGroupConfig, *, loaded: bool
     ) -> int:
-        """Return the broker id to suggest to a consumer that lags by `behind` bytes."""
+        """Return the broker id to suggest to a consumer that lags by `behind` bytes.
+
+        A master suggests its slave if the lag is large, the slave is in sync, and the group allows
+        it. An attached slave suggests itself until the lag is small. In all other cases the result
+        is the group's usual broker, which by default is the master.
+        """
         if self._role.is_master:
             wanted = behind > (far // LOADED_SHARE if loaded else far)
             slave = self._in_sync() if wanted and group.which_broker_when_consume_slowly else 0

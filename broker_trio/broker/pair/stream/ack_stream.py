@@ -38,7 +38,10 @@ class AckStream:
         *,
         awaits_tables: bool,
     ) -> None:
-        """`is_hurried` says whether sends are waiting for this slave to settle."""
+        """`is_hurried` says whether sends are waiting for this slave to settle.
+
+        `awaits_tables`: the master sends markers, so its tables count as saved only at the first.
+        """
         self._store = store
         self._role = role
         self._connection = connection
@@ -89,7 +92,9 @@ class AckStream:
                 self._owed_marker = None
                 await self._connection.send(encode(marker))
             self._role.note_progress()
-            # A slave that was out of sync may lack confirmed changes too, even with an equal log.
+            # Until the master's tables are saved here, -1 reports that nothing is on disk. So a
+            # slave that was out of sync cannot settle yet: even with an equal log, it may lack
+            # confirmed changes of the tables.
             durable_end = -1 if self._awaits_tables else commit_log.flushed_offset
             await self._role.note_fsynced(durable_end)
             settled = self._role.may_ack(self._epoch)

@@ -65,7 +65,9 @@ class ReplicationConnection:
     async def accept_tls(self, network: TlsNetwork) -> None:
         """Switch to TLS if the slave starts a handshake.
 
-        Raises `RefusedPeerError` if TLS is required and the slave does not use it.
+        A slave with TLS speaks first, with the byte `HELLO`. One without TLS waits in silence for
+        the master's challenge. So after a short silence the connection goes on in plaintext, if
+        this peer may use that. If it may not, this raises `RefusedPeerError`.
         """
         if not network.settings.is_on:
             return
@@ -101,8 +103,10 @@ class ReplicationConnection:
         """
         while (message := self._frames.next_message()) is None:
             data = await self._stream.receive_some(READ_BYTES)
+            # A TLS handshake on a plaintext connection also counts as the end. The slave then
+            # connects again without TLS.
             if not data or (self._is_new and data.startswith(HELLO)):
-                return None  # A slave whose attempt at TLS fails connects again without it.
+                return None
             self._is_new = False
             self._frames.receive_data(data)
         return message

@@ -145,6 +145,7 @@ class MessageEstimate:
         return max(0, self._interpolate_count(end) - self._interpolate_count(begin))
 
     def _interpolate_count(self, offset: int) -> int:
+        """Estimate the number of messages that were appended before an offset."""
         if not self._samples:
             return 0
         samples = self._recent if offset >= self._recent[0].offset else self._samples
@@ -152,6 +153,8 @@ class MessageEstimate:
         last = samples[-1]
         if offset >= last.offset:
             return last.messages
+        # Before the first sample, extrapolate backwards with the mean size of a message, or with
+        # 1 KiB if the samples give none. The result may be negative: only differences are used.
         if offset < first.offset:
             span = last.offset - first.offset
             count = last.messages - first.messages

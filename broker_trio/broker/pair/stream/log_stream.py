@@ -77,6 +77,8 @@ class LogStream:
             data = b""  # `run` reads again, and waits or ends the connection.
         if data:
             self._push_chunk(data)
+        # `run` takes over if some bytes were not read, if the socket is full, or if it has no
+        # timer yet for sending the confirm offset of these bytes.
         if len(data) < behind or self._connection.must_drain or not self._is_confirm_timed:
             self._wake_run()
 

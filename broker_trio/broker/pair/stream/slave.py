@@ -181,6 +181,7 @@ class Slave:
         failures = 0
         while True:
             if not self._may_follow():
+                # Sleep until a hold ends. Without one, only a change of the role can help.
                 held_s = self._hold_until - self._clock.monotonic()
                 await self._pause(held_s if held_s > 0 else FOR_EVER)
                 continue
@@ -223,7 +224,7 @@ class Slave:
             self._refusals.note(RefusedPeerError("protocol", str(error)), peer)
             self._report_problem(peer, str(error))
         except Refused as refusal:
-            is_full = True
+            is_full = True  # This replica's own store has no room, so a quick retry is useless.
             self._report_problem(peer, refusal.remark)
         except trio.TooSlowError:
             self._report_problem(peer, explain_timeout(peer, "no response in time"))
@@ -333,13 +334,15 @@ class Slave:
                 inbox.take(message)
                 await trio.lowlevel.checkpoint()  # Many parts may have come in one read.
             elif isinstance(message, wire.TableMarker):
-                markers.ahead.append(message)
+                markers.ahead.append(message)  # It waits until the log reaches its `log_end`.
             elif isinstance(message, wire.Rejection):
                 raise RefusedPeerError(
                     "role", f"the master closes the connection: {message.reason[:300]}"
                 )
             else:
                 raise RemoteProtocolError(f"{type(message).__name__} from a master")
+            # Deletions and markers may arrive before the part of the log that precedes them. So
+            # after each frame, apply those that the log has reached. `gone` has deleted topics.
             inbox.apply_deletions()
             if inbox.gone:
                 await self._drop_queues(inbox.gone)
@@ -379,10 +382,10 @@ class Slave:
                 self._replica_log.append(records)
             self._flush_chunk(chunk)
             self._stats.bytes_received += len(chunk.data)
-        elif self._ack_stream is not None:
+        elif self._ack_stream is not None:  # A chunk without data is a heartbeat.
             self._ack_stream.answer_heartbeat()
         store.raise_bound(chunk.confirm)
-        if self.problems.pop(source.address, None):
+        if self.problems.pop(source.address, None):  # the first good chunk after a failure
             self._refusals.forget(source.address)
         self._update_lag(chunk, source)
         if store.log.unflushed_bytes > self._unflushed_bytes_max:

@@ -102,22 +102,28 @@ class SlaveAttachment:
         if common < end:
             await self._cut_diverged_tail(common, attached.begin)
         else:
-            # An earlier master may have reported deliveries behind this end.
+            # Nothing is cut. But an earlier master may have reported delayed messages and timers
+            # as delivered, whose deliveries never reached this log. That progress is undone.
             await self._tables.rewind(self._replica_log, end)
         if attached.begin > common:  # The master has deleted what would come next, so start anew.
             await self._hide_from(0)
             await self._role.cut(0)
             await self._replica_log.begin_at(attached.begin)
         await self._role.cut(store.log.max_offset)  # This drops the epochs that wrote nothing.
-        if attached.sends_starts:
+        if attached.sends_starts:  # A master of an older release sends none.
             await self._adopt_queue_starts(connection)
+        # This replica has deleted topics, and the master never got those deletions. The master's
+        # state counts, so their messages are shown again.
         if attached.undeleted:
             log.warning("replication.deletion_undone", topics=sorted(attached.undeleted)[:20])
             await undelete_topics(store.log, store.queues, attached.undeleted)
         if self._tables.losses is not None:
+            # If the master has deleted part of its log and sent no queue starts, queues whose
+            # messages have all expired may end too early here. That is saved for a later check.
             are_unchecked = attached.begin > 0 and not attached.sends_starts
             self._tables.losses.set_unchecked_ends(are_unchecked=are_unchecked)
         self._tables.offsets.clamp(store.queues.next_offset)
+        # If an operator has freed space on the master, retention deletes the same segments here.
         store.retention.master_freed_to = min(attached.freed_to, attached.begin)
         store.bound = attached.confirm
         store.dispatch()
