@@ -168,7 +168,8 @@ class AckRequests:
     def _acknowledge(self, target: AckTarget, offsets: list[int], *, is_ordered: bool) -> None:
         """End the leases at these offsets of the target's queue.
 
-        Raises `Refused` afterwards if one of them was not delivered.
+        An offset that was delivered and has no lease is acknowledged already, and is ignored. If an
+        offset was not delivered, this raises `Refused` after it has handled the others.
         """
         state = self._state
         queue = self._find_queue(target)
@@ -183,6 +184,7 @@ class AckRequests:
         if queue and count:
             self._table.events["acknowledged"] += count
             state.offsets.tallies.note_acknowledged(f"{target.topic}@{target.group}")
+            # The ack shows that the group has followed any reset of its offsets.
             state.offsets.end_reset(queue.group, queue.topic, queue.queue_id)
             state.note_progress(queue)
         if undelivered is not None:
@@ -268,7 +270,17 @@ class AckRequests:
     def change(
         self, _request: Request, header: ChangeInvisibleTimeRequestHeader
     ) -> Response | Later:
-        """CHANGE_MESSAGE_INVISIBLETIME (200053): set a lease's time, which no proxy extends."""
+        """CHANGE_MESSAGE_INVISIBLETIME (200053): set the time at which a message comes again.
+
+        The request has one of three meanings:
+
+        * by default, the consumer has failed, and the message waits for its next attempt;
+        * with `suspend` it waits too, but this delivery does not count as an attempt;
+        * with `extend` the consumer still works on the message, and needs more time.
+
+        A time of 0 makes the message ready at once. Afterwards the lease belongs to no proxy's
+        client, so it is not extended while that client stays connected.
+        """
         self._state.check_leads()
         group = header.consumer_group
         pop_time, revive_qid = times_of(header.extra_info)
@@ -280,12 +292,12 @@ class AckRequests:
         if header.attempt is not None and header.attempt < lease.attempt:
             text = f"offset {offset} was delivered again since attempt {header.attempt}"
             raise Refused(ResponseCode.NO_MESSAGE, text)
-        if not header.suspend and not header.extend:  # the consumer reports a failure
+        # A reported failure shows that the message did not crash its consumer. `lapsed` has those
+        # that may have, because their leases ran out without a report.
+        if not header.suspend and not header.extend:
             queue.lapsed.discard(offset)
         wait_ms = self._choose_wait_ms(header, lease)
-        # `WAITING`: no consumer works on the message. `extend` says that one still does, and
-        # `suspend` that this delivery must not count as an attempt.
-        state = lease.state | WAITING
+        state = lease.state | WAITING  # This bit says that no consumer works on the message.
         if header.extend and wait_ms > 0:
             state &= ~WAITING
         if header.suspend:
@@ -308,7 +320,11 @@ class AckRequests:
         return limit_invisible_ms(retry_delay_ms(policy, lease.attempt))
 
     def dead_letter(self, _request: Request, header: DeadLetterRequestHeader) -> Later:
-        """POP_DEAD_LETTER (26402, ours): respond when the dead letter is as durable as a send."""
+        """POP_DEAD_LETTER (26402, ours): make a leased message a dead letter, and end its lease.
+
+        The response waits until the dead letter is as durable as a send. If the lease has ended
+        already, as when the request is repeated, nothing is stored and the request succeeds.
+        """
         state = self._state
         target, offset = _read_target(header, header.pop_time or 0)
         state.check_leads()
@@ -342,7 +358,12 @@ class AckRequests:
         return got.records[0] if got.records and queue_offset_of(got.records[0]) == offset else None
 
     def list_leases(self, request: Request, header: ListLeasesRequestHeader) -> Response:
-        """LIST_LEASES (26403, ours): the first leases from an offset on."""
+        """LIST_LEASES (26403, ours): list the first leases from an offset on.
+
+        It leaves out a lease with an *early ack*: in an ordered queue, an acknowledged message that
+        keeps its lease behind an unacknowledged one. If a limit on leases keeps the group from
+        popping new messages, the response names that setting.
+        """
         target, _ = _read_target(header, pop_time=0)
         queue = self._find_queue(target)
         if queue is None:

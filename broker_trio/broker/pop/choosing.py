@@ -107,6 +107,7 @@ class QueueChooser:
     def _find_or_open(
         self, wish: PopWish, topic: str, queue_ids: Sequence[int]
     ) -> list[QueueLeases]:
+        """Return the group's state in these queues, and open those in which it has no cursor."""
         key = f"{topic}@{wish.group}"
         table = self._table
         known = table.groups[key].queues if key in table.groups else {}
@@ -115,9 +116,12 @@ class QueueChooser:
         except KeyError:
             pass
         if wish.has_started and key not in self._offsets.table:
-            # The popping member may have left, and a new start would undo the deletion.
+            # The group's offsets were deleted while this pop waited. Opening the queues would undo
+            # that deletion, for a member that may have left by now.
             remark = "the group's offsets were deleted while this pop waited: try again"
             raise Refused(ResponseCode.SYSTEM_BUSY, remark)
+        # The group has no offsets here, but may have started at another broker of the topic. Then
+        # it must not skip the messages that arrived here since, so those brokers are asked first.
         if self._peers.must_ask(wish.group, topic):
             raise Unfinished(partial(self._peers.ask, wish.group, topic))
         return [
@@ -136,9 +140,11 @@ class QueueChooser:
         return self._table.open(key, queue_id, cursor)
 
     def _choose_start(self, wish: PopWish, topic: str, queue_id: int) -> int:
-        """Return where a group without an offset begins.
+        """Return where a group without an offset begins: at the queue's `first` offset or `end`.
 
-        It gets the whole queue if that began within `pull.young_queue_bytes` of the log's end.
+        `end` is the queue's end when the group started in the topic, or else its present end. The
+        group gets the whole queue if it asks for that, or if the queue is *young*: it still has its
+        first message, and that lies within `pull.young_queue_bytes` of the log's end.
         """
         queues = self._store.queues
         log = self._store.log
@@ -148,10 +154,12 @@ class QueueChooser:
             end = queues.max_offset(topic, queue_id)
         if wish.init_mode == FROM_FIRST or first == end:
             return first
+        # Retention has deleted the first message, so the queue is not young. A topic that was
+        # deleted and created again is exempt, because its queues go on at their old offsets.
         if first > 0 and topic not in queues.deletions.topics:
             return end
         position = log.min_offset
-        if log.max_offset - position > self._young_bytes:
+        if log.max_offset - position > self._young_bytes:  # In a smaller log, all queues are young.
             location: QueuePosition = (topic, queue_id, first)
             position = self._taker.read(wish, location, 1).last_physical_offset
             wish.cold.clear()

@@ -45,7 +45,7 @@ class LeaseFollower:
         """Forget the table, and read it again."""
         self._table.clear()
         self._opening = self._store.log.openings  # It changes when the log is truncated.
-        self._bad = -1  # the queue offset of a record that is missing
+        self._bad = -1  # the queue offset of a record that is missing; -1 if none is
         self._next: int | None = None  # None while the table is built from no record
         self.end = 0  # the table is as the records before this queue offset say
         self.base: int | None = None
@@ -78,9 +78,12 @@ class LeaseFollower:
             self.restart()
         end = self._store.queues.max_offset(LEASES_TOPIC, 0)
         first = self._store.queues.min_offset(LEASES_TOPIC, 0)
-        if end < self.end:  # a slave has hidden records that it may have to cut
+        # The table has records that are no longer visible: a slave hides its tail before a cut.
+        if end < self.end:
             self.restart()
         try:
+            # The table is empty, and there are new records. The last one names the base to read
+            # from. If a missing record is not before that base, wait for a newer snapshot.
             if self._next is None and end > max(self.end, first):
                 base = records.decode((await self._read(end - 1, 1))[0].stored_body).base
                 self._next = base if self._bad < base < end else None
@@ -89,7 +92,8 @@ class LeaseFollower:
                     self._apply(message)
         except RemoteProtocolError as error:
             if self._opening != self._store.log.openings:
-                return
+                return  # The log was cut during the read, and the next call starts over.
+            # A record is gone or unreadable, so none of them counts.
             bad = end - 1 if self._next is None else self._next
             self.restart()
             self._bad = bad

@@ -198,6 +198,15 @@ class LeaseJournal:
         return (self._store.log.max_offset - self._follower.base_position) / span
 
     def _is_snapshot_due(self) -> bool:
+        """Return whether to write the whole table again, which moves the base forward.
+
+        An empty table needs no snapshot. Otherwise one is due in three cases:
+
+        * the records since the base outweigh the table, so that a start would read too much;
+        * the log has grown by a segment or more, which retention must keep because of the base;
+        * the last one is an hour old, unless there is no lease and the log `is_idle`: it has got
+          nothing but lease records since the base.
+        """
         follower = self._follower
         if follower.base is None or not self._table.groups:
             return False
@@ -269,6 +278,7 @@ class LeaseJournal:
             table = self._table
             if table.dirty or table.dropped or self._unconfirmed:
                 self._alarm.within(RECORD_S)
+            # A single broker at which no group pops sleeps until it is woken. All others poll.
             is_idle = not table.groups and not self.is_stalled and self._follower.is_current
             await self._alarm.wait(inf if is_idle and self._role.replica is None else POLL_S)
             await self._try_synchronize()
@@ -288,11 +298,14 @@ class LeaseJournal:
         table = self._table
         role = self._role
         if table.is_logged and not (self.leads and (role.is_master() or role.leads)):
+            # This broker has lost the master's role, or its table no longer matches the log. The
+            # table may have changes that the log will never get, so it is read again.
             self._unconfirmed.clear()
-            self._follower.restart()  # the table has changes that the log may never get
+            self._follower.restart()
         if not table.is_logged:
             await self._follower.follow()
             if not (role.is_master() and self._follower.is_current):
+                # This is a slave, or a new master whose last records are not confirmed or read.
                 self.arrived()
                 return
             self._lead()
@@ -311,7 +324,14 @@ class LeaseJournal:
 
         The offsets may have moved without a record: an older release may have been the master, or a
         crash may have lost the newest records. Both sides count the resets of each group's offsets,
-        and the side with the higher count is the newer one.
+        and the side with the higher count is the newer one. For each queue:
+
+        * the offsets have more resets, or the cursor is beyond the queue's end: its leases are
+          dropped, and the group goes on at its committed offset;
+        * both have equally many: the table skips forward to the committed offset;
+        * the table has more: that offset is from before a reset, and is ignored.
+
+        `restored_cursor` notes how far the acks for pops of an earlier master are valid.
         """
         table = self._table
         offsets = self._offsets
@@ -320,14 +340,14 @@ class LeaseJournal:
         for key, group in list(table.groups.items()):
             resets = offsets.generations.get(key, 0)
             for queue in list(group.queues.values()):
-                if queue.lite is not None:  # it has no entry in the table of offsets
+                if queue.lite is not None:  # A lite topic has no entry in the table of offsets.
                     queue.restored_cursor = queue.cursor
                     continue
                 end = self._store.queues.next_offset(queue.topic, queue.queue_id)
                 if resets > group.resets or queue.cursor > end:
                     table.drop(queue)
                     continue
-                if resets == group.resets:  # or else that offset is from before a reset
+                if resets == group.resets:
                     table.skip_to(
                         queue, min(offsets.query(queue.group, queue.topic, queue.queue_id), end)
                     )
@@ -364,7 +384,9 @@ class LeaseJournal:
     async def needed_from(self) -> int:
         """Return the log offset of the last flushed snapshot, which retention must keep.
 
-        Nothing is kept after `HELD_SPANS`, because a master of an older release writes no new one.
+        Until the table has been read, all lease records are kept. `NO_BOUND` means that nothing is
+        kept: the table is empty, or its next snapshot is overdue `HELD_SPANS` times over. The
+        latter happens with a master of an older release, which writes none.
         """
         store = self._store
         follower = self._follower

@@ -114,6 +114,8 @@ class PopRequests:
         if header.exp or header.exp_type:
             subscription = parse_subscription(header.topic, header.exp, header.exp_type)
             wish.wanted = wanted_by(subscription)
+            # A filter by tags is a set of their hash codes. Two tags may have the same code, so
+            # the tags themselves are compared too before a message is leased.
             if isinstance(wish.wanted, frozenset):
                 wish.tags = frozenset(tag.encode(errors="replace") for tag in subscription.tags_set)
         poll = Poll(
@@ -249,6 +251,7 @@ class PopRequests:
             rest = 0
             size = 0
             for queue_id in ids:
+                # Begin after all that the group has committed, popped or pulled, or that expired.
                 offset = max(
                     state.offsets.query(group, topic, queue_id),
                     state.offsets.query_pulled(group, topic, queue_id),

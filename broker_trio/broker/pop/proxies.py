@@ -82,6 +82,7 @@ class ProxyRoster:
         return Response()
 
     def _check(self, body: ProxyClients, *, is_new: bool) -> None:
+        """Refuse a part that is too large, or that `is_new` and exceeds the number of parts."""
         clients = body.clients + body.restarted
         members = sum(1 + len(one.topics) for one in clients)
         longest = max(
@@ -106,8 +107,10 @@ class ProxyRoster:
         now_ms = self._table.now_ms()
         holder.until_ms = now_ms + NAMED_MS
         for grant in list(holder.grants.values()):
+            # The connection that popped these messages still names their holder 35 s later. So the
+            # client has received them, and their leases get the full 3 h.
             if grant.session == session.id and grant.granted_ms <= now_ms - RECEIVED_MS:
-                grant.session = 0
+                grant.session = 0  # 0 marks the grant as received.
                 for queue, lease in leases_of(grant):
                     self._table.put(queue, lease._replace(due_ms=grant.granted_ms + HELD_MS))
 

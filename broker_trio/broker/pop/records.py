@@ -90,6 +90,7 @@ def apply(table: LeaseTable, record: LeaseRecord) -> None:
 
 
 def _apply_entry(table: LeaseTable, queue: QueueLeases, entry: QueueEntry, cursor: int) -> None:
+    """Move a queue's cursor, and remove and add its leases. A lease's `grant` is 0 for none."""
     if cursor < queue.cursor:
         raise RemoteProtocolError(f"the cursor of {entry.key[:300]} goes back to {cursor}")
     queue.cursor = queue.logged_cursor = cursor

@@ -49,6 +49,15 @@ def pop_fields(wish: PopWish, pop_time: int, rest: int = 0) -> Ext:
 
 
 def build_response(batch: PopBatch, pop_time: int, rest: int, broker_name: str) -> Response:
+    """Build the response to a pop, after which `rest` more messages are available.
+
+    A record is rewritten with a ready-made handle in three cases: it is a redelivery in an
+    unordered pop, it comes from a retry topic, or it may have an old handle among its stored
+    properties, which the client would use. For all others the client builds the handle.
+
+    A client that `finds_crashes` also learns which messages have *lapsed*: their last lease ran out
+    with no failure reported, so they may have crashed their consumer.
+    """
     wish = batch.wish
     records = []
     attempts = []
@@ -87,7 +96,12 @@ def build_response(batch: PopBatch, pop_time: int, rest: int, broker_name: str) 
 
 
 def build_lite_response(batch: PopBatch, pop_time: int, rest: int, broker_name: str) -> Response:
-    """Build a lite pop's response. It lists no offsets, because each record has its lite offset."""
+    """Build a lite pop's response. It lists no offsets, because each record has its lite offset.
+
+    A *returned* message is a dead letter that was sent back. It is stored in the group's pop retry
+    topic, so it is rewritten to look like a message of the parent. Handles and lapsed messages are
+    otherwise as in an ordered pop: see `build_response`.
+    """
     wish = batch.wish
     records = []
     attempts = []

@@ -225,10 +225,11 @@ class PopState:
         return not self.store.is_sync
 
     def _shorten_held_leases(self) -> None:
+        """After a crash or a failover, cut holders' leases to 60 s, or to 5 s if doubted."""
         table = self.table
         now_ms = table.now_ms()
         may_lack_acks = self._may_lack_durable_acks()
-        confirmed = self._confirmed_grants
+        confirmed = self._confirmed_grants  # None unless this broker was a slave before
         for grant in [grant for grant in table.grants.values() if grant.holder]:
             may_be_unsent = confirmed is not None and grant.number not in confirmed
             is_doubted = (may_lack_acks or may_be_unsent) and self.is_ordered(grant.group)
@@ -236,7 +237,8 @@ class PopState:
             for queue, lease in leases_of(grant):
                 if is_doubted:
                     self._doubted_below[queue] = queue.cursor
-                if lease.due_ms > due_ms:  # the repeat is not the consumer's failure
+                if lease.due_ms > due_ms:
+                    # If the cut lease runs out, the consumer has not failed: it costs no attempt.
                     table.put(queue, lease._replace(due_ms=due_ms, state=lease.state | UNCOUNTED))
 
     def note_progress(self, queue: QueueLeases) -> None:
@@ -263,13 +265,21 @@ class PopState:
             self.waiting.wake(queue.group, popped_topic(queue.group, queue.topic))
 
     def note_ended(self, queue: QueueLeases, ended: int) -> None:
-        """After `ended` leases have ended, wake the pops that a limit or an ordered queue held."""
+        """After `ended` leases have ended, wake the pops that a limit or an ordered queue held.
+
+        * The broker was at its limit of leases, and has room again: all pops are woken.
+        * The group was at its own limit: its pops of this topic are woken.
+        * No lease blocks the queue any more, and it has messages: those pops are woken too.
+        * No lease blocks a lite topic any more: it is offered to the group's subscribers.
+        """
         if 0 < self.limits.leases_max - self.table.count <= ended:
             self.waiting.wake_all()
         if queue.is_dropped:
             return
         if queue.lite is not None:
-            # An early ack looks like a repeat, which would put the name ahead of all others.
+            # If the first lease was acknowledged out of order, it is removed next, which calls
+            # this again. Until then it would pass for a redelivery, and so give this lite topic
+            # priority over all others.
             if not queue.has_running_lease and not queue.begins_with_early_ack:
                 self.lite.offer_queue(queue)
         elif 0 < self.limits.group_leases_max - self.groups[queue.key].count <= ended:

@@ -8,7 +8,7 @@ an ack. A queue's *cursor* is the first offset that was never delivered. A pop t
     3  messages from each cursor on; those that the filter rejects only move it
 
 An ordered queue gives nothing while one of its leases is not ready. If messages are not in memory,
-the pop returns what it has. If it has none, it reads them off the event loop and begins again with
+the pop returns what it has. If it has none, it awaits a read from the disk and begins again with
 that result at hand, so no decision rests on a state from before a wait. Such a read is *cold*, and
 `Unfinished` is raised to ask for it. A *task step* is what runs between two awaits.
 
@@ -39,13 +39,19 @@ from broker_trio.wire.records.record import queue_offset_of, reconsume_times_of,
 
 BYTES_MAX: Final = 256 << 10  # of a response; its last message may exceed it
 EMPTY_READS_MAX: Final = 4  # in one task step, after which other tasks may run
-UNCONFIRMED_MS: Final = 60_000  # a holder's lease, until its proxy is known to have the response
+# The first duration of a lease for a proxy's client, whatever the pop asks for. proxies.py extends
+# it to hours once that client is known to have received the message.
+UNCONFIRMED_MS: Final = 60_000
 DEAD_LETTER_AGAIN_MS: Final = 5_000
-CRASH_ATTEMPTS: Final = 40  # extra attempts in which a client finds the message that crashes it
+CRASH_ATTEMPTS: Final = 40  # extra attempts for a message that may have crashed its consumer
 
 
 class ColdRead(NamedTuple):
-    """Names a read from the device. Its result is void once the log has been cut."""
+    """Names a read from the disk.
+
+    `log_openings` counts the truncations of the log, as after a failover. An offset may then hold
+    another message, so the result of an earlier read is not used.
+    """
 
     position: QueuePosition
     records: int
@@ -57,8 +63,10 @@ class ColdRead(NamedTuple):
 class PopWish:
     """What a pop or a notification asks for.
 
-    `holder` is the id of a proxy's client. With `finds_crashes`, the client itself decides about
-    messages whose lease ran out with no failure reported, as after a crash of their consumer.
+    A lease has *lapsed* if it ran out with no failure reported, as after a crash of its consumer.
+    All messages of that consumer lapse together, although at most one caused the crash. A client
+    that sets `finds_crashes` finds that one by handling suspects alone, and makes it a dead letter
+    itself. So the broker allows lapsed messages `CRASH_ATTEMPTS` more attempts.
     """
 
     group: str
@@ -68,14 +76,14 @@ class PopWish:
     init_mode: int
     count: int = 0
     invisible_ms: int = 0
-    wanted: Wanted = None
-    tags: frozenset[bytes] | None = None  # two tags may have the same code
-    holder: str = ""
+    wanted: Wanted = None  # the filter: hash codes of tags, or SQL; None takes all messages
+    tags: frozenset[bytes] | None = None  # the tags themselves, since two may have the same hash
+    holder: str = ""  # the id of the proxy's client for which a proxy pops
     attempt_id: str = ""
     attempts_max: int | None = None
     finds_crashes: bool = False
-    session: int = 0
-    has_started: bool = False  # the group had offsets at an earlier try
+    session: int = 0  # the id of the pop's connection
+    has_started: bool = False  # An earlier try had offsets, so missing ones were deleted since.
     turn: int | None = None  # the pop's number in its group, by which the first queue rotates
     cold: dict[ColdRead, GetResult] = field(default_factory=dict)
 
@@ -109,7 +117,7 @@ class PopBatch:
 
 
 class MessageSource(Protocol):
-    """Reads the messages of leased queues, and counts those that a group passes."""
+    """Reads the messages of leased queues, and counts those that a group gets or skips."""
 
     def find_end(self, queue: QueueLeases) -> int:
         """Return the offset after the last readable message."""
@@ -132,7 +140,7 @@ class MessageSource(Protocol):
         ...
 
     def note_read(self, queue: QueueLeases, read: range, leased: GetResult, wanted: Wanted) -> None:
-        """Count a read at the cursor, which has passed all messages that it has not leased."""
+        """Count the offsets in `read`: those in `leased` as delivered, the others as skipped."""
         ...
 
 
@@ -143,7 +151,7 @@ class TopicSource:
     def __init__(self, state: PopState, reader: ConsumerReader) -> None:
         self._queues = state.store.queues
         self._journal = state.journal
-        self._tallies = state.offsets.tallies
+        self._tallies = state.offsets.tallies  # counts of each group's read and skipped messages
         self._reader = reader
 
     def find_end(self, queue: QueueLeases) -> int:
@@ -168,7 +176,7 @@ class TopicSource:
         tallies = self._tallies
         note = tallies.note_delivery if leased.count else tallies.note_read
         reads = note(queue.key, queue.queue_id, read.start, read.stop)
-        reads.is_held = False
+        reads.is_held = False  # Only a pull counts as in flight by its reads. A pop has leases.
         if wanted is not None or len(read) > leased.count:
             note_undelivered(tallies, queue.key, queue.queue_id, read, leased, wanted)
         tallies.count_read(queue.key, queue.queue_id, read.stop)
@@ -210,7 +218,11 @@ class PopTaker:
         return batch
 
     def take_from(self, batch: PopBatch, queues: list[QueueLeases]) -> None:
-        """Add ready and then new messages to a batch. Raises `Refused` and `Unfinished`."""
+        """Add ready and then new messages to a batch. Raises `Refused` and `Unfinished`.
+
+        An ordered queue redelivers only when all its leases are ready. It gives new messages only
+        when it has no lease at all, so never in the same pop as a redelivery.
+        """
         is_ordered = batch.wish.is_ordered
         for queue in queues:
             if queue.ready and not (is_ordered and queue.has_running_lease):
@@ -280,10 +292,11 @@ class PopTaker:
         return batch.grant
 
     def _redeliver(self, batch: PopBatch, delivery: PopDelivery) -> None:
-        state = delivery.attempt * ATTEMPT
+        state = delivery.attempt * ATTEMPT  # The attempt's number is packed above two flag bits.
         lease = PopLease(delivery.offset, batch.due_ms, state, self._ensure_grant(batch))
         self._table.put(delivery.queue, lease)
         if batch.wish.is_ordered:
+            # Later messages that are acknowledged already must follow this one again, in order.
             self._table.void_early_acks(delivery.queue)
         batch.deliveries.append(delivery)
         batch.size += len(delivery.record)
@@ -306,6 +319,18 @@ class PopTaker:
         return bool(found)
 
     def _take_ready(self, batch: PopBatch, queue: QueueLeases) -> None:
+        """Handle a queue's ready leases by ascending offset, until the batch is full.
+
+        Each lease is in one of four cases:
+
+        1. It has an *early ack*: in an ordered queue, it was acknowledged before an earlier
+           message. If 4 timed out and 5 was acknowledged, redelivering 4 cancels that ack. But if 4
+           became a dead letter or was lost, the ack stands, and the lease of 5 just ends.
+        2. Its message has expired or is damaged. The lease ends, and is counted as lost.
+        3. It has attempts left. The message is delivered again.
+        4. It has none left. The message becomes a dead letter. If the log refuses that, the lease
+           is postponed, and an ordered pop stops here so that no later message overtakes it.
+        """
         self._source.skip_deleted(queue)
         while queue.ready and batch.room:
             leases = queue.ready_run(batch.room)
@@ -316,7 +341,8 @@ class PopTaker:
             read_count = max(got.next_begin_offset - first, 1)
             for lease in leases[:read_count]:
                 record = records.get(lease.offset)
-                if queue.early_acks and lease.has_early_ack:  # no repeat has voided it
+                # `lease` is a copy. If a redelivery has cancelled its ack since, `early_acks` is 0.
+                if queue.early_acks and lease.has_early_ack:
                     self._table.remove(queue, lease.offset)
                 elif record is None:
                     self._drop_lost(queue, lease, "damaged" if got.damaged else "retention")
@@ -346,11 +372,16 @@ class PopTaker:
         return True
 
     def _take_new(self, batch: PopBatch, queue: QueueLeases) -> None:
+        """Lease messages from the cursor on, until the batch is full or a limit on leases is met.
+
+        The cursor also moves past messages that the filter rejects or that cannot be read.
+        """
         wish = batch.wish
         end = self._source.find_end(queue)
         if queue.cursor < end:
             self._source.skip_deleted(queue)
-        is_retry = queue.stored_topic != wish.topic  # the filter has accepted these before
+        # A retry topic is not filtered, because its messages passed at their first delivery.
+        is_retry = queue.stored_topic != wish.topic
         wanted = None if is_retry else wish.wanted
         while queue.cursor < end:
             room = min(batch.room, self._count_free_leases(queue))
@@ -386,7 +417,8 @@ def count_earlier_attempts(wish: PopWish, queue: QueueLeases, record: bytes) -> 
 def _number_next_attempt(wish: PopWish, queue: QueueLeases, lease: PopLease) -> int:
     """Return the number of a message's next delivery.
 
-    A crash costs no attempt of the messages that only waited behind a lite topic's first.
+    A *lite topic* is a small ordered queue inside a topic. If its consumer crashes with messages 4,
+    5 and 6 leased, only 4 was being handled. So with `finds_crashes`, 5 and 6 keep their numbers.
     """
     is_behind_first = queue.lite is not None and lease.offset > queue.lowest
     if wish.finds_crashes and is_behind_first and lease.offset in queue.lapsed:
@@ -395,7 +427,10 @@ def _number_next_attempt(wish: PopWish, queue: QueueLeases, lease: PopLease) -> 
 
 
 def _count_next_attempt(wish: PopWish, queue: QueueLeases, lease: PopLease, record: bytes) -> int:
-    """Return the number of the next attempt, as it counts against the limit."""
+    """Return the number of the next attempt, as it counts against the limit.
+
+    It is lowered for a lapsed message, which gives the client its extra attempts (see `PopWish`).
+    """
     attempt = _number_next_attempt(wish, queue, lease) + count_earlier_attempts(wish, queue, record)
     if wish.finds_crashes and lease.offset in queue.lapsed:
         return attempt - CRASH_ATTEMPTS

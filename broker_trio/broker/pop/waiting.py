@@ -64,7 +64,7 @@ class Poll:
     attempt_id: str = ""  # A repeated pop with the same one replaces this poll.
     client_id: str = ""  # of a lite consumer
     filter_chars: int = 0
-    was_tried: bool = False
+    was_tried: bool = False  # A try has run to its end, and found no message.
     number: int = 0
 
 
@@ -74,8 +74,8 @@ class _Line:
     group: str
     pops: dict[int | str, Poll] = field(default_factory=dict)  # by attempt id, or else by number
     notifications: dict[int | str, Poll] = field(default_factory=dict)
-    is_woken: bool = False
-    is_served: bool = False
+    is_woken: bool = False  # An event came since the task began its last pass over the polls.
+    is_served: bool = False  # A task runs `_serve` for this line.
 
     def find_polls(self, poll: Poll) -> dict[int | str, Poll]:
         return self.pops if poll.is_pop else self.notifications
@@ -113,8 +113,10 @@ class WaitingPops:
         """Answer a new request, or let it wait. Raises `Refused`."""
         line = self._find_line(poll.group, poll.topic)
         earlier = None if line is None else line.pops.get(poll.attempt_id)
-        if earlier is not None:  # its client has stopped waiting for it
+        if earlier is not None:  # The client repeats a pop, so it has given up the earlier one.
             self._finish(earlier, earlier.respond_empty(False))
+        # Try at once, unless a task serves the line. A poll that is not tried to its end here
+        # joins the line, and the task tries it.
         if line is None or not line.is_served:
             try:
                 result = poll.attempt()
@@ -227,6 +229,11 @@ class WaitingPops:
             self.nursery.start_soon(self._serve, line)
 
     async def _serve(self, line: _Line) -> None:
+        """Try the polls of a line in their order, and again if it was woken meanwhile.
+
+        Once a poll has found nothing, the later ones for the same queue and mode are skipped,
+        because they would find nothing either. A poll that was never tried is not skipped.
+        """
         while line.is_woken:
             line.is_woken = False
             tries = 0
@@ -253,6 +260,7 @@ class WaitingPops:
             except Refused as refusal:
                 result = error_response(refusal)
             except Unfinished as unfinished:
+                # `PARKED` here means that the wait succeeded. A failed one gives an error response.
                 result = await settle(_return_parked_after(unfinished.wait))
                 if result is PARKED:
                     continue
@@ -263,7 +271,7 @@ class WaitingPops:
             if poll.until <= self._clock.monotonic():
                 self._finish(poll, poll.respond_empty(False))
             return True
-        return False
+        return False  # The poll has expired, was replaced or lost its connection meanwhile.
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Serve the lines, and answer requests at their deadlines, until cancelled."""
@@ -283,7 +291,9 @@ class WaitingPops:
             return
         if poll.was_tried:
             self._finish(poll, poll.respond_empty(False))
-        elif deadline > poll.until:  # "No message" would tell a new group that it has started.
+        elif deadline > poll.until:
+            # Its first try is unfinished even after `FIRST_TRY_S` more. It gets an error, because
+            # "no message" would tell a new group that its start offsets are stored.
             remark = "the pop still waits for the disk or for another broker: try again"
             self._finish(poll, Response(ResponseCode.SYSTEM_BUSY, remark))
         else:
