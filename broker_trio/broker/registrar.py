@@ -7,9 +7,9 @@
 
 REGISTER_BROKER (103) carries the whole topic table and its DataVersion: 2 MB for 10,000 topics,
 encoded in slices. So a master sends a new topic alone, by REGISTER_TOPIC_IN_NAMESRV (217); a
-slave's topics do not count. That request carries no version, so the next registration counts as a
-change and repairs any omission. If a nameserver refuses the request or does not know it (RocketMQ
-before 5.0), the whole table follows at once.
+slave's topics do not count. Apache's nameserver takes no version from that request, so there the
+next registration counts as a change and repairs any omission. If a nameserver refuses the request
+or does not know it (RocketMQ before 5.0), the whole table follows at once.
 
 The connection stays open, because a nameserver drops the broker as soon as it closes. An attempt is
 given up after 6 s, and a nameserver that hangs does not delay the others.
@@ -243,7 +243,11 @@ class Registrar:
         return True
 
     async def _tell(self, link: _NameserverLink) -> bool:
-        """Send the changed topics singly; False if the whole table must be sent instead."""
+        """Send the changed topics singly; False if the whole table must be sent instead.
+
+        A slave sends nothing, and succeeds. Only the request for the last topic has the table's
+        version, because only then does the nameserver have all of that version.
+        """
         link.wake = trio.Event()
         if link.whole or len(link.changed) > ALONE_MAX or not link.status.registered:
             return False
@@ -255,7 +259,7 @@ class Registrar:
         try:
             for topic in changed if self._identity.broker_id == MASTER_ID else ():
                 config = self._topics.get(topic)
-                if config is None:
+                if config is None:  # It was deleted meanwhile, which only the whole table can say.
                     return False
                 news = self._news(config, version if topic == last else None)
                 response = await self._call(link.status.address, news)

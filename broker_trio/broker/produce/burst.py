@@ -152,7 +152,15 @@ class Bursts:
         return True
 
     def _find_targets(self, columns: SendColumns, diverted_to: str) -> dict[str, SendTarget] | None:
-        """Return the target of each topic, or None if a send needs the checks of `handle_send`."""
+        """Return the target of each topic, or None if a send needs the checks of `handle_send`.
+
+        `diverted_to` is the system topic for timers or half messages, and "" for plain sends. The
+        result is None in these cases:
+
+        * a send has transaction flags and is no half message, or names an illegal queue;
+        * a topic must be created or refused, or is a retry or compaction topic (`takes_bursts`);
+        * diverted sends have several topics, since a `Diversion` takes only one at a time.
+        """
         if diverted_to != TRANS_HALF_TOPIC:
             for sys_flag in set(columns.sys_flags):
                 if sys_flag & TRANSACTION_MASK:

@@ -92,7 +92,11 @@ class Congestion:
         return count
 
     def _measure_unconfirmed(self) -> float:
-        acks = self._role.acks
+        """Return 0 to 1 for the sends that wait for their fsync or, in a pair, for the slave.
+
+        It is 0 unless they are many or large, and the oldest has waited `CONGESTED_AFTER_S`.
+        """
+        acks = self._role.acks  # None on a single broker
         store = self._store
         count = store.flush_waiting_count if acks is None else acks.waiting_count
         if not count:

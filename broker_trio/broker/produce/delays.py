@@ -454,9 +454,13 @@ class DelayedDelivery:
         """Return 0 once the message is delivered or skipped, else seconds until the next try."""
         if unit is None:
             return self._skip_record(level, offset, "no unit in the queue")
+        # `tags_code` is the due time by the wall clock. `latest_s` caps the wait by the monotonic
+        # clock, in case the wall clock was set back.
         latest_s = self._waiting_since(level).due_by(offset) - self._clock.monotonic()
         wait_s = min((unit.tags_code - self._clock.wall_ms()) / 1000, latest_s)
         cancellations = self._store.cancellations
+        # Deleting a topic appends a *cancellation* of its waiting messages. If none follows this
+        # message, it is read only when it is due. Otherwise it is read now, to learn its topic.
         if wait_s > 0 and unit.physical_offset >= cancellations.newest:
             return wait_s
         if self._store.bound <= unit.physical_offset < self._store.log.max_offset:
@@ -467,7 +471,8 @@ class DelayedDelivery:
         try:
             draft = from_schedule(data)
             if cancellations.covers(draft.topic, unit.physical_offset):
-                return 0.0
+                return 0.0  # Its topic was deleted.
+            # It is not due, or the log has an unread cancellation that may concern it.
             if wait_s > 0 or not cancellations.is_current:
                 return wait_s if wait_s > 0 else RETRY_S
             self._make_readable(draft)

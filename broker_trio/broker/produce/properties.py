@@ -111,6 +111,8 @@ class Scanner:
             stored = shape.before + key + shape.after
             return Scanned(stored, shape.tags_code, key, shape.has_keys, shape.diverted_to)
         scanned = self._scan_by_parsing(raw)
+        # Cache only what a shape can reproduce: the sender's own simple UNIQ_KEY, and neither
+        # WAIT=false nor a delay level, for which a shape has no fields.
         if scanned.uniq_key == key and scanned.wait and not scanned.delay_level and key.isalnum():
             self._cache_shape(without_key, scanned)
         return scanned
@@ -133,6 +135,7 @@ class Scanner:
         plain = plain_properties(raws, NOTICED, self._suffix)
         if plain is not None:
             return ScannedBurst(*plain)
+        # All messages must equal the first one, except for the value of UNIQ_KEY.
         before_key, _key, after_key = _split_at_key(raws[0])
         keys = [raw[len(before_key) : len(raw) - len(after_key)] for raw in raws]
         if not all(map(bytes.isalnum, keys)):
@@ -159,6 +162,11 @@ class Scanner:
         return scanned.pairs | self._added_pairs
 
     def _cache_shape(self, without_key: bytes, scanned: Scanned) -> None:
+        """Cache a scan's result, to be reused with another UNIQ_KEY.
+
+        It is not cached if it is too large, names a lite topic, or is a refusal. Nor is it if the
+        key's text occurs twice, because it would be unclear which one to replace.
+        """
         if len(without_key) > SHAPE_BYTES_MAX or scanned.lite_topic:
             return
         before, key, after = scanned.stored.partition(scanned.uniq_key)
@@ -171,9 +179,11 @@ class Scanner:
         )
 
     def _scan_by_parsing(self, raw: bytes) -> Scanned:
-        pairs = without_lite_position(parse_properties(raw))  # Only a master assigns one.
+        # A sender's position in a lite topic is dropped, because only the master assigns one.
+        pairs = without_lite_position(parse_properties(raw))
         scanned = Scanned(pairs=pairs, lite_topic=pairs.get(PROPERTY_LITE_TOPIC, ""))
         scanned.wait = pairs.get("WAIT", "true").lower() != "false"
+        # Our client has sent both a timer and, for other brokers, a delay level. The timer wins.
         if OUR_PREFER_TIMER in pairs:
             pairs.pop("DELAY", None)
         for name in list(pairs):
@@ -213,7 +223,11 @@ def checked(stored: bytes) -> bytes:
 
 
 def _choose_destination(scanned: Scanned, pairs: dict[str, str]) -> None:
-    """Set the delay level and the system topic in `scanned`, or its refusal."""
+    """Set the delay level and the system topic in `scanned`, or its refusal.
+
+    DELAY gives a delay level, and overrides a timer. A timer is diverted to the timer topic, and a
+    transactional message to the topic of half messages. A message that is both is refused.
+    """
     if "INNER_NUM" in pairs or "INNER_MULTI_DISPATCH" in pairs:
         scanned.refusal = Refused(
             ResponseCode.MESSAGE_ILLEGAL, "inner batches and light queues are not supported"

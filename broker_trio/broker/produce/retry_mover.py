@@ -131,6 +131,7 @@ class RetryMover:
                     self._pop_retry_topics[RetrySource(group, topic)] = None
 
     async def _move_all(self) -> None:
+        """Move the retries of groups that only pop, then back those of groups that only pull."""
         for count, group in enumerate(list(self._popped_at), 1):
             if not self._pops(group):
                 del self._popped_at[group]
@@ -177,7 +178,11 @@ class RetryMover:
         return offset if offset < queues.max_offset(source.topic, queue_id) else None
 
     async def _move_some(self, source: RetrySource, queue_id: int) -> bool:
-        """Move the next messages of a queue; return whether there may be more."""
+        """Move the next messages of a queue; return whether there may be more.
+
+        It reads them, appends their copies, waits until those are durable, and commits the offset.
+        If the log is cut (`openings` grows) or the offset moves during a wait, it commits nothing.
+        """
         store = self._store
         offset = self._find_next_unread(source, queue_id)
         if offset is None:
@@ -186,7 +191,7 @@ class RetryMover:
         got = await store.reader.get(source.topic, queue_id, offset, count_max=MOVED_A_STEP)
         messages = list(map(decode_record, got.records))
         parent = self._find_lite_retry_parent(source.group)
-        if parent is not None:
+        if parent is not None:  # Load the lite topics now, because appending must not wait.
             await store.lite.load(parent, filter(None, map(_find_lite_topic, messages)))
         if opening != store.log.openings or offset != self._find_next_unread(source, queue_id):
             return False
@@ -196,7 +201,9 @@ class RetryMover:
             return False
         if offset != self._find_next_unread(source, queue_id):
             return False  # a reset or a consumer has moved the offset meanwhile
-        self._offsets.end_reset(source.group, source.topic, queue_id)  # no pull will take it
+        # After a reset, commits are ignored until a consumer follows it. None reads this topic, so
+        # the mover ends the reset itself.
+        self._offsets.end_reset(source.group, source.topic, queue_id)
         key = f"{source.topic}@{source.group}"
         self._offsets.tallies.note_read(key, queue_id, offset, got.next_begin_offset)
         self._offsets.commit(source.group, source.topic, queue_id, got.next_begin_offset)

@@ -170,9 +170,10 @@ class Send:
                 stored = self._append_batch(target, draft, appender)
             else:
                 stored = self._append_message(request, target, draft, header, appender)
-        except NameNotLoaded as missing:
+        # In both cases nothing is stored yet, and the send is handled again after a wait.
+        except NameNotLoaded as missing:  # Its lite topic must first be loaded from the index.
             return self.lite_queue.add(request, header, missing.key)
-        except PlacementUnknown as unknown:
+        except PlacementUnknown as unknown:  # A retry may belong on a broker with longer retention.
             return partial(self._handle_after_lookup, request, header, unknown.key)
         self.admission.count_stored(target, account, stored.sizes)
         return self.receipts.respond_when_confirmed(request, stored)
@@ -271,6 +272,12 @@ class Send:
         header: SendMessageRequestHeader,
         appender: Appender,
     ) -> StoredSend:
+        """Append a single message where its topic and properties send it. Raises `Refused`.
+
+        First, a retry may be readdressed to the dead-letter topic, and a message with a delay level
+        to that level's queue. Then a timer or a half message goes to its system topic, a message of
+        a lite topic gets its offset there, and any other is appended as it is.
+        """
         if not draft.body:  # Clients would hand their users a null.
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, "the message has no body")
         scanned = self._scan_properties(target, (header.properties or "").encode())

@@ -212,6 +212,7 @@ class SendBackHandler:
         config: SubscriptionGroupConfig,
         reconsume_max: int,
     ) -> Response:
+        """Read the original, store it as a retry or a dead letter, and respond once durable."""
         data = await named_record(request, self._store, header.offset)
         if data is None:
             raise Refused(
@@ -240,6 +241,7 @@ class SendBackHandler:
         if outcome is not AckOutcome.OK:
             raise Refused(ResponseCode.SYSTEM_ERROR, REMARKS[outcome])
         if dead:
+            # If this message has crashed a consumer, a later redelivery must not do so again.
             self._crashes.note_dead_letter(config.group_name, message)
         return Response()
 

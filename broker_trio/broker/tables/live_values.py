@@ -113,7 +113,11 @@ def _read_retention(text: str) -> int:
 
 
 def _read_quota(config: BrokerConfig, name: LiveName, text: str) -> dict[str, int]:
-    """Return a quota's new table of rates. A single number changes one entry and keeps the rest."""
+    """Return a quota's new table of rates, by topic or account.
+
+    A table such as `{ orders = 100 }` replaces all entries. A single number changes only the entry
+    that `name` gives, or else the default entry `*`.
+    """
     is_table = text.lstrip().startswith("{")
     if name.entry and is_table:
         raise ValueError("one entry takes a number, not a table")
@@ -143,9 +147,11 @@ def write_plain_change(name: LiveName, text: str) -> str:
 def fit_disk_limits(config: BrokerConfig, values: Mapping[str, object]) -> dict[str, float]:
     """Return the other disk limits that must move so that these values keep the three in order.
 
-    Apache's broker accepts each limit alone, and `mqadmin` changes one at a time. No limit moves in
-    a way that deletes more unread messages: lowering the limit that refuses sends never lowers the
-    limit for forced deletion.
+    The order is: delete expired segments <= force deletion <= refuse sends. Apache's broker accepts
+    each limit alone, and `mqadmin` changes one at a time. So the limits that are not in `values`
+    give way: raising one pushes those above it up, and lowering `force` pulls `delete` down.
+
+    Lowering `refuse` never lowers `force`, because that would delete more unread messages.
     """
     delete_key, force_key, refuse_key = RATIO_KEYS
     delete, force, refuse = (get_value(replace_values(config, values), key) for key in RATIO_KEYS)

@@ -99,7 +99,7 @@ class Locks:
         return Response()
 
     def try_lock(self, group: str, queue: MessageQueue, client_id: str, now: float) -> bool:
-        """Take or renew a lock; False if another client's lock has not ended."""
+        """Take or renew a lock; False if another client still holds it, or the table is full."""
         locks = self._groups.get(group)
         held = locks.get(queue) if locks else None
         if (
@@ -109,6 +109,8 @@ class Locks:
         ):
             return False
         if held is None:
+            # This lock needs a new entry. If the table is full or has doubled, first drop the
+            # expired locks.
             if self.held >= min(self._sweep_at, self.locks_max) and now - self._swept >= SWEEP_S:
                 self.forget_expired(now)
                 self._swept = now

@@ -35,7 +35,7 @@ class ChangeSaver:
         Raises `OSError` if the disk is full and no spare file is left, and `StoreFailed`.
         """
         store = self._store
-        if store.own_end < log_end:
+        if store.own_end < log_end:  # The log is not yet written, or with SYNC_FLUSH not fsynced.
             store.write_out()
             if store.is_sync:
                 await store.wait_flushed(log_end)
@@ -43,6 +43,7 @@ class ChangeSaver:
             if file.has_urgent_change:
                 await self._save_file(file)
         try:
+            # A topic's deletion leaves no record in the log, and is saved with the consume queues.
             if store.queues.has_unsaved_deletion:
                 await store.queues.flush()
         except OSError as error:

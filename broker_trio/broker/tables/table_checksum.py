@@ -52,7 +52,17 @@ def add_checksum(pieces: list[bytes], second: int) -> Slices[list[bytes]]:
 
 
 def check_text(data: bytes, *, modified_ms: int, has_offsets: bool) -> CheckedContent:
-    """Judge the content of a JSON file by its checksum, if it has one."""
+    """Judge the content of a JSON file by its checksum, if it has one.
+
+    The *head* is the member with the checksum, and the *body* is the rest. The cases are, in order:
+
+    1. The checksum is right: the content is accepted.
+    2. One bit of the head is flipped: it is corrected.
+    3. There is no head, as in a file that Apache's broker wrote: accepted unchecked.
+    4. One bit of the body is flipped, in a file that has its time or holds offsets: corrected.
+    5. The file has its time, or a run of NUL bytes, which no editor writes: rejected as damaged.
+    6. Otherwise somebody has edited the file: accepted unchecked.
+    """
     head = data[:HEAD_BYTES]
     body = data[HEAD_BYTES:]
     checksum = crc32(body)

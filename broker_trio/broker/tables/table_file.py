@@ -122,6 +122,11 @@ class MetadataFile:
     def _read_either(
         self, decode: Callable[[bytes], T], *, log_is_empty: bool, required: bool
     ) -> T | None:
+        """Return the table from its file, else from `.bak`, else None for an empty table.
+
+        If the log has messages, an empty table is allowed only if both files are simply missing and
+        the table is not `required`. Otherwise this raises `StoreCorrupt`.
+        """
         main, main_problem = self._read(self.path, decode)
         value = main
         problem = main_problem

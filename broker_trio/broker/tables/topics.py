@@ -253,7 +253,11 @@ class BrokerTopics:
     def create_for_send(
         self, topic: str, default_topic: str, default_queue_nums: int
     ) -> TopicConfig:
-        """Create a topic for a producer's first message. Raises `Refused` 17 if not allowed."""
+        """Create a topic for a producer's first message. Raises `Refused` 17 if not allowed.
+
+        A retry topic is always allowed. Any other is a copy of the template `default_topic`, which
+        must exist and have the permission `INHERIT`.
+        """
         existing = self.get(topic)
         if existing is not None:
             return existing
