@@ -110,12 +110,14 @@ class PendingTimers:
 
     def sweep(self) -> Slices[None]:
         """Free the memory of removed timers. Nothing may be added meanwhile."""
+        # Raise `floor` to the lowest pending offset, and drop the cells below it.
         while self._cells and not self._cells[0]:
             oldest = self.oldest(1)
             done = oldest[0] - self.floor if oldest else min(CELLS_AT_ONCE, len(self._cells))
             del self._cells[:done]
             self.floor += done
             yield
+        # Advance `_first` to the earliest pending timer, so that searches skip those before it.
         while page := self._by_time.page(self._first, 1 << 64):
             found = next((one for one in page if (one & LOW) + self.base in self), None)
             self._first = page[-1] + 1 if found is None else found

@@ -87,6 +87,7 @@ def timer_of(data: bytes) -> Timer | None:
     topic = find_property(raw, b"REAL_TOPIC")
     if topic is None or not 0 < second <= SECOND_MAX:
         return None
+    # Only a recall has this property. Its `key` is that of the timer which it cancels.
     recalled = find_property(raw, b"TIMER_DEL_UNIQKEY")
     key = find_property(raw, b"UNIQ_KEY")
     if recalled is not None and recalled != key:

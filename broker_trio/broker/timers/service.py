@@ -359,7 +359,10 @@ class TimerService:
             self._store.write_out()
 
     async def _move(self) -> bool:
-        """Copy the oldest timers. Each original stays pending until the tracker reads its copy."""
+        """Copy the oldest timers if `MovingRule` says so. Return whether more work may wait.
+
+        Each original stays pending until the tracker reads its copy.
+        """
         tracker = self.tracker
         pending = self.tracker.pending
         store = self._store
@@ -372,9 +375,12 @@ class TimerService:
             pending.count,
             pending.bytes,
         )
+        # `_oldest` describes the timer that was judged last. If that is still the oldest and need
+        # not move, nothing is read.
         known = self._oldest[0] == pending.floor
         if not pending.count or (known and not rule.moves(*self._oldest)):
             return False
+        # If that timer had to move, the next ones probably must too. Otherwise read just one.
         offsets = pending.oldest(BATCH_MAX if rule.moves(*self._oldest) else 1)
         timers = await tracker.read(offsets)
         if not self._may_append():
@@ -418,6 +424,12 @@ class TimerService:
         return reached and reached._replace(end=min(reached.end, self.tracker.end_of(TIMERS)))
 
     async def _learn_from_apache(self) -> None:
+        """Count the timers that Apache's broker has delivered as done, so that none is repeated.
+
+        Its progress comes from its file in this store, or from an Apache master (`_adopted`). A
+        master's report counts only once this log is fsynced as far as the master's was then. Files
+        whose progress is no longer needed are removed first.
+        """
         if self._has_old_files:
             await apache_files.remove(self._disk)
             self._has_old_files = False
@@ -425,7 +437,8 @@ class TimerService:
         while self._adopted and self._adopted[0][1] <= self._store.log.flushed_offset:
             newest = self._clamp_progress(self._adopted.popleft()[0])
         if self.role.is_master():
-            self._adopted.clear()  # the deliveries that they count never arrived
+            # This broker was promoted before it had copied the deliveries of the remaining reports.
+            self._adopted.clear()
         if newest is not None:
             self._apaches = newest
             await apache_files.save(self._disk, newest)

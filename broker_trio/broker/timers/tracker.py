@@ -210,7 +210,11 @@ class TimerTracker:
         return last is not None and last.physical_offset < position
 
     async def learn(self, progress: TimerProgress) -> None:
-        """Remove the timers that another broker, or an earlier process, has finished."""
+        """Remove the timers that another broker, or an earlier process, has finished.
+
+        A progress names them in two ways. Each entry of `reached` covers the timers up to a point
+        in the order of delivery, and is applied once. `floor` covers all lower queue offsets.
+        """
         pending = self.pending
         before = self.progress
         self.progress = before.joined(progress)
@@ -231,7 +235,13 @@ class TimerTracker:
             await in_slices(pending.sweep())
 
     async def _take(self, timer: Timer) -> None:
-        """Add a record, and remove those that it cancels or replaces."""
+        """Add a record, and remove those that it cancels or replaces.
+
+        * A record for a topic that was deleted after it is left out.
+        * A recall removes the earlier timers and recalls of its name, and is added itself.
+        * A timer whose recall is pending is left out, as when its copy follows the recall.
+        * Any other timer is added. If it is a copy (`copies` > 0), it replaces its original.
+        """
         pending = self.pending
         if self._store.cancellations.covers(timer.topic, timer.position):
             return

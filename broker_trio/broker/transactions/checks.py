@@ -98,7 +98,12 @@ class TransactionChecks:
             await self.round()
 
     async def round(self) -> None:
-        """Check each transaction that is due. One that fails waits for the next round."""
+        """Check each transaction that is due. One that fails waits for the next round.
+
+        A transaction is due after the timeout or its immunity, and at the latest after the broker's
+        retention time. One that is still immune is only copied now and then (`renews`), so that its
+        half message does not hold back retention.
+        """
         self._rounds += 1
         table = self._writer.table
         now_ms = self._clock.wall_ms()
@@ -130,6 +135,7 @@ class TransactionChecks:
     def _check(
         self, one: OpenTransaction, half: MessageExt | None, given_up: Counter[str], *, is_due: bool
     ) -> None:
+        """Drop an unreadable transaction, copy an immune one, give one up, or ask its producer."""
         writer = self._writer
         if half is None:
             writer.lose(one)
@@ -141,9 +147,10 @@ class TransactionChecks:
                 writer.give_up(one, half)
             given_up[one.key.group] += 1
         else:
-            with self._store.retention.reserve():  # no check counts whose response would be refused
+            # If the producer's decision could not be stored now, this raises, and no check counts.
+            with self._store.retention.reserve():
                 self._admission.admit(None, count=1, size=half.size, refusals=0)
-            # A nearly full disk keeps its room for the response.
+            # On a nearly full disk no copy is stored, which leaves the room for the decision.
             if self._store.log.refusal is None:
                 writer.renew(half, one.checks + 1)
             one.checks += 1

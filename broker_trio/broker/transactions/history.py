@@ -50,11 +50,22 @@ class KeyRecord(NamedTuple):
 def fate_of(
     physical_offset: int, found: Sequence[KeyRecord], is_closed: Callable[[int], bool]
 ) -> TransactionFate:
-    """Judge the half message at this offset by the records of its key, which are in log order."""
+    """Judge the half message at this offset by the records of its key, which are in log order.
+
+    Each record changes the verdict so far:
+
+    * one in the real topic is the commit, and no later record changes that;
+    * one in the topic `GIVEN_UP` means given up;
+    * a closed half message means rolled back, unless a commit or a give-up follows it;
+    * an open half message after a give-up means that the transaction was resumed.
+
+    A producer may send the same key again. So the verdict starts anew at each original half message
+    up to the one that is judged.
+    """
     fate = TransactionFate.OPEN
     for record in found:
         if record.is_original and record.physical_offset <= physical_offset:
-            fate = TransactionFate.OPEN  # an earlier end belongs to an earlier send of the message
+            fate = TransactionFate.OPEN
         if fate is TransactionFate.COMMITTED or record.topic not in {HALVES, GIVEN_UP}:
             fate = TransactionFate.COMMITTED
         elif record.topic == GIVEN_UP:
@@ -62,7 +73,7 @@ def fate_of(
         elif is_closed(record.queue_offset):
             fate = TransactionFate.ROLLED_BACK
         elif fate is TransactionFate.GIVEN_UP:
-            fate = TransactionFate.OPEN  # it was resumed
+            fate = TransactionFate.OPEN
     return fate
 
 
@@ -138,6 +149,7 @@ class TransactionHistory:
         store = self._store
         key = records.key_of(half)
         store.index.catch_up()  # on a full disk this raises, where a query would miss records
+        # Records before an original belong to an earlier send. A copy needs its earlier records.
         begin_ms = half.store_timestamp_ms if _key_record(half).is_original else 0
         found = {_key_record(half)}
         given_up = (GIVEN_UP,) if store.queues.max_offset(GIVEN_UP, 0) else ()
@@ -152,11 +164,13 @@ class TransactionHistory:
                 message = None if data is None else decode_record(data)
                 if message is None or message.topic != topic or records.key_of(message) != key:
                     continue
+                # In the real topic only a commit counts, and not a plain send with the same key.
                 if topic != key.topic or message.sys_flag & SysFlag.TRANSACTION_COMMIT:
                     found.add(_key_record(message))
         await store.cancellations.catch_up()
         await trio.lowlevel.checkpoint_if_cancelled()
         fate = fate_of(half.physical_offset, sorted(found), is_closed)
+        # A given-up transaction whose topic was deleted since must never be committed.
         is_cancelled = store.cancellations.covers(key.topic, max(found).physical_offset)
         if is_cancelled and fate is TransactionFate.GIVEN_UP:
             return TransactionFate.ROLLED_BACK

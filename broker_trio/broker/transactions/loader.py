@@ -49,7 +49,10 @@ class TransactionLoader:
     async def read(self, halves_end: int, apache: OpenFrom) -> None:
         """Make a pass up to a visible queue offset. `apache` is for `history.open_from`.
 
-        Raises `OSError`.
+        A pass usually goes on where the last one ended. It starts over, with an empty table, if
+        there was none or it failed (`_read_to` is None), or if the log was cut since (`openings`).
+        It also does if Apache's broker wrote one of the new op records, because its op record for
+        an original half message also closes the copies. Raises `OSError`.
         """
         end = OpenFrom(halves_end, self._store.queues.max_offset(OPS, 0))
         if self._read_to is None or self._openings != self._store.log.openings:
@@ -61,7 +64,7 @@ class TransactionLoader:
             begin = OpenFrom(max(begin.halves, needed.halves), begin.ops)
             closed = await self._history.closed(begin, end)
         if begin is None or closed is None or closed.has_apache_ops:
-            self.clear()  # Apache's op record for an original also ends its copies
+            self.clear()
             begin, closed = needed, await self._history.closed(needed, end)
         self._drop(closed, needed.halves)
         for offsets in closed.missing():

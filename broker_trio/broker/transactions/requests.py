@@ -121,8 +121,11 @@ class TransactionRequests:
     # -- deciding ---------------------------------------------------------------------------------
 
     def _end(self, request: Request, header: EndTransactionRequestHeader) -> Response | Parked:
+        """END_TRANSACTION (37): store a producer's decision now, or queue it for the task."""
         self._check_role()
         if header.commit_or_rollback == SysFlag.TRANSACTION_NOT:
+            # The producer does not know the outcome yet. Nothing is stored, but it has responded,
+            # so the next check asks the transaction's sender again instead of another producer.
             asked = self._writer.table.by_offset.get(header.tran_state_table_offset)
             if asked is not None and asked.key.uniq_key in (header.msg_id, header.transaction_id):
                 asked.unanswered = 0
@@ -131,6 +134,8 @@ class TransactionRequests:
             text = f"commitOrRollback is {header.commit_or_rollback}, allowed are 0, 8 and 12"
             raise Refused(ResponseCode.SYSTEM_ERROR, text)
         one = self._find_ready_transaction(header)
+        # `draft` is the message in memory. Without it, as after a check or a restart, the half
+        # message must be read from the log.
         if one is None or one.draft is None:
             return self._enqueue(
                 request, header.commit_log_offset, partial(self._end_stored, header)
@@ -314,7 +319,10 @@ class TransactionRequests:
                 self._some = trio.Event()
 
     async def _read_ahead(self, waiting: WaitingRequest, halves: dict[int, MessageExt]) -> None:
-        """Prefetch a decision's half message, so that a batch shares its disk waits and fsync."""
+        """Prefetch a decision's half message, so that a batch shares its disk waits and fsync.
+
+        Only small messages of open transactions are prefetched. `_serve` reads the others.
+        """
         offset = records.number(str(waiting.request.command.ext.get("tranStateTableOffset")))
         one = None if offset is None else self._writer.table.by_offset.get(offset)
         queue = self._store.queues.get(records.HALVES, 0)
@@ -329,6 +337,8 @@ class TransactionRequests:
 
     async def _serve(self, waiting: WaitingRequest, half: MessageExt | None) -> Response | Parked:
         half = half or await self._history.half_at(waiting.physical_offset)
+        # If retention has deleted the half message, a check may have stored a copy. That is found
+        # by the transaction's key, which clients put into one of these two fields.
         for field in ("transactionId", "msgId"):
             if half is None and (uniq_key := waiting.request.command.ext.get(field)):
                 half = await self._history.copy_of_expired(waiting.physical_offset, str(uniq_key))
@@ -341,7 +351,7 @@ class TransactionRequests:
         waiting.request.require(on_topic(action, half.properties[PROPERTY_REAL_TOPIC]))
         try:
             await waiting.work(half)
-        except MustForward:
+        except MustForward:  # The role changed while the request waited.
             return self._role.queue_for_forwarding(waiting.request)
         return self._respond(waiting.request)
 

@@ -92,7 +92,12 @@ class TransactionWriter:
         self.is_loaded = True
 
     async def verify(self, one: OpenTransaction) -> None:
-        """Close a loaded transaction if it has ended without an op record. Raises `OSError`."""
+        """Close a loaded transaction if it has ended without an op record. Raises `OSError`.
+
+        A crash or a failover may lose the op record of a commit. So a transaction that was loaded
+        from the log is looked up once in the key index. Until then its `unverified` has the offsets
+        that op records had closed at the load. For all other transactions it is None.
+        """
         closed = one.unverified
         if closed is None:
             return
