@@ -237,6 +237,8 @@ def our_wheel(uv: str, source: Path, house: Path, python: str, cpu: str, tags: l
     is_like_hosts = (sys.platform, this_cpu()) == ("linux", cpu) and has_glibc == (
         platform.libc_ver()[0] == "glibc"
     )
+    # Each way is a set of environment variables for the build: none for this machine's compiler,
+    # and `CROSS` for Zig. A way has worked if it leaves an abi3 wheel, which has the native module.
     ways: list[dict[str, str]] = [{}] if is_like_hosts else []
     ways += [{CROSS: cpu}] if has_glibc and cpu in CPUS else []
     interpreter = builder(uv, python)

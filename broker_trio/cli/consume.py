@@ -131,6 +131,8 @@ def consume(
         raise click.UsageError("give --tag or --sql; in SQL the tag is the property TAGS")
     streams.end_with_reader()
     printing = Printing(as_json, count)
+    # `CONSUME_GROUP` is this command's own default. Any other group may belong to an application,
+    # whose members would miss the messages that are committed here.
     if group != CONSUME_GROUP and lite_topic is None and not no_commit and not yes:
         confirm_beside_members(target, topic, group)
 
@@ -300,6 +302,8 @@ class QueueReader:
         begin, end = await calls.bounds(address, queue)
         position = await calls.position(address, queue)
         committed = position.committed
+        # If the group has started in another queue of the topic, `limit` lowers the start, so that
+        # no message since then is skipped.
         start = begin if from_first else position.limit(end)
         offset = start if committed is None else committed
         if commit and committed is None and (follow or offset < end):
@@ -311,13 +315,15 @@ class QueueReader:
 
     async def read(self, printing: Printing, *, follow: bool, commit: bool) -> None:
         """Print until the count is reached or the queue's present end; `follow` goes on there."""
-        # The broker would take the filter for the group's own, and lower the group's lag.
+        # With --no-commit in an application's group, filter here and not at the broker. The broker
+        # would take the filter for the group's own, and report a lower lag for it.
         filters_here = not commit and self._calls.group != CONSUME_GROUP
         asked = parse_filter("*", None) if filters_here else self._wanted
         matches = make_matcher(self._wanted) if filters_here else lambda _message: True
         while not printing.done and (follow or self._offset < self._end):
             offset = self._offset
-            # After a failure a commit may be due, which a held pull would delay.
+            # With --follow the broker holds an empty pull. A retry is not held, because the failed
+            # request may have been a commit, which is repeated only after this pull.
             wait_ms = HOLD_MS if follow and not self._outage.has_begun else 0
             try:
                 pulled = await self._calls.pull(
@@ -459,7 +465,11 @@ async def print_lite_topic(
     *,
     follow: bool,
 ) -> None:
-    """Print up to the count or the present end; `follow` then asks again each second."""
+    """Print up to the count or the present end; `follow` then asks again each second.
+
+    A *lite topic* is a small ordered queue inside a topic. `starts` has the offset at which to
+    begin on each broker, by default 0.
+    """
     matches = make_matcher(wanted)
 
     async def find_stored() -> dict[MessageQueue, range]:
@@ -469,7 +479,8 @@ async def print_lite_topic(
         unread = {}
         for queue, stored in (await requests.make(find_stored)).items():
             start = starts.get(queue, 0)
-            # A lite topic that has expired begins at 0 again.
+            # A start beyond the end means that the lite topic has expired and begun at 0 again. All
+            # that it has now is unread.
             unread[queue] = stored if start > stored.stop else range(start, stored.stop)
         walk = LiteTopicWalk(reader, unread)
         while (message := await requests.make(partial(anext, walk, None))) is not None:

@@ -172,6 +172,8 @@ def secret(
     if drop_old and (keep_old or to):
         raise click.UsageError("--drop-old cannot be combined with --keep-old or --to")
     account = existing(target, name)
+    # Both options write the current secret back, as the old one or unchanged. It is None if the
+    # account that runs this command may not see secrets.
     if (keep_old or drop_old) and account.secret is None:
         raise Failure(f"this account may not see the current secret of {name}", AS_ROOT)
     wanted = replace(account, old_secret=account.secret if keep_old else None)

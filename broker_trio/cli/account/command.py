@@ -33,6 +33,7 @@ def list_accounts(
     if with_secrets and to is None:
         raise click.UsageError("--with-secrets needs --to FILE: secrets are not printed")
     found = run(target, lambda cluster: cluster.admin.accounts.all())
+    # Every account but `anonymous` has a secret, so a missing one was withheld from the caller.
     if with_secrets and any(one.secret is None and one.name != ANONYMOUS for one in found):
         raise Failure("this account may not see secrets", changes.AS_ROOT)
     tree = {"accounts": [document_of(one) for one in found]}

@@ -87,14 +87,16 @@ def drill(
     if metrics_file is not None:
         if not broker:
             raise click.UsageError("--metrics-file needs a broker's NAME")
-        write_drill_metrics(metrics_file, broker, max_age_s=max_age_s)  # This run may never end.
+        # Write the metrics before the drill too, so that they exist even if it never ends.
+        write_drill_metrics(metrics_file, broker, max_age_s=max_age_s)
     if unless_master is not None and _is_master(unless_master):
         line = "nothing was restored: this replica is the master, and its slave runs the drill"
         print_result({"passed": None, "drills": [], "lines": [line]}, line, as_json=as_json)
         return
     open_own = partial(require_own_backups, backups, cluster)
     names = [broker] if broker else open_own().list_brokers()
-    # With only another cluster's backups there, the reports say so.
+    # If only other clusters have backups there, take their brokers. Each drill then fails with a
+    # report that says so.
     names = names or require_backups(backups).list_brokers()
     if not names:
         raise Failure(f"{backups} has no backup", "check --backups")

@@ -77,7 +77,8 @@ def take(
     ask = partial(run, target)
     replica = CopiedReplica(ask, config.broker_name, find_address(config), config.replication.is_on)
     max_age_s = max_age_hours * 3_600
-    if metrics is not None and not metrics.exists():  # The first copy may hang, or take days.
+    # At the first run, write metrics without any backup now, since the copy may hang or take days.
+    if metrics is not None and not metrics.exists():
         write_schedule_metrics(metrics, config, ScheduledBackups([], []), max_age_s)
     with _explain_file_errors(parent), closing(RealDisk(config.data, read_only=True)) as disk:
         source = BackupSource(
@@ -85,6 +86,8 @@ def take(
         )
         series = BackupSeries(parent, source, print_warning)
         try:
+            # --keep marks a scheduled run. `slave_begin` is set only on a master whose slave is in
+            # sync.
             if keep and run(target, partial(ask_source, config=config)).slave_begin is not None:
                 text = f"{name} is the master, and its slave takes the backup"
                 print_result({"backup": None}, text, as_json=as_json)

@@ -139,6 +139,8 @@ def capacity(
             "first connection",
             "start a proxy, or connect any client to the gRPC port of `up`; then run this again",
         )
+    # Show the plan first. A dry run prints it as its result instead, unless the missing
+    # confirmation below ends it before that.
     if not confirmation.dry_run or (plan.other_clients and not confirmation.yes):
         click.echo(report.describe_plan(plan), err=True)
     if plan.other_clients:

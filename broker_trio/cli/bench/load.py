@@ -107,6 +107,11 @@ class Producing:
         meter.ended = now if deadline is None else min(now, deadline)
 
     async def _task(self, over: trio.CancelScope) -> None:
+        """Send until cancelled, and cancel all tasks by `over` once the count is reached.
+
+        A rate of 0 is unlimited, so each message is due when it is sent. A failed send is counted,
+        but an invalid argument ends the load, because every send would fail in the same way.
+        """
         plan = self.plan
         meter = self.meter
         while True:

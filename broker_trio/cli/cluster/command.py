@@ -61,13 +61,14 @@ def put_numbers(rows: list[dict[str, Any]]) -> dict[str, float]:
 
 
 def brokers_table(rows: list[dict[str, Any]], moved: Moved) -> RenderableType:
-    """The list for people; the cluster's name where there are several."""
+    """Draw a row for each replica. The columns for clusters and remarks appear only if needed."""
     now = now_ms()
     several = len({row["cluster"] for row in rows}) > 1
     remarks = [remark_of(row) for row in rows]
     shown: list[tuple[object, ...]] = []
     for row, remark in zip(rows, remarks, strict=True):
-        needs_id = row["id"] != 0 and row["replica"] == row["broker"]  # as a slave of Apache's
+        # A slave without a replica name, such as Apache's, is told apart by its broker id.
+        needs_id = row["id"] != 0 and row["replica"] == row["broker"]
         role = f"{row['role']} {row['id']}" if needs_id else row["role"]
         begin: tuple[object, ...] = (row["replica"], role, row["address"])
         begin = (row["cluster"], *begin) if several else begin
@@ -75,7 +76,7 @@ def brokers_table(rows: list[dict[str, Any]], moved: Moved) -> RenderableType:
             silent = (Styled("no answer", "fail"), None, None, Styled("", "dim"), "")
             shown.append((*begin, *silent, remark))
             continue
-        rate = moved.per_s(row["address"])
+        rate = moved.per_s(row["address"])  # None until --watch has polled twice
         boot = row.get("boot_ms", 0)
         shown.append(
             (

@@ -106,13 +106,20 @@ def warn(text: str) -> None:
 
 
 def change_settings(broker: str, changes: dict[str, str], confirmation: Confirmation) -> None:
+    """Preview, confirm and apply --set, and print the values that the broker then has.
+
+    Only live settings have a preview, and are read back from each replica. `keys` maps their typed
+    names, which may be Apache's, to our keys. `previews` is empty if no change is live, or if the
+    broker's release has no preview.
+    """
     changes = {name.strip(): value for name, value in changes.items()}
     if any(len(f"{name}={value}".splitlines()) > 1 for name, value in changes.items()):
         raise click.BadParameter("a setting has a line break", param_hint="--set")
     changes = write_plain_changes(changes)
     keys = {name: found.key for name in changes if (found := find_live_name(name))}
     live = {name: changes[name] for name in keys}
-    # Only the lines about live settings name a replica, and a silent one would delay the rest.
+    # Replicas' names are fetched only for live settings, whose output needs them. A replica that
+    # does not respond would delay other changes for nothing.
     label: Label = fetch_labels(broker, confirmation.target) if live else str
     preview = partial(preview_changes, broker, live, confirmation)
     previews = confirm_losses(preview, label, confirmation)

@@ -77,6 +77,7 @@ def free(
 
     plan = run(confirmation.target, make_plan)
     tree = {"broker": broker, "plan": plan}
+    # Even the oldest segment is still needed. `kept_by` says by what, such as a group's lag.
     if plan.kept_by is not None and not any(plan.bytes.values()):
         if confirmation.as_json:
             print_json({**tree, "done": False})
@@ -84,13 +85,14 @@ def free(
         raise SafetyRefusal(problem, advise(plan.kept_by, broker, confirmation))
     label = fetch_labels(broker, confirmation.target)
     described = describe_plan(plan, label)
+    # An advised command with --yes gets this plan's end, so that it cannot delete more later.
     limits = ["--up-to", str(plan.up_to)] if up_to is None else []
     if confirmation.dry_run:
         command = next_command(typed_again("--yes", *limits), confirmation.target)
         confirmation.print_result(tree, None, *described, f"to do just this: {command}")
         return
     confirmation.ask("; ".join(described), tree, limits=limits)
-    if not confirmation.yes:
+    if not confirmation.yes:  # The user confirmed at the prompt, which may have taken a while.
         count_again(plan, confirmation)
     elif not confirmation.as_json:
         confirmation.print_result(tree, None, *described)

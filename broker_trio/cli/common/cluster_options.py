@@ -92,18 +92,25 @@ class ClusterUrl(Addresses):
 
 
 def target_of(ctx: click.Context, timeout_s: float, *, as_host: bool = True) -> ClusterTarget:
-    """The cluster and the identity that a command's options name. Raises `Failure`."""
+    """Return the cluster and the identity that a command's options name. Raises `Failure`.
+
+    `given` has the options from the command line and from environment variables, and `typed` only
+    the former. The typed options of the identity are repeated in commands that an error advises.
+    """
     names = ("nameservers", *IDENTITY_OPTIONS)
     given: dict[str, Any] = {n: ctx.params[n] for n in names if ctx.params.get(n) is not None}
     source = ctx.get_parameter_source
     typed = {name: given[name] for name in given if source(name) is ParameterSource.COMMANDLINE}
-    if "profile" in typed:  # variables that were set for another cluster must not mix with it
+    # With a typed --profile the environment is ignored, because it may be set for another cluster.
+    if "profile" in typed:
         given = dict(typed)
     if ctx.meta.get(TLS_URL) and "nameservers" in given:
         if given.get("tls") is False:
             raise Failure("rocketmqs:// asks for TLS, and --no-tls or BROKER_TRIO_TLS forbids it")
         given["tls"] = True
-        if typed and "ca_file" not in given:  # the advice repeats the addresses without the scheme
+        # An advised command has the addresses without rocketmqs://. So it needs --tls, unless a CA
+        # file implies that.
+        if typed and "ca_file" not in given:
             typed["tls"] = True
     nameservers, identity = find_identity(
         given.pop("nameservers", ()),

@@ -94,16 +94,19 @@ class Confirmation:
         if isinstance(found, LossRefused):
             loss = found.loss
             text = f"{found}; {note}" if note and loss.messages else str(found)
+            # The advised command gets --max-unread only if that can bound the loss. It cannot if a
+            # broker was not counted, or if queues would accept messages that nobody can read.
             is_limited = give_within is not None and not (loss.uncounted or loss.unreadable)
             unread = loss.deletion.unread if is_limited or self.max_unread is not None else None
             self.ask(text, {**about, "loss": loss}, unread=unread)
             if self.yes and not self.as_json:
                 click.echo(f"accepted: {found}", err=True)
+        # A loss that was confirmed at the terminal or with --max-unread must not be exceeded.
         if loss is not None and give_within and not (self.dry_run or self.accepts_any_loss):
             found = self._give(
                 lambda admin, _consent: give_within(admin, loss), accept_loss=False, dry_run=False
             )
-        elif loss is not None or not self.dry_run:
+        elif loss is not None or not self.dry_run:  # A dry run without loss has its result already.
             found = self._give(give, accept_loss=loss is not None, dry_run=self.dry_run)
         if isinstance(found, LossRefused):  # a message came after the count
             raise SafetyRefusal(str(found), self._format_command_with_yes())
@@ -134,6 +137,9 @@ class Confirmation:
 
         Otherwise raise `SafetyRefusal`, which advises the same command with --yes. That command
         gets `unread` as --max-unread, and the options in `limits`, so it cannot exceed this plan.
+
+        More `unread` messages than --max-unread are refused even with --yes. There is no prompt in
+        that case, with --json or in a dry run. With --json a refusal prints `tree` first.
         """
         is_too_much = self.max_unread is not None and (unread or 0) > self.max_unread
         if is_too_much:

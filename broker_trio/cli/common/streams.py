@@ -63,8 +63,10 @@ class Output(io.RawIOBase):
         whole = memoryview(data)
         if not whole:
             return 0
+        # A pipe that reports room takes `PIPE_BUF` bytes without blocking, and maybe no more.
         part = whole if self._is_file else whole[: select.PIPE_BUF]
         try:
+            # Write now, or after a wait. If the reader stalls for too long, drop all the bytes.
             return self._try(part) or self._wait(part) or len(whole)
         except OSError as error:
             if self.ends_with_reader:

@@ -58,10 +58,10 @@ def doctor(
     host that runs brokers or nameservers, it also checks that they are ready, and if not, why.
     """
     configured = broker_config is not None or nameserver_config is not None
-    findings = host_findings(
-        broker_config, nameserver_config, limits=configured or host_only
-    )  # a running server reports its own limits
-    reached = True
+    # With a configuration file or --host, only this host is checked. This shell's file limit counts
+    # only then, because in a check of the cluster each running server reports its own.
+    findings = host_findings(broker_config, nameserver_config, limits=configured or host_only)
+    reached = True  # False if no nameserver responds
     located = {}
     if not (configured or host_only):
         checkup = run(target, lambda cluster: check_cluster(cluster, target))

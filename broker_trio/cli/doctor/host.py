@@ -98,7 +98,7 @@ def nameserver_host(config: "NameserverConfig") -> list[Finding]:
 def data_directory(label: str, directory: str) -> list[Finding]:
     """Whether the data directory can be written, how full its disk is, and its file system."""
     path = Path(directory).absolute()
-    there = path
+    there = path  # the directory or, if it is yet to be created, its nearest existing parent
     while not there.exists():
         there = there.parent
     if not there.is_dir():
