@@ -88,8 +88,15 @@ class MasterHook:
         return status.kept.settled if status.kept and status.state in LEADING else None
 
     def _follow(self, record: EpochRecord | None, nursery: trio.Nursery) -> None:
+        """Start or cancel the command after a poll. `record` is None unless the broker is master.
+
+        not master, or no response    cancel a running command
+        newly the master (`is_new`)   cancel a running command, and start it anew
+        still the master              start the command unless it is running or has succeeded
+        """
         is_new = record is not None and not continues(record, self._last)
-        # A late command of a former master could undo what that of the new master has done.
+        # The other replica may have become the master since the command began. If the command went
+        # on, it could undo what the command on that replica's host has done.
         if self._running is not None and (record is None or is_new):
             log.warning("hook.cancelled")
             self._running.cancel()

@@ -49,8 +49,8 @@ async def http_get(
 ) -> HttpResult | None:
     """Send `GET path` to one of our servers; None where it does not respond in two seconds.
 
-    The identity's account is sent only if the identity has TLS. Raises `InvalidArgument` if its
-    secret cannot be read.
+    The identity's account is sent only if the identity has TLS, that is, a `connect` function of
+    its own. Raises `InvalidArgument` if its secret cannot be read.
     """
     lines = [f"GET {path} HTTP/1.1", f"Host: {address}", "Connection: close"]
     connect = None

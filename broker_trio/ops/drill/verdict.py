@@ -122,7 +122,12 @@ class DrillOutcome:
 
 
 def outcome_of(directory: Directory) -> DrillOutcome:
-    """The verdict. The same directory gives the same outcome."""
+    """Return the verdict. The same directory gives the same outcome.
+
+    One failed check makes it "fail". It is "pass" only if all checks and the ledger pass, and else
+    "inconclusive". `fault` is the time at which the fault was injected, here and in the checks
+    below. It is None if the drill ended before that, and then no times are measured.
+    """
     run = directory.run
     marks = directory.marks
     drill = drill_of(run)
@@ -196,6 +201,7 @@ def _doubt_what_was_cut_short(
         goals.add("the guard refuses")
     if "not_whole" not in names:
         goals.add("whole again")
+    # The abort came before the fault, or before the time allowed for the recovery had run out.
     if fault is None or aborted - fault < 1_000 * (drill.rto_max_s or 0):
         goals.add("recovery (RTO)")
     for check in checks:
@@ -237,13 +243,16 @@ def _state(directory: Directory, drill: Drill, fault: int | None) -> list[Check]
         now = masters[-1] if masters else "nobody"
         wanted = f"the former slave, {replica_text(run.slave, run)}"
         found.append(Check("the other took over", wanted, replica_text(now, run), now == run.slave))
+    # The drill tries a promotion that a safety check must refuse.
     if any(step.do == "refused" for step in drill.steps):
         refused = first_mark(marks, "refused") is not None
         text = "refused" if refused else "it was accepted, or never requested"
         found.append(Check("the guard refuses", "refused", text, ok=refused))
     if any(step.do == "corrupt" for step in drill.steps):
         found.append(_check_repair(marks))
-    if drill.must_page and fault is not None and not run.human:  # A person may be faster.
+    # The drill must make the canary's alert fire. That is not required in a practice drill
+    # (`human`), because the operator may repair the pair before the alert fires.
+    if drill.must_page and fault is not None and not run.human:
         found.append(_check_page(marks, fault))
     if drill.floods and fault is not None:
         found += [
@@ -270,7 +279,12 @@ def _check_overload(marks: Sequence[DrillMark]) -> Check:
 
 
 def _check_pair(directory: Directory, fault: int) -> Check:
-    """Check that the pair and its routes stayed as they were, also after the flood's end."""
+    """Check that the pair and its routes stayed as they were, also after the flood's end.
+
+    The check fails on a mark `disturbed`, and on any later sample than the fault in which a replica
+    has a higher epoch than before, or a nameserver `shows` another master or none. Polls that got
+    no response (`SILENT`) are ignored.
+    """
     run = directory.run
     problems = _list_texts(directory.marks, "disturbed")
     epoch = max((one.epoch for one in directory.samples if one.at_ms < fault), default=0)
@@ -352,7 +366,11 @@ def _explain_missing_decision(directory: Directory, who: str) -> str:
 
 
 def _check_recovery(marks: Sequence[DrillMark], fault: int | None) -> Check:
-    """Whether the pair recovered, by the last mark about that since the healing."""
+    """Check that the pair was healthy at the end of the drill's last wait for that.
+
+    Such a wait begins with a mark `healed` or `awaited`. It ends with `whole`, which passes, or
+    with `not_whole`, whose text says what was still wrong. A missing or unfinished wait fails too.
+    """
     waited = [m.at_ms for m in marks if m.name in {"healed", "awaited"} and m.at_ms >= (fault or 0)]
     since = max(waited, default=0)
     reported = [m for m in marks if m.name in {"whole", "not_whole"} and m.at_ms >= since]
@@ -366,7 +384,12 @@ def _check_recovery(marks: Sequence[DrillMark], fault: int | None) -> Check:
 
 
 def _clients(directory: Directory, drill: Drill, fault: int | None) -> list[Check]:
-    """Checks of reads that must succeed, and of causes of failed sends, from fault to healing."""
+    """Check what clients saw between the fault and its revert.
+
+    With `drill.reads`, every test read (a sample of `READER`) must succeed. Fewer than `READS_MIN`
+    reads prove nothing. With `drill.causes`, every failed send must have one of these causes. If no
+    send failed, that is not proved.
+    """
     found = []
     healed = first_mark(directory.marks, "healed", fault or 0)
     if drill.reads and fault is not None and healed is not None:
@@ -452,10 +475,13 @@ def stood_still_s(marks: Sequence[DrillMark], since_ms: int) -> float:
 def _times(
     made: DrillOutcome, directory: Directory, drill: Drill, fault: int | None
 ) -> list[Check]:
-    """Check the recovery times; without a fault there is nothing to measure.
+    """Check the times and the count of unacknowledged sends, where the drill limits them.
 
-    A goal that is missed by no more than the observer's own stalls is not proved, in either
-    direction. A person is timed, and has no goal but to repair the pair.
+    Without a fault, none of them is proved. A stall of the drill's own process makes the pair look
+    slower. So a time that is over its limit by no more than these stalls is not proved either, such
+    as 11 s against a limit of 10 s after a stall of 2 s. The same goes for too many unacknowledged
+    sends after any stall. In a practice drill (`human`) an operator does the recovery, and has
+    `RECOVERY_S` in place of the drill's RTO.
     """
     found = []
     still_s = stood_still_s(directory.marks, fault or 0)

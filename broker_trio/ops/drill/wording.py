@@ -79,7 +79,8 @@ def step_text(step: Step, run: DrillRun) -> str:
         subject = " ".join(["the proxy", *targets])
     else:
         subject = f"the nameserver{'' if len(targets) == 1 else 's'} {' and '.join(targets)}"
-    # `up` would restart a killed nameserver at once, so a local drill freezes it.
+    # In a local cluster, a step that kills a nameserver freezes it instead, and is worded so.
+    # `broker-trio up` would restart a killed one at once.
     is_frozen = step.do == "kill" and run.where != "fleet" and set(targets) & set(run.nameservers)
     return STEP_TEXTS["stall" if is_frozen else step.do].format(subject, seconds=step.seconds)
 

@@ -273,7 +273,11 @@ def _main_text(cluster: NewCluster) -> str:
 
 
 def _hosts_text(cluster: NewCluster) -> str:
-    """A host with several jobs is named after its first broker, else after its first job."""
+    """Return the text of hosts.yml, which lists each host in the group of each of its jobs.
+
+    A host with several jobs is named after its first broker, else after its first job. Only its
+    first entry has its address.
+    """
     replicas = defaultdict[str, list[str]](list)
     broker_hosts = dict[str, str]()
     for number, addresses in enumerate(cluster.brokers):
@@ -291,7 +295,9 @@ def _hosts_text(cluster: NewCluster) -> str:
         "monitors": cluster.monitors,
         "consoles": cluster.monitors[:1],
     }
-    if cluster.proxies:  # an empty group would mean no proxy
+    # If no host is named for proxies, the group is left out, and the playbooks put them on the
+    # nameservers' hosts. With an empty group they would install none.
+    if cluster.proxies:
         groups["proxies"] = cluster.proxies
     if cluster.canaries:
         groups["canaries"] = cluster.canaries

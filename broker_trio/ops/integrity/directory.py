@@ -48,11 +48,17 @@ async def verify_directory(
 
 
 async def _verify_by_kind(disk: RealDisk, note_read: NoteRead, pace: ScrubPace) -> DirectoryResult:
+    """Verify a directory with a manifest as a backup, and any other as a store.
+
+    A running broker holds the store's lock and changes its files. So a locked store is refused, and
+    the result is discarded if the store is locked afterwards.
+    """
     names = disk.list("")
     if MANIFEST in names:
         return await verify_backup(Path(disk.root), note_read)
     if COMMIT_LOG_DIRECTORY not in names and not disk.exists(WATERMARKS_PATH):
-        below = f"broker-trio verify --dir {quote(disk.root + '/store')}"  # `up` puts it there.
+        # The user may have named a broker's directory of `up`, which has the store in store/.
+        below = f"broker-trio verify --dir {quote(disk.root + '/store')}"
         raise Failure(
             f"{disk.root} is neither a store nor a finished backup: it has no "
             f"{COMMIT_LOG_DIRECTORY}/ and no {MANIFEST}",

@@ -133,12 +133,18 @@ class LogCheck:
             base = end
 
     async def _check_segment(self, base: int, end: int) -> None:
+        """Check one segment chunk by chunk, up to `end`.
+
+        A chunk has `damage` if it is unreadable or fails its checksums. `walk` splits the other
+        chunks into records, and stops with a `flaw` at an invalid one. In both cases the rest of
+        the chunk is graded record by record, and a new walk begins behind it.
+        """
         result = self._result
         segment_end = base + self._log.segment_bytes
         copy = open_segment(self._log, base, end)
         walk = RecordWalk(base, segment_end, end)
         for begin in range(base, end, SCRUBBED_AT_ONCE):
-            if begin >= result.end:
+            if begin >= result.end:  # The grading has found that the log ends before this chunk.
                 return
             stop = min(begin + SCRUBBED_AT_ONCE, end)
             chunk = await self._log.read(begin, stop)
@@ -152,6 +158,7 @@ class LogCheck:
                 problem = chunk.problem if damage else "a bad record"
                 position = await self._grade_records(copy, range(walk.position, stop), problem)
                 walk = RecordWalk(position, segment_end, end)
+            # The chunk has bad bytes, but the grading has reported no damaged record there.
             if damage and damage.start >= self._damaged_to:
                 result.add_damage(self._describe(damage, f"{chunk.problem} outside of any message"))
             for page in chunk.pages:

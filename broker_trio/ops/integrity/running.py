@@ -60,6 +60,8 @@ async def fetch_reports(
     views = await ask_each({one: one for one in ([name] if name else known)}, look)
     replicas = []
     for broker, view in views.all().items():
+        # `view.replicas` are the members of a pair, and `view.classic` the slaves of an Apache
+        # master. A replica that is down is still found, as the `peer` of the other one.
         statuses = {**view.classic, **view.replicas}
         found = {one.address for one in registered if one.broker_name == broker}
         found |= {*statuses, *addresses, *(one.peer for one in view.replicas.values() if one.peer)}
@@ -67,6 +69,7 @@ async def fetch_reports(
             replica = broker if len(found) == 1 else f"{broker} at {address}"
             if address in statuses:
                 replica = label(statuses[address])
+            # A broker that is in no pair reports no replica id. NAME/1 selects it too.
             is_single = len(found) == 1 and view.silent.get(address) == NO_PAIR
             if not replica_id or replica == wanted or (is_single and replica_id == "1"):
                 replicas.append(
@@ -161,7 +164,12 @@ def describe_giving_up(replicas: Sequence[ReplicaResult]) -> str:
 
 
 def judge_replicas(replicas: Sequence[ReplicaResult], *, has_verified: bool) -> Failure | None:
-    """Return the error with which the command ends. After a pass, earlier losses do not count."""
+    """Return the error with which the command ends, or None if all is well.
+
+    Remaining damage and lost messages are a `Failure`. After a pass (`has_verified`) only the
+    losses of that pass count, and otherwise those of the last 24 hours. Without either, the result
+    is `OutcomeUnknown` if a replica gave no report, or its pass could not ask the other replica.
+    """
     describe = describe_remaining_damage if has_verified else describe_damage
     problems = []
     doubts = []

@@ -56,6 +56,8 @@ async def verify_store(disk: Disk, note_read: NoteRead, pace: ScrubPace) -> Dire
     for finding in (*queue_findings, *check_small_files(disk)):
         result.add_damage(finding)
     was_open = marks is not None and marks.has_checksums and not marks.is_closed
+    # The key index is checked only after a clean stop of one of our brokers. A log that goes on
+    # beyond the watermarks, or a store that was left open, means a crash or another broker.
     if result.end > log.durable_end or was_open or not stopped_cleanly(disk):
         result.unchecked.append(
             f"the key index, and whether the log went on after offset {result.end}: nothing shows "
@@ -99,7 +101,13 @@ def _list_bases(disk: Disk, directory: str) -> dict[int, str]:
 
 
 def _find_segment_bytes(disk: Disk, marks: Watermarks | None) -> int:
-    """Return the length of the longest segment, unless the names show that all are too short."""
+    """Infer the size of the log's segments from files that may be truncated or missing.
+
+    A file is named by its first offset, so the size divides `step`, the greatest common divisor of
+    the names. The longest file's length is used if it fits that, and else `step` itself. `step` is
+    0 if the log has at most its first segment. The length is then used unless the file is empty,
+    missing or shorter than the watermarks say; in these cases the size just covers the flushed log.
+    """
     files = _list_bases(disk, COMMIT_LOG_DIRECTORY)
     longest = max((disk.stat(path).size for path in files.values()), default=0)
     step = gcd(*files, *_list_bases(disk, CHECKSUM_DIRECTORY))
@@ -124,7 +132,13 @@ class StoppedLog:
         self._summed_end = 0  # The watermarks vouch for the checksums up to here.
 
     async def find_range(self, marks: Watermarks | None) -> range:
-        """Return the offsets that the log should have. Without watermarks it may end sooner."""
+        """Return the offsets that the log should have, and note how far the watermarks reach.
+
+        Without valid watermarks, that is the range of the files, and the log may end sooner. In a
+        foreign store, the log reaches at least to the watermarks, and may go on to the end of the
+        files. In our own store it ends at the watermarks. It begins at the first segment that has a
+        file or checksums, so that a missing first file is noticed.
+        """
         begin = self._segments.min_offset
         files_end = self._present[-1].end if self._present else 0
         if marks is None:
@@ -144,14 +158,20 @@ class StoppedLog:
     async def _are_marks_valid(self, marks: Watermarks, *, is_foreign: bool) -> bool:
         """Whether the watermarks belong to this log, judged as a starting broker does."""
         anchor = marks.anchor
+        # There is no record to compare. In a foreign store, the watermarks then hold only if they
+        # claim no record.
         if anchor is None:
             return marks.log_flushed in {0, self._segments.min_offset} or not is_foreign
         with closing(self._open_segment(anchor.physical_offset)) as segment:
+            # The anchor's file is gone. In our own store that is damage, and the watermarks hold.
+            # In a foreign one, the other broker may have deleted it.
             if not self._disk.exists(segment.path):
                 return not is_foreign
             data, _ = await segment.read(anchor.physical_offset, anchor.size)
             if checksum(data) == anchor.crc:
                 return True
+        # The anchor's record differs: either it is damaged, or this is another log. Only our own
+        # checksums tell these apart: those of another log fail even for valid records.
         if is_foreign or not marks.has_checksums:
             return False
         for position in (self._segments.min_offset, anchor.physical_offset):

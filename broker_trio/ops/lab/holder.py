@@ -35,7 +35,8 @@ from pathlib import Path
 
 
 def main(directory: Path, setup: dict[str, object]) -> None:
-    """Create the network, print `ready`, and reap children until SIGTERM."""
+    """Create the network, print `ready`, and reap children until SIGTERM or a tied stdin's end."""
+    # Each signal that has a handler writes a byte to this pipe, and so wakes `select`.
     wake, woken = os.pipe()
     for way in (wake, woken):
         os.set_blocking(way, False)

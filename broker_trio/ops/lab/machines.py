@@ -313,14 +313,16 @@ class Lab:
         host = self.plan.host(name)
         leader = self.leader(host)
         nspawn = self._nspawn(host)
-        if leader:
+        # `nspawn` is the process that runs the host's container, and `leader` the host's process 1.
+        # Each is 0 if it does not run.
+        if leader:  # A drill may have frozen the host or its volumes.
             self.frozen_file(host).write_text("0")
             self._thaw(host)
         if nspawn and clean:
             os.killpg(nspawn, signal.SIGTERM)
         elif leader:
             cut_power(leader, [self._locate_mount(host, part) for part in parts_of(host)])
-        elif nspawn:
+        elif nspawn:  # The container is just starting or ending, and has no process 1.
             os.killpg(nspawn, signal.SIGKILL)
         directory = self._files(host)
         off = lambda: self._nspawn(host) == 0 and not loops_of(directory)  # noqa: E731

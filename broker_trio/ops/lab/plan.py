@@ -164,6 +164,7 @@ def with_host(plan: LabPlan, name: str, group: str, system: str = "") -> tuple[L
         raise LabError(f"no group {group!r}: there are {', '.join(GROUPS)}")
     like = plan.hosts[0]
     number = plan.hosts[-1].number + 1
+    # A broker's name gives its pair and broker id: broker-c1 is number 1 of the pair broker-c.
     paired = re.fullmatch(r"(broker-[a-z])([0-9])", name) if group == "brokers" else None
     pair, broker_id = (paired[1], int(paired[2])) if paired else ("", 0)
     system = system or like.system

@@ -135,6 +135,8 @@ def load(disk: Disk, name: str, evidence: Evidence) -> int:
         file.close()
     if not count and (problem or frames.problem):
         raise LedgerDamaged(f"{name} is not a ledger: {problem or frames.problem}")
+    # A `problem` is a record that cannot be decoded, or a damaged frame. Either keeps the verdict
+    # from being a pass. A torn end is none, because a killed writer leaves one.
     if not problem and frames.rest and not frames.torn:
         problem = frames.problem
     evidence.end_file(torn_bytes=frames.rest, problem=problem)

@@ -121,6 +121,10 @@ class _Case:
     # -- sends ---------------------------------------------------------------------------------
 
     def _count(self, writer: Writer) -> None:
+        """Count a writer's sends by outcome, and the unacknowledged ones by cause.
+
+        A send has no outcome if the writer ended while it was in flight. It counts as "unknown".
+        """
         report = self.report
         report.attempts += len(writer.attempts)
         for n in writer.attempts:
@@ -144,7 +148,12 @@ class _Case:
             )
 
     def _judge_writer(self, writer: Writer) -> None:
-        """Judge each send of a writer. A message that it may have resent may be stored twice."""
+        """Judge each send of a writer, first those with an outcome and then those without.
+
+        A message that is stored twice is a violation (`duplicated`), unless the client may have
+        sent it twice (`repeated`). That is so if the writer allowed resends, and the outcome does
+        not show exactly one try: `tries` is higher, or 0 for unknown, or there is no outcome.
+        """
         for n in sorted(writer.outcomes):
             outcome = writer.outcomes[n]
             name = Name(writer.heading.writer, n)
@@ -190,7 +199,9 @@ class _Case:
 
     def _explain_unjudged(self, outcome: SendOutcome, position: StoredPosition) -> str:
         """Why a missing message proves no loss; empty where the reading must have found it."""
-        if position.queue < 0:  # a proxy names no queue, so it may be in any, at any offset
+        # The message was sent through a proxy, whose receipt names no queue. So it is lost only if
+        # it would be lost at both ends of every queue of the topic.
+        if position.queue < 0:
             positions = [
                 StoredPosition(*key, offset)
                 for key, (queue, _) in self._queues.items()
@@ -205,6 +216,8 @@ class _Case:
         queue, reader = chosen
         if not queue.complete:
             return "its queue was not read to its end"
+        # The queue had the offsets from `low` up to `high` when its reading began. Retention may
+        # have deleted a message below them, and one above them may have been stored later.
         if 0 <= position.offset < queue.low:
             return "its queue begins behind it by now"
         if position.offset >= queue.high and outcome.wall_ms >= reader.heading.wall_ms:

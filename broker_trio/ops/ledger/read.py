@@ -162,7 +162,11 @@ class _Queue:
         self.is_complete = False
 
     async def read(self, patience: trio.CancelScope, patience_s: float) -> None:
-        """Read to the present end. Every successful response extends the deadline."""
+        """Ask for the queue's bounds, and then pull up to that end.
+
+        A failed request is repeated. After `patience_s` without progress, `patience` cancels the
+        reading, and the queue stays incomplete.
+        """
         patience.deadline = trio.current_time() + patience_s
         begun = False
         while not begun or self._at < self._high:
@@ -174,7 +178,7 @@ class _Queue:
                     self._at = self._low
                     self._progress.expected += self._high - self._low
                     begun = helped = True
-            except AccessRefused as error:  # waiting grants no right
+            except AccessRefused as error:  # The account is refused, which no retry would change.
                 self._problem = str(error)
                 self._progress.refusal = error
                 return
@@ -187,7 +191,11 @@ class _Queue:
         self.is_complete = True
 
     async def _pull(self) -> bool:
-        """Pull once, and return whether the reading has advanced."""
+        """Pull once, and return whether the reading has advanced.
+
+        After a pull without progress (`_idle`), the next asks for a single message. An offset that
+        gives nothing `RESPONSES_WITHOUT_PROGRESS_MAX` times is skipped as a hole.
+        """
         before = self._at
         count = 1 if self._idle else COUNT
         try:

@@ -73,7 +73,11 @@ class Frames:
             del self._buffer[:at]
 
     def _find_next_record(self, at: int) -> tuple[int, int] | None:
-        """The position of the next record; None where it is incomplete or damaged."""
+        """Return the begin and end of the record in the frame at `at`, or None.
+
+        With None, `problem` is set if the frame is damaged, and stays empty if more bytes may
+        complete it. The frame's byte 6 says whether its length has one byte (0x58) or two (0x59).
+        """
         head = bytes(self._buffer[at : at + HEAD_BYTES_MAX])
         if not CRC_HEAD.startswith(head[:2]):
             self.problem = f"no record begins at byte {self.good}"

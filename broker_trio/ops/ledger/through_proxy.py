@@ -89,8 +89,10 @@ class ProxySender:
             why = f"{address}: {str(error) or type(error).__name__}"
             if connection is None:
                 return SendResult("fail", tries=0, cause="unreachable", why=why)
+            # The connection broke during the call. Close it together with the idle connections to
+            # that proxy, which have most likely ended too.
             idle.append(connection)
-            await self._drop(address)  # the others have most likely ended too
+            await self._drop(address)
             return SendResult("unknown", cause="no answer", why=why)
         idle.append(connection)
         if status.code == StatusCode.OK:

@@ -64,7 +64,12 @@ def is_broker_conf(text: str) -> bool:
 def convert_conf(conf: Mapping[str, str], follow: str = "") -> ConvertedConf:
     """Convert the values of a `broker.conf`. Raises `ValueError` for one that is not valid.
 
-    With `follow`, the master's host:port, its address and its store are left out.
+    `follow` is the host:port of Apache's master, if our broker is to replicate it from elsewhere.
+    Apache's address and store are then left out.
+
+    A setting with an equivalent is translated. A directory gets a note if it is not at its default
+    path in the store. Any other setting gets a note, unless it has the value by which our broker
+    works anyway (`OURS_ANYWAY`).
     """
     left = {name: value.strip() for name, value in conf.items()}
     _check_values(left)

@@ -62,10 +62,11 @@ def compare(before: Contents, ours: Contents, after: Contents | None = None) -> 
     changing = 0
     for key in sorted(before.values.keys() | ours.values.keys()):
         section, name = key
+        # An empty queue or a count of pending messages may be missing from a reading, and is 0.
         absent = 0 if section in {"queue", "pending"} else None
         first, own, last = (one.values.get(key, absent) for one in (before, ours, after))
         if section == "message":
-            last = first  # they are read once
+            last = first  # The second reading of Apache's broker samples no messages.
         if first is last is None and _is_made_by_ours(section, name, ours):
             continue
         compared[section] += 1
@@ -82,13 +83,20 @@ def compare(before: Contents, ours: Contents, after: Contents | None = None) -> 
 def _agrees(
     key: tuple[Section, str], first: Value | None, own: Value | None, last: Value | None
 ) -> bool:
+    """Return whether our value `own` fits Apache's values from before and after it was read.
+
+    A value that equals either of them fits. Otherwise an offset must lie between the two, as 105
+    does between 100 and 110. A queue's first offset may also be lower, because our broker may keep
+    messages longer. Any other value, such as a topic's settings or a count of pending messages, is
+    accepted if Apache's has changed meanwhile, because it cannot be judged then.
+    """
     section, name = key
     if own in (first, last):
         return True
     if section == "pending" or not isinstance(own, int) or not isinstance(last, int):
         return first != last
     low, high = sorted((first if isinstance(first, int) else 0, last))
-    is_begin = section == "queue" and name.endswith(" begin")  # we may keep messages longer
+    is_begin = section == "queue" and name.endswith(" begin")
     return (is_begin or low <= own) and own <= high
 
 

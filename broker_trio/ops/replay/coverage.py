@@ -106,6 +106,8 @@ async def _count_saved(backups: Backups, broker: str, queues: list[_StoredQueue]
             last = await queue.read_message(offsets[-1])
             if newest is None or last.physical_offset > newest.physical_offset:
                 newest = last
+    # Some messages lie within the backup's range. Compare the newest of them with the backup's
+    # record at that offset, to be sure that the backup is of this log.
     if newest is not None:
         log = await wait_for_backups(partial(SavedLog, backups, [entry]))
         span = range(newest.physical_offset, newest.physical_offset + 1)

@@ -135,9 +135,11 @@ class _TopicReplay:
         configs = await self._choose_configs(existing, running)
         report.created_on = sorted(configs.keys() - existing.keys())
         first_ms = min(source.first_ms for source in report.sources if source.found)
+        # The messages return to their own topic, so its groups are to get them. That includes
+        # *late* groups, which the backups do not name as its consumers.
         if request.to_topic == request.topic:
             await self._add_late_groups(saved_groups, first_ms, is_present=bool(existing))
-        if existing:
+        if existing:  # The destination topic exists, and may have some of the messages.
             report.present = await destination.remove_present(
                 self._admin, request.to_topic, first_ms, self._selection, self._show_progress
             )
@@ -188,6 +190,11 @@ class _TopicReplay:
             self._report.warnings.append(late.warning)
 
     async def _survey_backups(self, backups: Backups, masters: dict[str, str]) -> None:
+        """Add the topic's messages in the backups to the selection. Raise `Failure` without any.
+
+        This reads the broker that the request names, or else all that have a master or a backup. A
+        broker without backups, or with only those of another cluster, is skipped with a warning.
+        """
         request = self._request
         report = self._report
         replicas = await self._admin.brokers.replicas()
@@ -208,7 +215,9 @@ class _TopicReplay:
             if log is None:
                 report.warnings.append(f"{broker} has no backup there")
                 continue
-            # A bucket refuses the backups of a second cluster when they are written.
+            # A directory may hold the backups of another cluster with the same names. So they are
+            # compared with the running master's store, unless the user has given --cluster. A
+            # bucket needs no such check: it refuses a second cluster's backups as they are written.
             if isinstance(backups, DirectoryBackups) and broker in masters and not request.cluster:
                 address = masters[broker]
                 report.warnings += await check_ownership(self._cluster, backups, log, address)
@@ -233,7 +242,12 @@ class _TopicReplay:
     async def _choose_configs(
         self, existing: dict[str, TopicConfig], running: set[str]
     ) -> dict[str, TopicConfig]:
-        """Return the topic's settings by broker, as they are or as they will be."""
+        """Return the destination topic's settings by broker, as they are or as they will be.
+
+        A broker that has the topic (`existing`) keeps its settings. Any other broker with a master
+        (`running`) gets those from the backups, or guessed ones if the backups have only messages.
+        Raises `SafetyRefusal` if messages were found for a broker without a master.
+        """
         request = self._request
         report = self._report
         configs = dict(existing)

@@ -124,14 +124,19 @@ class SavedLog:
         a failover may have rewritten the log there. The time of a record confirms it.
         """
         span = range(self.parts[0].span.start, self.newest.end)
-        if not self.newest.lineage:  # In a directory, a piece may begin within a record.
+        # Backups in a directory are not narrowed. Their pieces may begin within a record, where no
+        # time can be read.
+        if not self.newest.lineage:
             return span
         first_ms = since_ms - CLOCK_MARGIN_MS
+        # Begin with the last piece of the last backup from before that time, if the piece's first
+        # record is old enough too.
         earlier = [entry.end - 1 for entry in self.entries if entry.time_ms < first_ms]
         if earlier and earlier[-1] in span:
             begin = self._find_piece(earlier[-1]).begin
             if 0 < self.read_time(begin) < first_ms:
                 span = range(begin, span.stop)
+        # Likewise, end with the first backup from after that time, if the next record is too new.
         if until_ms is not None:
             last_ms = until_ms + CLOCK_MARGIN_MS
             later = [one.end for one in self.entries if one.time_ms > last_ms + CONFIRMED_WITHIN_MS]
@@ -183,10 +188,13 @@ class SavedLog:
         part = self._find_part(span.start)
         begin = max(span.start, part.span.start)
         size = READ_AT_ONCE
-        if part.entry.lineage:  # Its pieces end with a record, and may be tiny.
+        # In a bucket, read only to the end of this piece. Pieces there end with a record and may be
+        # tiny, so a full batch could download many.
+        if part.entry.lineage:
             size = min(size, self._find_piece(begin).end - begin)
         data = self._read_bytes(part, begin, size)
         first = check_record(data, 0, begin)
+        # The first record is longer than what was read, so read all of it.
         if isinstance(first, Damage) and first.flaw is Flaw.CUT:
             data = self._read_bytes(part, begin, min(first.size, RECORD_BYTES_MAX))
         messages = []
@@ -194,7 +202,9 @@ class SavedLog:
         while at < min(len(data), span.stop - begin):
             record = check_record(data, at, begin + at)
             if isinstance(record, Damage):
-                if at:  # The next call begins here, and reads a record that was only cut off.
+                # A record after the first may just be cut off by the end of `data`. The next call
+                # begins with it, and raises if it is really damaged.
+                if at:
                     break
                 raise Failure(f"{part.entry.name} has no valid record at offset {begin}: {record}")
             if isinstance(record, RecordInfo) and (is_wanted is None or is_wanted(record)):

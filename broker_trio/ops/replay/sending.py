@@ -105,7 +105,13 @@ class CopySender:
                 await self._send_batch(queue_id, batch)
 
     async def _send_batch(self, queue_id: int, batch: list[MessageCopy]) -> None:
-        """Send one batch, and retry it only if the broker has certainly not stored it."""
+        """Send one batch, and retry it only if the broker has certainly not stored it.
+
+        no response, or stored unconfirmed   raise `OutcomeUnknown`
+        refused as illegal                   send it again in two halves
+        refused for good                     raise that refusal
+        refused for now, or no master        look the master up again and retry, for `PATIENCE_S`
+        """
         deadline = trio.current_time() + PATIENCE_S
         while True:
             try:
@@ -152,7 +158,8 @@ class CopySender:
             masters = await self._cluster.admin.brokers.masters(broker=self._broker)
             self._address = masters[self._broker]
         first = batch[0]
-        # Only a single send has room for the largest body, and only a batch takes an empty one.
+        # One message goes as a single send, because a body of the largest size would not fit into a
+        # batch. If its body is empty it goes as a batch, because a single send would be refused.
         is_batch = len(batch) > 1 or not first.item.body
         header = SendMessageV2RequestHeader(
             producer_group=PRODUCER_GROUP,

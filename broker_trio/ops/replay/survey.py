@@ -110,13 +110,21 @@ async def survey_log(
 
 
 def _note_message(message: MessageExt, survey: SourceSurvey, selection: ReplaySelection) -> None:
+    """Count one record, and select it if it is a message that reached the topic.
+
+    A placeholder counts as `lost`. A timer or a half message is only noted as *held*, so that the
+    report can count those that were never delivered. A further record of a selected message counts
+    as `repeated`.
+    """
     fingerprint = fingerprint_message(message)
     if message.queue_id < 0:
         survey.lost += 1
     elif message.topic in HELD_KINDS:
-        if PROPERTY_TIMER_DEL_UNIQKEY not in message.properties:  # That is a timer's recall.
+        # A record with this property cancels a timer, and is no message itself.
+        if PROPERTY_TIMER_DEL_UNIQKEY not in message.properties:
             selection.add_held(fingerprint, HELD_KINDS[message.topic])
-    elif message.sys_flag & HIDDEN:  # Old releases of Apache's broker kept these in their topic.
+    # A half message or a rollback, which old releases of Apache's broker kept in the real topic.
+    elif message.sys_flag & HIDDEN:
         selection.add_held(fingerprint, "transaction")
     elif selection.add(fingerprint, survey.broker, message):
         survey.found += 1

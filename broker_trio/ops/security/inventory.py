@@ -35,7 +35,9 @@ def secure_inventory(
 ) -> list[Path]:
     """Write what is missing, and return the new files. `next_ca` adds the CA for `rotate.yml`.
 
-    Lost files are replaced only with `new_secrets`, since their cluster may be running.
+    A mark in its .gitignore shows that an inventory has had secrets before (`had_secrets`). Missing
+    files are then lost ones, and their cluster may be running. So they are replaced only with
+    `new_secrets`; otherwise this raises `SafetyRefusal`.
     """
     _refuse_to_hide_variables(directory)
     name = f"{directory.resolve().name} CA {datetime.now(UTC):%Y-%m-%d}"
@@ -50,6 +52,7 @@ def secure_inventory(
             "broker_trio.cluster.recover_secrets",
         )
     files = (_authority(tls / "next", name) if next_ca else {}) | lacking
+    # The inventory has secrets, or is about to. Make git ignore them before any is written.
     if files or unencrypted(directory) or had_secrets(directory):
         update_gitignore(directory)
     for path, text in files.items():
@@ -60,7 +63,8 @@ def secure_inventory(
         unfinished.write_text(text)
         unfinished.rename(path)
     if files:
-        # A new file may have the name of an encrypted one that was lost.
+        # .gitignore makes an exception for each encrypted file. If a new, unencrypted file has
+        # replaced a lost one of these, that exception must go.
         update_gitignore(directory)
     return list(files)
 

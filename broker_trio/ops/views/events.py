@@ -267,9 +267,16 @@ def _find_common_part(event: ServerEvent) -> ServerEvent:
 
 
 def _belongs_to(row: TimelineRow, server: str, event: ServerEvent, *, follows: bool) -> bool:
-    """Tell whether an event is part of a row.
+    """Return whether an event joins the latest row of equal events, or needs a row of its own.
 
-    `follows`: the server's previous event is in this row.
+    `operation` is an id that all requests of one command share, if its client sends one. The events
+    of a playbook or a drill (`RUN_KINDS`) with that id join however late they come. Any other event
+    must come within `SAME_COMMAND_MS`, and then:
+
+    - If the row has this server already, the event joins only if it has an operation id, and the
+      server's previous event is in this row too (`follows`).
+    - At a further server, it joins if a request caused it (`peer`), or if it is a change of a
+      broker's registration, which every nameserver records.
     """
     if event.operation and event.kind in RUN_KINDS:
         return True

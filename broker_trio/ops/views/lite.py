@@ -83,7 +83,12 @@ async def with_lite_backlogs(cluster: Cluster, lag: "Lag") -> "Lag":
 
 
 def state_of(backlog: int, progress: "LiteProgress") -> LiteTopicState:
-    """What the group does with the next message of a lite topic."""
+    """Return what the group does with the next message of a lite topic.
+
+    A message with a lease is with a consumer, or waits for a retry, or is *suspended*: its handler
+    has asked for a pause, which counts no attempt. An `offset` of None means that the group has
+    never started in this lite topic.
+    """
     if progress.lease is not None:
         if progress.is_suspended:
             return "suspended"

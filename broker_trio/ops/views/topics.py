@@ -162,6 +162,8 @@ def retention_lines(tree: dict[str, Any]) -> list[str]:
         by_hours.setdefault(kept, []).append(f"{name} (reserved)" if row["reserved"] else name)
         if topic_hours is None or (row["hours"] is not None and row["hours"] >= topic_hours):
             continue
+        # This broker's retention is shorter than the topic's, or unknown. If the topic is read-only
+        # there, that affects only old messages, and the topic's retention still counts as met.
         if not row["takes_messages"]:
             warnings.append(f"{name} takes no new messages, and those it has do not move")
             continue

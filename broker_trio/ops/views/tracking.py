@@ -119,6 +119,7 @@ async def way_of(
     refused = 0
     has_half = False
     transaction = None
+    # There is no trace under this id. Find the stored message, and try again with its unique key.
     if not steps:
         found = await by_any_id(
             cluster, target, message_id, topic, verb="track", trace_problem=problem
@@ -127,7 +128,9 @@ async def way_of(
         if unique_key != message_id:
             steps, problem = await steps_of(cluster, unique_key)
         has_half = found[0].topic in HALF_TOPICS
-        if found[0].topic in WAITING_TOPICS:  # groups get a copy, which has another offset id
+        # The id names a timer or a half message in a system topic. Groups get a copy of it with
+        # another offset id, so search the real topic below.
+        if found[0].topic in WAITING_TOPICS:
             topic = found[0].properties.get(PROPERTY_REAL_TOPIC)
             found = []
     traced_topics = [step["topic"] for step in steps if step["topic"]]
@@ -138,10 +141,12 @@ async def way_of(
     if topic and not found:
         with suppress(NoRoute):  # the topic may have been deleted since
             found = await admin.messages.by_key(topic, unique_key, unique=True)
+            # It is not in its topic, and its trace shows no recall or rollback: it may be pending.
             if not found and not any(step["event"] in WITHDRAWN for step in steps):
                 transaction = await find_transaction(cluster, topic, unique_key, has_half=has_half)
                 advice = _advise(target, topic, unique_key, transaction)
-    if found and found[0].topic != found[0].first_topic:  # a retry or a dead letter
+    # What was found is a retry or a dead letter. Prefer the original, if it is still stored.
+    if found and found[0].topic != found[0].first_topic:
         origin = found[0].first_topic
         with suppress(NoRoute):
             found = await admin.messages.by_key(origin, unique_key, unique=True) or found
@@ -168,7 +173,10 @@ async def find_transaction(
 ) -> TransactionState | None:
     """The state of the transaction of a message that is not in its topic; None if it is unknown.
 
-    `has_half`: its half message is still stored, and so a commit, which is newer, would be too.
+    Brokers list only their undecided transactions, so a rollback is inferred. That needs complete
+    lists from all brokers (`is_cut` marks a truncated one), and `has_half`: the half message is
+    still stored, so retention cannot have deleted the newer message that a commit writes. The topic
+    is then searched once more, in case the commit came just now.
     """
     try:
         asked = await cluster.admin.transactions.undecided()
