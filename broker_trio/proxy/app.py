@@ -67,7 +67,7 @@ class ProxyApp:
     """One worker. Once started, `address` and `http_address` are those that it listens on.
 
     Raises `ConfigError` for settings that `check` refuses. `listener` takes the place of `listen`,
-    and `tls` that of OpenSSL.
+    and `tls` that of OpenSSL. `others` lets the first worker report on the rest.
     """
 
     def __init__(
@@ -90,10 +90,14 @@ class ProxyApp:
         self._listener = listener
         self._others = others
         self._network = TlsNetwork(network, config.tls, read_file, tls or openssl.load)
-        if config.tls.is_on:  # HTTP shares the files, but must not offer HTTP/2
+        # `_network` serves HTTP and the connections to the cluster. The gRPC port gets `_port`,
+        # because it alone must offer HTTP/2 in the handshake.
+        if config.tls.is_on:
             load = tls or partial(openssl.load, protocol=ALPN)
             self._port = TlsNetwork(network, config.tls, read_file, load)
         else:
+            # TLS is not configured, but gRPC clients may use it without verifying the server. So
+            # the port accepts both plaintext and TLS, with a self-signed certificate.
             if problem := why_unavailable():
                 log.warning("tls.unavailable", problem=problem)
             own = partial(self_signed, protocol=ALPN)
@@ -165,8 +169,10 @@ class ProxyApp:
                 )
                 self.server.stop()
                 self._service.stop()
+            # All connections have ended, but tasks may still be giving undelivered messages back to
+            # the brokers. They get the rest of the grace period.
             while self._tasks.busy and trio.current_time() < end:  # noqa: ASYNC110 -- once
-                await trio.sleep(LAST_WORK_S)  # messages are being given back
+                await trio.sleep(LAST_WORK_S)
             services.cancel_scope.cancel()
         log.info("proxy.stopped", address=self.address)
 

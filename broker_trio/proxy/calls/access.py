@@ -3,8 +3,8 @@
 `MessagingService` calls `sender_of` when a call opens, which authenticates it. Handlers then call
 `require` with the rights that they need.
 
-A gRPC client's signature covers only a date, and no part of the request. Whoever reads one can use
-the account. So a signature counts only over TLS, from loopback, or from `tls.plaintext_from`.
+A gRPC client's signature covers only a date, and no part of the request. An eavesdropper could
+reuse it. So a signature counts only over TLS, from loopback, or from `tls.plaintext_from`.
 """
 
 import hmac
@@ -32,7 +32,9 @@ TLS_ONLY: Final = "enable TLS in the client, or add its network to tls.plaintext
 _AUTHORIZATION: Final = re.compile(
     rb"MQv2-HMAC-SHA1 +Credential=([^/, ]*)[^,]*,.*\bSignature=([0-9A-Fa-f]{40})?"
 )
-_DATE: Final = re.compile(rb"[0-9TZ:.+-]{8,40}")  # so that no remoting signature can stand in
+# The signed text must look like a date. Otherwise an eavesdropper could present the signed text of
+# a remoting request as the date, together with that request's signature.
+_DATE: Final = re.compile(rb"[0-9TZ:.+-]{8,40}")
 
 
 class SenderProblem(NamedTuple):
@@ -47,7 +49,18 @@ NO_ACCOUNTS: Final = SenderProblem(StatusCode.TOO_MANY_REQUESTS, "the proxy wait
 
 @final
 class CallSender:
-    """Who makes a call. `known` is None while accounts are disabled."""
+    """Who makes a call.
+
+    With a `problem`, the call is refused whatever it needs. Otherwise `known` is the result of the
+    sign-in, also of a failed one, or None if accounts are disabled:
+
+        known.claimed       the account that the call names; "" if it is unsigned
+        known.account       the account that it runs as; None if the sign-in has failed
+        known.is_enforced   False under `auth.mode = "permissive"`, which only notes denials
+
+    An unsigned call runs as the account `anonymous`, if that exists and has any right at the
+    client's address. `user` is the name of `known.account`, or "".
+    """
 
     __slots__ = ("client_id", "known", "problem", "user")
 
@@ -68,7 +81,11 @@ class CallSender:
         return self.problem is NO_ACCOUNTS
 
     def tenant_at(self, peer_address: str) -> str:
-        """Return the sender's tenant: the account or address whose share of the limits it uses."""
+        """Return the tenant whose share of the proxy's limits, as on open calls, this call uses.
+
+        That is the account if the call has proved one, and its address if it is served without.
+        All senders that are refused share one tenant.
+        """
         if self.known is not None and self.known.claimed and self.user:
             return f"account {self.user}"
         return f"address {host_of(peer_address)}" if self.may() else UNAUTHENTICATED
@@ -87,16 +104,27 @@ class CallSender:
 
 @final
 class CallAccess:
-    """Authenticates and authorises the calls of one worker."""
+    """Authenticates and authorises the calls of one proxy process.
+
+    `access.gate` checks signatures and rights against the accounts. It is None if they are
+    disabled.
+    """
 
     def __init__(self, access: AccessControl, tls: TlsNetwork) -> None:
         self._access = access
         self._tls = tls
         self._needs_tls = tls.settings.mode == "enforcing"
+        # Whether a host is in `tls.plaintext_from`. In any other mode than "enforcing",
+        # `allows_plaintext` would be true for all hosts.
         listed = msgspec.structs.replace(tls.settings, mode="enforcing").allows_plaintext
         self._is_listed = lru_cache(1_024)(lambda host: listed(f"{host}:0"))
 
     def sender_of(self, call: GrpcCall) -> CallSender:
+        """Find out who makes a call. This refuses nothing; `require` does that later.
+
+        The sender gets a `problem` if it lacks the required TLS or a client id, or if accounts are
+        enforced and not loaded yet. Otherwise it is signed in, unless accounts are disabled.
+        """
         sender = CallSender(call.header(b"x-mq-client-id"))
         connection = call.connection
         peer = connection.peer_address
@@ -114,6 +142,12 @@ class CallAccess:
         return sender
 
     def _sign_in(self, sender: CallSender, call: GrpcCall) -> None:
+        """Check the call's signature, and set `sender.known` and `sender.user`.
+
+        While accounts are enforced, a connection may fail `FAILURES_MAX` signed calls in a row. It
+        is then closed gracefully, and no further signature on it is accepted. The account with
+        which the servers sign their own requests (`CLUSTER_USER`) is never accepted.
+        """
         gate = self._access.gate
         connection = call.connection
         assert gate is not None
@@ -131,12 +165,16 @@ class CallAccess:
 
         known = gate.sender_by(user, is_proven, peer, connection.is_tls)
         sender.known = known
-        if user and not is_private:  # whatever the signature, so that none is confirmed here
+        # A signed call over an unprotected connection fails even if its signature is right. So the
+        # response does not reveal whether it was.
+        if user and not is_private:
             known.account = None
             known.cause = "plaintext"
         if known.account is not None:
             sender.user = known.account.name
-            if user:  # anybody could put an unsigned call between two guesses
+            # Only a signed call resets the count. An unsigned one may succeed as `anonymous`, and
+            # an attacker could send one between any two guesses of a secret.
+            if user:
                 connection.sign_in_failures = 0
         elif known.is_enforced and user:
             connection.sign_in_failures += 1
@@ -144,7 +182,13 @@ class CallAccess:
                 connection.drain()
 
     def require(self, sender: CallSender, *needs: Need) -> None:
-        """Count the check, and raise `CallRefused` unless the sender may do that."""
+        """Raise `CallRefused` unless the sender has these rights, and count that in the metrics.
+
+        the sender has a `problem`                   refused with that problem
+        accounts are disabled or permissive          allowed
+        signed in, but lacks a right                 FORBIDDEN
+        wrongly signed, or unsigned without rights   UNAUTHORIZED, delayed to slow down guessing
+        """
         if sender.problem is not None:
             raise CallRefused(sender.problem.code, sender.problem.text)
         gate = self._access.gate

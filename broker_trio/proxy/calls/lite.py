@@ -48,6 +48,11 @@ class LiteCalls:
         self._context = context
 
     async def sync(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
+        """Change the client's set, here and at the masters.
+
+        COMPLETE_ADD replaces the set, and COMPLETE_REMOVE drops it. The two partial actions add or
+        remove only the lite topics named. An addition may say where the group starts to read them.
+        """
         context = self._context
         deadline = deadline_of(call)
         names = context.authorize_consumer(sender, request.group, request.topic)
@@ -63,6 +68,7 @@ class LiteCalls:
         sets = context.lite_sets
         key = LiteClientKey(names.group, client.id)
         known = sets.find(key)
+        # `more` counts the lite topics that are new to the set, for which the proxy needs room.
         if action not in (PARTIAL_ADD, COMPLETE_ADD):
             more = 0
         else:

@@ -88,7 +88,8 @@ def to_broker(
     properties = "".join([f"{name}\x01{value}\x02" for name, value in pairs.items() if value])
     _check_size(properties)
     if kind == "TRANSACTION" and not _has_control(client_id):
-        # Checks go to this client. Its id does not count against the limit of its properties.
+        # Store the producer's id, so that the broker's check of an undecided transaction can be
+        # passed to that producer. The id is added last, and so does not count against the limit.
         properties += f"{stored.OUR_SENDER}\x01{client_id}\x02"
     born_ms = milliseconds(system.born_timestamp)
     return BrokerMessage(
@@ -189,7 +190,11 @@ def read_lite_topic(name: str) -> str:
 
 
 def _add_type(pairs: dict[str, str], system: Proto, topic: str) -> str:
-    """Add the properties of the message's type, and return the type."""
+    """Add the properties of the message's type, and return the type.
+
+    The type follows from the fields that are set: a message group makes it FIFO, for example. The
+    type that the client has `declared` matters only for lite messages and transactions.
+    """
     kinds = []
     declared = system.message_type
     if declared == TYPE_NUMBERS[LITE_TYPE] or system.lite_topic:
@@ -225,6 +230,7 @@ def to_client(message: Proto, record: MessageExt, topic: str) -> int:
     properties = record.properties
     message.topic.name = topic
     body = _unpack_body(record)
+    # A compressed body that is damaged or too large to unpack goes out as stored, marked as GZIP.
     system.body_encoding = _GZIP if body is None else _IDENTITY
     if body is None:
         body = record.stored_body
@@ -274,7 +280,8 @@ def _unpack_body(record: MessageExt) -> bytes | None:
 def _set_type(system: Proto, properties: dict[str, str]) -> str:
     """Fill the fields of the message's type, and return that type.
 
-    A remoting producer may have set any of these properties, to any text.
+    A remoting producer may have set any of these properties, to any text. If a message has those of
+    several types, all their fields are filled, and the last type below wins.
     """
     kind = "NORMAL"
     if PRIORITY in properties and (priority := whole_number(properties[PRIORITY])) is not None:

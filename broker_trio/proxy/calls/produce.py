@@ -248,9 +248,15 @@ class ProduceCalls:
             self._context.stats.messages_in += 1
 
     def _choose_queue(self, topic: str, facts: KnownTopic, message: BrokerMessage) -> BrokerQueue:
-        """Choose the queue by the message's key, or else round-robin among brokers that respond."""
+        """Choose the queue for a message. Raises `CallRefused` if none is writable.
+
+        A message with a message group or a lite topic (`queue_key`) goes to the queue of that key,
+        even while its broker is down, to keep their order. Others go round-robin, and skip brokers
+        that have just failed or have no master. A priority is used as the queue id on that broker.
+        """
+        # The canary tests each broker. gRPC cannot name one, so it puts the name into the key.
         if topic == CANARY_TOPIC and message.queue_key in facts.brokers:
-            return BrokerQueue(message.queue_key, 0)  # gRPC has no other way to name a broker.
+            return BrokerQueue(message.queue_key, 0)
         queues = facts.write_queues
         if not queues:
             raise CallRefused(StatusCode.FORBIDDEN, f"no broker allows writing to topic {topic}")

@@ -105,6 +105,7 @@ class ReceiveCalls:
         context.clients.subscribe(client, names.topic, wanted.kind, wanted.expression)
 
         is_ordered = config.consume_message_orderly
+        # Only a push consumer of an ordered group pops at the queue that it names.
         queue_id = max(request.message_queue.id, ANY_QUEUE) if is_push and is_ordered else ANY_QUEUE
         plain_header = PopMessageRequestHeader(
             consumer_group=names.group,
@@ -131,9 +132,12 @@ class ReceiveCalls:
             popped = await self._pop_until_found(receive)
         finally:
             context.clients.end_receive(client, is_cut=call.is_lost)
+            # A pop got no response, and may have leased messages that the client will never see. A
+            # simple consumer's leases run out by themselves, but a push consumer's do not.
             if is_push and receive.maybe_leased:
                 context.tasks.run(self._reclaim, brokers[0], header)
         if not popped:
+            # If all brokers are down, this raises, so that an outage does not pass for no messages.
             context.masters.require_any(brokers)
             status = pb.Status(code=StatusCode.MESSAGE_NOT_FOUND, message="no new message")
             call.finish(str(status.code), pb.ReceiveMessageResponse(status=status))
@@ -161,7 +165,12 @@ class ReceiveCalls:
         return attempt_id[:ATTEMPT_ID_CHARS_MAX]
 
     async def _pop_until_found(self, receive: OpenReceive) -> list[PoppedMessage]:
-        """Return the first messages of any broker, or [] if the time is up or the call is lost."""
+        """Return the first messages of any broker, or [] if the time is up or the call is lost.
+
+        After pops that found nothing, this waits for a master's notification, and pops only there.
+        But if a pop got no response (`maybe_leased`), it pauses briefly and pops at all brokers
+        again. That pop may have leased messages, and no notification comes for those.
+        """
         call = receive.call
         header = receive.header
         brokers = receive.brokers
@@ -178,7 +187,7 @@ class ReceiveCalls:
             if call.is_lost or self.arrivals.is_stopping or trio.current_time() >= receive.until:
                 return []
             if receive.maybe_leased:
-                brokers = receive.brokers  # no notification comes for messages that are leased
+                brokers = receive.brokers
             else:
                 target = self._describe_target(header)
                 brokers = await self.arrivals.wait(call, receive.brokers, target, receive.until)
@@ -217,7 +226,10 @@ class ReceiveCalls:
     ) -> list[PoppedMessage]:
         """Pop from the client's lite topics.
 
-        A master that lacks the client's set gets it first, if this worker has the whole set.
+        A master keeps the client's *set* of lite topics only in memory. If this worker has the
+        whole set, it sends it first to a master that has missed a change (`outdated_at`). It also
+        asks the master to refuse the pop if it has no set (`needs_subscription`), and then sends
+        the set and pops again. A worker without the whole set just pops.
         """
         code = RequestCode.POP_LITE_MESSAGE
         lite_sets = self._context.lite_sets

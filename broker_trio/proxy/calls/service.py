@@ -140,11 +140,14 @@ class MessagingService:
         method = self._methods[call.method]
         access = self._context.access
         request = None
+        # The sender was signed in when the headers arrived. A slow request is signed in again.
         is_fresh = trio.current_time() - call.began < SIGN_IN_LASTS_S
         sender: CallSender = call.sender if is_fresh else access.sender_of(call)
         try:
+            # A large request of a sender that is not signed in is refused before it is parsed,
+            # because parsing may take many times the memory of its bytes.
             if len(data) > REQUEST_BYTES_MAX and not sender.may():
-                access.require(sender)  # parsing may take many times the memory of the bytes
+                access.require(sender)
             request = method.request.FromString(data)
             if method.waits:
                 self._context.tasks.run(self._run, method, call, sender, request)

@@ -208,6 +208,8 @@ class TelemetryCalls:
             stream.lite_key = LiteClientKey(group, client.id)
             self._lite_streams[stream.lite_key] = stream
         is_simple = stream.settings.client_type in SIMPLE_CONSUMERS
+        # A push consumer's leases last as long as its client id is alive. If a restarted process
+        # with the same id may have opened this stream, `_look_up` releases the old one's leases.
         if stream.is_first_settings and not is_simple:
             stream.is_restart = client.may_be_new_process
         stream.is_first_settings = False
@@ -230,9 +232,14 @@ class TelemetryCalls:
     async def _look_up(self, stream: TelemetryStream) -> None:
         """Load what the settings need from the cluster, and send them.
 
-        While the cluster is away a consumer gets none, because it would keep a wrong `fifo`.
+        A consumer needs its group's settings (`group_key`), and a producer the limit on bodies. If
+        the group or topic does not exist, the consumer gets defaults. If the cluster does not
+        respond, it gets nothing until a sweep has the group, because it would keep a wrong `fifo`
+        (whether the group is ordered).
         """
-        if stream.is_restart and stream.client is not None:  # it receives only after our response
+        # A restarted consumer receives only after it has its settings. So all leases under its id
+        # are still those of the old process, and can be released.
+        if stream.is_restart and stream.client is not None:
             stream.is_restart = False
             await self._context.clients.release_leases(stream.client)
         try:
@@ -278,6 +285,12 @@ class TelemetryCalls:
                     await trio.lowlevel.checkpoint()
 
     def _sweep(self, stream: TelemetryStream) -> None:
+        """Bring one stream up to date.
+
+        A stream that opened before the proxy had the accounts (`is_early`) is signed in again. One
+        whose sender is refused or has lost a right is ended. Any other gets its settings again if
+        they have changed, or if it is a Node client's in its first `REPEATS` sweeps.
+        """
         if stream.sender.is_early:
             stream.sender = self._context.access.sender_of(stream.call)
             if stream.settings is not None:

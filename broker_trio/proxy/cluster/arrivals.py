@@ -114,7 +114,11 @@ class MessageArrivals:
         del self._waiting[source]
 
     async def _poll_master(self, broker_name: str, target: PopTarget, poll_s: float) -> bool:
-        """Wait at a master, and return whether to pop. After a refusal the pop reports it."""
+        """Wait at a master for up to `poll_s`, and return whether a receive should pop there.
+
+        That is so if the master has a message. It is also so if the master refuses this request,
+        because the pop then gets the refusal, and can handle it or report it to the client.
+        """
         header = NotificationRequestHeader(
             consumer_group=target.group,
             topic=target.topic,
@@ -137,6 +141,8 @@ class MessageArrivals:
             return False
         if not response.code and str(response.ext.get("hasMsg")).lower() == "true":
             return True
+        # The master has refused, or responded at once instead of holding the request. Pause, so
+        # that the caller's loop does not flood it.
         if response.code or trio.current_time() - began < min(poll_s, EARLY_PAUSE_S):
-            await trio.sleep(EARLY_PAUSE_S)  # a master that cannot hold it must not be flooded
+            await trio.sleep(EARLY_PAUSE_S)
         return bool(response.code)

@@ -85,7 +85,12 @@ class FactCache(Generic[K, V]):
         return kept.value
 
     async def get(self, key: K, deadline: float) -> V:
-        """Return the cached value, or load it. Raises `CallRefused`."""
+        """Return the cached value, or load it. Raises `CallRefused`.
+
+        A value younger than `OLD_S` is returned at once. With an older one, this waits up to
+        `OLD_WAIT_S` for a load, and else returns the old value. Without any, it waits until the
+        deadline. It then repeats a load that got no response, and raises any other failure at once.
+        """
         if (value := self.get_nowait(key)) is not None:
             return value
         kept = self._kept.get(key)
@@ -114,6 +119,11 @@ class FactCache(Generic[K, V]):
         return load
 
     async def _run(self, key: K, load: CacheLoad) -> None:
+        """Load a value and cache it.
+
+        If the topic or group does not exist, its old value is dropped. After any other failure the
+        old value stays, and counts as just loaded.
+        """
         kept = self._kept.get(key)
         value = None if kept is None else kept.value
         try:

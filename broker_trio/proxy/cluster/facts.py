@@ -185,6 +185,11 @@ class ClusterFacts:
             raise CallRefused(code, f"topic {topic} has no queue at a broker {name!r}")
 
     async def _load_topic(self, topic: str, old: KnownTopic | None, deadline: float) -> KnownTopic:
+        """Load a topic's queues and type. `old` is the cached result, if there is one.
+
+        A broker that has left the route may only be restarting. Its queues stay for `ABSENT_S`,
+        unless it responds that it lacks the topic. If no master responds, the old type stays.
+        """
         brokers = await self._load_route(topic)
         now = self._masters.now()
         absent: dict[str, float] = {}
@@ -243,7 +248,12 @@ class ClusterFacts:
     async def _load_group(
         self, names: GroupAndTopic, _old: object, deadline: float
     ) -> SubscriptionGroupConfig:
-        """Create the group where it is missing: a pop would do that too, but never as ordered."""
+        """Load a group's settings, and create the group at the topic's brokers that lack it.
+
+        If one broker has the group, the others get its settings. If none has it, it is created as
+        ordered for a FIFO topic; a pop would create it too, but never as ordered. Raises
+        `CallRefused` if no broker has it or creates groups.
+        """
         group = names.group
         if group.startswith(CANARY_GROUP):  # Every broker creates a system group at its first pop.
             return SubscriptionGroupConfig(group)
@@ -257,7 +267,9 @@ class ClusterFacts:
                 raise refusal_of(name, response)
             elif found is None:
                 found = decode_body(response.body, response.serialize, SubscriptionGroupConfig)
-        if found is None and facts.type == LITE_TYPE:  # no call says which kind of group it needs
+        # No new group is created for a topic with lite topics. Such a topic serves both lite and
+        # plain groups, and the call does not say which kind the client needs.
+        if found is None and facts.type == LITE_TYPE:
             advice = shlex.join(
                 ["broker-trio", "group", "create", group, "--lite-parent", names.topic]
             )

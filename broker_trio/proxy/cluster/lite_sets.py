@@ -145,9 +145,14 @@ class ClientLiteSets:
     def find_or_create(
         self, key: LiteClientKey, parent: str, tenant: str, more: int
     ) -> ClientLiteSet:
-        """The set, with room for `more` lite topics. Raises `CallRefused`."""
+        """Return the client's set, which is created empty if it has none.
+
+        Raises `CallRefused` unless the tenant (the client's account or address) has room for `more`
+        lite topics in its share of `ENTRIES_MAX`. A new set takes one entry itself.
+        """
         found = self.find(key)
-        if found is not None and found.parent != parent:  # the group was bound anew
+        # The group has been bound to another parent topic since, so the old set is void.
+        if found is not None and found.parent != parent:
             self._forget(found)
             found = None
         needed = more + 1 if found is None else more

@@ -212,7 +212,9 @@ class BrokerMasters:
     ) -> T:
         """Repeat an attempt that raises `MasterAway`, for as long as the deadline allows.
 
-        `first` takes the place of the first attempt.
+        With `unknown_too` False, an attempt that a master may have carried out is not repeated, so
+        that a send is not stored twice. `first` takes the place of the first attempt, for a caller
+        that has already begun one.
         """
         while True:
             try:

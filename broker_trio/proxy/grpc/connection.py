@@ -154,7 +154,8 @@ class GrpcConnection:
                 if event.end_stream:
                     self._handle_request_end(event.stream_id)
             elif type(event) is ngh2.StreamClosed:
-                # Any earlier, this would renew the stream's window with that of the connection.
+                # Give the stream's bytes back to the connection's window. While the stream is open,
+                # that would renew its own window too, and let it send more than it was granted.
                 self._renew_windows(event.stream_id, self._window_used.pop(event.stream_id, 0))
                 if event.error_code and (call := self._calls.get(event.stream_id)):
                     self._lose(call)
@@ -193,6 +194,12 @@ class GrpcConnection:
         self._lose(call)
 
     def _open(self, stream_id: int, metadata: dict[bytes, bytes]) -> None:
+        """Begin a call whose headers have arrived.
+
+        On a connection that is closing or has too many calls, the stream is reset. A request that
+        is not gRPC or names an unknown method fails. A call is refused if its *tenant* (its account
+        or address) has used up its share of `grpc.calls_max`.
+        """
         stats = self._stats
         limits = self._limits
         # Unlike nghttp2's count, this one includes reset calls whose handlers still run.
@@ -204,7 +211,9 @@ class GrpcConnection:
         self._last_stream_id = stream_id
         self.calls_opened += 1
         call.credit = CALL_CREDIT
-        if self._waste > 0:  # Only large headers, such as a sidecar's, need to be measured.
+        # Add the headers' size to the credit, so that large ones, such as a sidecar's, are no
+        # waste. Measuring them is skipped while earlier credit covers all bytes.
+        if self._waste > 0:
             call.credit += sum(len(name) + len(value) for name, value in metadata.items())
         self._waste -= call.credit
         is_known = call.is_grpc and self._service.open(call)
@@ -222,6 +231,12 @@ class GrpcConnection:
             self._refuse(call, StatusCode.TOO_MANY_REQUESTS, text)
 
     def _take_data(self, stream_id: int, data: bytes) -> None:
+        """Buffer bytes of a request, and pass each complete message to the service.
+
+        Only a streaming call (`is_stream`) has several messages. Bytes for a call that has ended,
+        or that already has its one message, are dropped. A compressed or oversized message fails
+        the call.
+        """
         call = self._calls.get(stream_id)
         if call is not None and call.is_stream:  # Its messages are small, and handled at once.
             self._renew_windows(stream_id, len(data))
@@ -246,6 +261,7 @@ class GrpcConnection:
             elif size <= len(received):
                 self._start(call, size)
             else:
+                # The message is incomplete. If it needs a larger window, it queues for a grant.
                 if size * WINDOW_PER_BYTE > STREAM_WINDOW and not (call.granted or call.is_stream):
                     self._wanting[call.stream_id] = call
                 return
@@ -328,6 +344,8 @@ class GrpcConnection:
                 call.has_headers = True
                 session.send_response(stream_id, call.headers)
             session.send_data(stream_id, data)
+            # A call has `trailers` once it is finished. `_complete_write` sends them later if its
+            # response needs a PING (`on_lost`), or if the client has sent GOAWAY.
             if call.trailers is not None and call.on_lost is None and not self._is_client_leaving:
                 session.send_trailers(stream_id, call.trailers)
                 call.has_trailers = True
@@ -367,6 +385,11 @@ class GrpcConnection:
             return b"", 0
 
     def _take_output(self, session: ngh2.Connection) -> tuple[bytes, int]:
+        """Return the frames to send, and how many bytes of responses they carry.
+
+        Bytes that exceed the client's window stay in nghttp2 (`unsent`). `blocked_at` is when such
+        a call last made progress, by which `overdue` finds a client that has stopped reading.
+        """
         data = session.data_to_send()
         self._handle_events(session)
         taken = 0
@@ -379,6 +402,7 @@ class GrpcConnection:
             call.unsent = unsent
             if not unsent:
                 self._complete_write(call)
+        # Completing the calls above may have queued PINGs and trailers.
         if session.want_write and not self.is_closed:
             data += session.data_to_send()
             self._handle_events(session)
@@ -486,7 +510,15 @@ class GrpcConnection:
             self.close()
 
     def overdue(self, now: float) -> str | None:
-        """End requests that take too long; returns the deadline that the connection has passed."""
+        """Return why the connection must be closed, or None if it has passed no deadline.
+
+            first_frame   the client has not sent its first HTTP/2 frame in time
+            stalled       it acknowledges no PING, or opens no window for a response
+            idle          it has sent nothing for `idle_s`
+
+        Otherwise this refuses the requests that are still incomplete after `request_s`. A quiet
+        client with open calls gets a PING, whose ack keeps it from counting as idle.
+        """
         limits = self._limits
         if not self.has_spoken:
             return "first_frame" if now - self._opened > limits.first_frame_s else None
@@ -498,7 +530,7 @@ class GrpcConnection:
         if self._calls and now - self._heard > limits.idle_s / 2:
             self._ping()
         for call in list(self._calls.values()):
-            if now - call.began <= limits.request_s:
+            if now - call.began <= limits.request_s:  # The calls are ordered, the oldest first.
                 break
             if not call.is_started and call.trailers is None:
                 text = f"the request was incomplete after grpc.request_s = {limits.request_s:g} s"

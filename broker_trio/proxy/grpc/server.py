@@ -136,6 +136,13 @@ class GrpcServer:
         return None
 
     async def _read(self, connection: GrpcConnection, socket: GrpcSocket) -> None:
+        """Do the TLS handshake if the client begins one, then read until the client closes.
+
+        `feed` has the shared reader pass each read to `take`, which queues it until the scheduler
+        lets this connection decode. `take` returns False to pause the reading: if too many bytes
+        are queued, the client is throttled, or it is slow to accept responses. The loop below waits
+        for each of these to pass, and then resumes.
+        """
         data = await socket.stream.receive_some(READ_BYTES)
         if data.startswith(HELLO):
             socket.stream = await self._tls.accept(socket.plain, bytes(data), self._turns)
@@ -150,7 +157,9 @@ class GrpcServer:
 
         is_open = bool(data)
         take(bytes(data))
-        while is_open:  # A closed connection is read too, so that our last bytes arrive.
+        # Reading goes on after we have closed `connection`. Unread bytes would make the kernel
+        # reset the socket, and the client could miss our last ones.
+        while is_open:
             await turns.wait_until_decoded()
             if (pause_s := connection.pause_s) > 0:
                 problem = "it sends many frames that serve no call, such as PINGs or resets"
