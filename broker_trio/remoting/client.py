@@ -342,7 +342,7 @@ class RemotingClient:
             await waiter.wait()
         finally:
             response = link.end_call(opaque)
-        if response is None:
+        if response is None:  # The deadline or a broken connection has woken this call.
             raise link.explain_no_response(number, deadline)
         return response
 
@@ -435,6 +435,7 @@ class RemotingClient:
             await link.stream.aclose()
 
     async def _link(self, address: str) -> _Link:
+        """Return the open connection to an address, or connect. Raises `Unreachable`."""
         link = self._links.get(address)
         if link is not None and link.broken is None:
             return link
@@ -455,6 +456,8 @@ class RemotingClient:
             self._group.start_soon(self._read, link)
             self._group.start_soon(self._write, link)
             self._group.start_soon(self._keep_deadlines, link)
+            # During a probe for CBOR, the peer may close this connection at once. So `_probe` calls
+            # the hook itself when it has its result.
             if self._on_connect is not None and address not in self._probing:
                 self._on_connect(address)
             return link

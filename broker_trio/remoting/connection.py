@@ -201,6 +201,12 @@ class Connection:
     # -- reading requests -------------------------------------------------------------------------
 
     async def _read_requests(self, read_first: ReadFirst | None) -> None:
+        """Read until the peer closes, then wait for its last requests and their responses.
+
+        `read_first` does a TLS handshake if there is one, and returns the first bytes of requests,
+        or none if the connection is to be closed. Reading also ends once the requests are dropped
+        (`is_dropped`), as after a protocol error.
+        """
         is_open = True
         if read_first is not None:
             data = await read_first(self, self._stream)
@@ -256,10 +262,12 @@ class Connection:
         if not self._inbox.has_requests or self._is_blocked():
             return DRAINED  # `_resume` asks for the next turn.
         self.last_active = now
-        if self._closed:
+        if self._closed:  # The peer has left. Its remaining requests get more time with each turn.
             self.scope.deadline = now + END_S_MAX
         self.share.reads_backlog = False
-        if self._delayed:  # Each send of a burst may add a delayed refusal.
+        # Some refusals are being delayed, to slow this sender down. Each send of this turn
+        # may add one more, so shorten the turn to stay within `DELAYED_MAX`.
+        if self._delayed:
             work_max = min(work_max, DELAYED_MAX - self._delayed)
         frames_before = self.intake.frames_seen
         self._is_handling_frames = True
@@ -301,6 +309,8 @@ class Connection:
         stats.buffered_bytes += buffered - buffered_before
         if not buffered:
             self.frame_began = None
+        # The unfinished frame's deadline starts anew if it is a new frame, or if received bytes
+        # still wait for a turn. That wait is not the peer's fault.
         elif frame_count or self._inbox.has_requests or self.frame_began is None:
             self.frame_began = now
         if stats.buffered_bytes > self._limits.buffered_bytes_max and buffered > buffered_before:
@@ -393,16 +403,19 @@ class Connection:
         if request.parked and not self._closed:
             self._parked -= 1
             self._stats.parked -= 1
+        # The response has messages from far behind the end of a queue. The scheduler charges for
+        # them, and lets such a connection yield to the others.
         if response.backlog_count:
             self.share.reads_backlog = True
             self.share.work += response.backlog_count * BACKLOG_MESSAGE_WORK
-        # A turn keeps to the limit by itself, because it can stop.
+        # A response outside a turn, such as a held pull's, becomes "busy" if the outbox is full.
+        # Within a turn that is not needed, because the turn ends at that limit.
         if response.body and not self._is_handling_frames:
             response = self._refuse_if_backlogged(response)
         sent_code = response.code
         if command.flag & ONEWAY or self._closed:
             parts = None
-        elif response.frame is not None:
+        elif response.frame is not None:  # The handler has supplied its own encoder.
             parts = response.frame(command)
         else:
             encoded = encode_response(command, response)

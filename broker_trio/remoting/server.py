@@ -222,7 +222,13 @@ def _close_if_idle(connection: Connection) -> None:
 
 
 def overdue(connection: Connection, now: float, limits: RemotingLimits) -> str | None:
-    """Name the connection's missed deadline, if any: first_frame, slow_frame, stalled or idle."""
+    """Name the deadline that a connection has missed, or return None.
+
+    stalled       the peer is too slow to accept a response (`send_began` is set while one waits)
+    first_frame   its first frame or its TLS handshake is still unfinished (`frame_began`)
+    slow_frame    a later frame is still unfinished
+    idle          no request was handled and nothing was sent for `idle_s`
+    """
     if connection.send_began is not None and now - connection.send_began > limits.write_stall_s:
         return "stalled"
     if connection.frame_began is not None:

@@ -140,7 +140,11 @@ class RealDisk:
         return self._root
 
     def _probe_nowait(self) -> bool:
-        """Try a read with the flag: the kernel refuses an unsupported one before it reads."""
+        """Return whether this file system supports RWF_NOWAIT, by one read of an empty file.
+
+        The kernel refuses an unsupported flag before it reads. EAGAIN means that the read would
+        have waited, so the flag works.
+        """
         flag = getattr(os, "RWF_NOWAIT", None)
         if flag is None:
             return False
@@ -148,7 +152,8 @@ class RealDisk:
         try:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
         except OSError as error:
-            if error.errno in {errno.ENOSPC, errno.EDQUOT}:  # A store opens without a free inode.
+            # The disk is too full for the test file. The store must still open, without the flag.
+            if error.errno in {errno.ENOSPC, errno.EDQUOT}:
                 return False
             raise
         try:

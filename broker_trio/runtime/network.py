@@ -254,7 +254,8 @@ class RealNetwork:
             raise _reword_error(error, f"listen on {address}") from error
         try:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            if family == socket.AF_INET6:  # the same on every host, whatever bindv6only says
+            # An IPv6 listener accepts no IPv4 clients, whatever the host's `bindv6only` says.
+            if family == socket.AF_INET6:
                 sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
             if address in self._floating:
                 sock.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)

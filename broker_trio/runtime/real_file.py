@@ -185,6 +185,11 @@ class RealFile:
         self._hot_from = max(self._hot_from, self._hot_to - HOT_WINDOW_BYTES)
 
     def read_at_nowait(self, position: int, size: int) -> bytes:
+        """Read from the page cache, or raise `trio.WouldBlock` if that might wait for the device.
+
+        A file system without RWF_NOWAIT cannot tell what is cached. There, only the bytes that were
+        appended last (the *hot window*) are read. The result is short only at the file's end.
+        """
         if not self._nowait:
             return self._read_hot_window(position, size)
         buffer = self._threads.scratch

@@ -73,7 +73,7 @@ class TlsNetwork:
 
         A failure is not remembered: the peer may come back in another mode a second later.
         """
-        if self._identity is None:
+        if self._identity is None:  # TLS is disabled.
             return await self.plain.connect(address)
         session = self._identity.client.connect(name_to_check(address, self.settings.names))
         stream = TlsStream(await self.plain.connect(address), session)
@@ -85,6 +85,8 @@ class TlsNetwork:
                 isinstance(error, OSError) and self.settings.allows_plaintext(stream.peer_address)
             ):
                 raise
+            # A peer that speaks no TLS (`NO_TLS`) or just disconnects is expected here. Warn only
+            # if TLS itself has failed, as with a refused certificate.
             if isinstance(error, TlsError) and str(error) != NO_TLS:
                 self._warn("tls.fell_back_to_plaintext", address, str(error))
             return await self.plain.connect(address)

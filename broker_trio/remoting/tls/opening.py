@@ -36,9 +36,12 @@ class PortOpening:
     async def open(self, connection: Connection, stream: trio.abc.Stream) -> bytes:
         """Return the first bytes of requests; none if the connection is to be closed.
 
-        The server's deadline for a first frame covers the handshake. It does not cover silence
-        where plaintext is allowed, or after a handshake: Java clients keep a connection to each
-        nameserver, and use only one.
+        A connection that begins with `HELLO` speaks TLS, and gets a handshake, or a refusal if TLS
+        is disabled. Any other is served as plaintext, or refused if this peer must use TLS.
+
+        Setting `frame_began` starts the server's deadline for a first frame, which covers the
+        handshake. It does not cover silence where plaintext is allowed, or after a handshake: Java
+        clients keep a connection to each nameserver, and use only one.
         """
         network = self._network
         peer = connection.peer_address

@@ -123,6 +123,12 @@ class RequestIntake:
             self._take_command(session, command, may_send=True)
 
     def _handle_frames(self, session: IntakeSession, work_max: float, may_send: bool) -> TurnEnd:
+        """Handle frames in their order, and return why the turn has ended.
+
+        DRAINED: no complete frame is left. MORE: the turn's work is used up, or a request has ended
+        it early. STALLED: the next request is a send that must wait. It is kept in `_stalled_send`,
+        and comes first in the next turn.
+        """
         frames = self.frames
         inbox = self.inbox
         share = session.share
@@ -141,9 +147,11 @@ class RequestIntake:
                         continue
                     break
                 self.frames_seen += 1
+                # This frame, such as a heartbeat, has passed the backlog and is handled already.
                 if self._lookahead is not None and self._lookahead.has_passed(self.frames_seen):
                     continue
             end = self._take_command(session, command, may_send)
+            # After MORE with no bytes left, the loop ends by itself, and the result is DRAINED.
             if end is TurnEnd.STALLED or (end is not None and (frames.buffered or inbox.size)):
                 return end
         return DRAINED
@@ -196,19 +204,27 @@ class RequestIntake:
     def _take_command(
         self, session: IntakeSession, command: Command, may_send: bool
     ) -> TurnEnd | None:
-        """Handle a frame that is in no burst. Return None if the turn may go on."""
+        """Handle a frame that is in no burst. Return None if the turn may go on.
+
+        A send is put off (STALLED) while this connection may not send. It is also put off if the
+        broker would refuse it for load, and its client may not read that refusal. A slow kind of
+        request, or a full outbox, ends the turn after it is handled (MORE).
+        """
         dispatcher = self._dispatcher
         if command.code in dispatcher.send_codes and not command.flag & RESPONSE:
             self._note_send(command)
             if not may_send or self._would_be_dropped():
                 self._stalled_send = command
                 return TurnEnd.STALLED
-        elif session.closed and not command.is_oneway:  # A pop would hide messages for nothing.
+        # The peer has left, so skip a request that expects a response. A pop, for example, would
+        # hide messages that nobody gets.
+        elif session.closed and not command.is_oneway:
             session.share.work += 1
             return None
         burst = dispatcher.batch.get(session.id)
         if burst is not None and not _may_overtake(command, burst):
             dispatcher.store_batch()
+        # `size` becomes the bytes of the request's body plus those of its immediate response.
         size = len(command.body) - session.unsent
         session.handle_command(command, self.inbox.arrived)
         size += session.unsent

@@ -172,6 +172,7 @@ class FairScheduler:
         began = self._now()
         congestion = self._steps.measure_congestion()
         had_stalled = bool(self._stalled)
+        # Stalled senders queue again when the congestion is over, or else after `STALL_S`.
         if had_stalled and (not congestion or began >= self._stalled_until):
             for taker in self._stalled:
                 self._enqueue(taker, TURN_WORK_MIN)
@@ -181,10 +182,12 @@ class FairScheduler:
             work = self._serve_live(began, congestion)
             ended = self._now()
             self._measure_saturation(began, ended, work)
-            if work >= self._round_work:
+            if work >= self._round_work:  # Only a full round shows how much work fits into one.
                 self._resize_rounds(work, ended - began)
         if self._backlog_readers:
             self._serve_backlog_readers(work, may_send=not congestion)
+        # If the first sender has just stalled, `run` may be waiting without a timeout. Wake it, so
+        # that it sets one.
         needs_timer = self._stalled and not had_stalled
         if self._live or self._backlog_readers or needs_timer:
             self._has_work.set()
@@ -193,7 +196,8 @@ class FairScheduler:
         """Give at most one turn to each live connection, and return their work."""
         live = self._live
         turn_work = max(TURN_WORK_MIN, self._round_work / len(live))
-        # The further disk or slave are behind, the more credit a connection needs to send.
+        # During congestion the mark stands still, and only connections far enough below it may
+        # send. At a congestion of 0.5, for example, that is half of `CREDIT` below it.
         sending_level_max = self._mark - CREDIT * congestion
         unfinished = []
         round_work = 0.0
@@ -213,6 +217,8 @@ class FairScheduler:
             work = share.work - work_before
             share.last_work = work
             round_work += work
+            # A connection with no request left is charged less, so that it stays ahead of those
+            # that always have more.
             if end is DRAINED:
                 share.is_queued = False
                 work *= DRAINED_PRICE

@@ -23,7 +23,10 @@ MISSING_CHECKS: Final = 5  # A DHCP client or a link that flaps takes an address
 async def wait_for_move(listen: str) -> str:
     """Wait until the server's `listen` address has changed, and return what happened.
 
-    Never returns for the loopback or a wildcard, or because DNS fails.
+    It has changed if the name resolves to another address of this host instead, or if the host
+    lacks the bound address at `MISSING_CHECKS` checks in a row. This never returns for a loopback,
+    link-local or wildcard address, for one that the host lacks from the start, or because DNS
+    fails.
     """
     host, _ = split_address(listen)
     while not (found := await list_ips(host)):  # noqa: ASYNC110 -- there is no event for it

@@ -94,6 +94,12 @@ class OpenSslSession:
         self._handshake_bytes = 0
 
     def handshake(self, received: bytes) -> bool:
+        """Feed received bytes to the handshake, and return whether it is done. Raises `TlsError`.
+
+        A server with `_for_tls12` begins with a context for TLS 1.3 only. It keeps the client's
+        first bytes in `_hello` until that context has answered them. If the context refuses their
+        version instead, the handshake starts over with the same bytes on `_for_tls12`.
+        """
         self._handshake_bytes += self._incoming.write(received)
         hello = self._hello + received
         self._hello = b""
@@ -130,17 +136,21 @@ class OpenSslSession:
         incoming.write(received)
         try:
             while incoming.pending:  # cheaper than reading until it raises
-                if not (part := read(RECORD_BYTES)):
+                if not (part := read(RECORD_BYTES)):  # The peer has sent close_notify.
                     self.has_ended = True
                     break
                 parts.append(part)
         except ssl.SSLWantReadError:  # the rest of the record comes with the next read
             pass
         except ssl.SSLError as error:
-            if error.reason in CERTIFICATE_ALERTS:  # TLS 1.3 says so after the client's handshake
+            # The server has refused our certificate. In TLS 1.3, a client learns that only after
+            # its side of the handshake is complete.
+            if error.reason in CERTIFICATE_ALERTS:
                 raise TlsError(NOT_ADMITTED) from error
             raise ConnectionError(f"TLS failed: {_words(error)}") from error
-        if self._outgoing.pending > RECORD_BYTES:  # our refusals pile up until we next send data
+        # OpenSSL answers each request to renegotiate with a refusal, which stays buffered until we
+        # next send data. A peer that keeps asking must not fill the memory with them.
+        if self._outgoing.pending > RECORD_BYTES:
             raise ConnectionError("TLS failed: the peer keeps asking to renegotiate")
         return b"".join(parts)
 
@@ -183,6 +193,8 @@ class OpenSslSession:
             chain = self._read_refused_chain()
             if not chain:
                 return f"its certificate or one of its CAs has expired: {RENEW}"
+            # `chain[0]` is the peer's own certificate. If a CA has expired instead, the general
+            # text below applies.
             if chain[0].expires_s * 1_000 <= wall_ms():
                 return chain[0].say_expired()
         if code == WRONG_PURPOSE:

@@ -76,6 +76,10 @@ class TlsStream(trio.abc.Stream):
         return is_done
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
+        """Return decrypted bytes, or b"" once the peer has closed the TLS session or the socket.
+
+        This reads until a TLS record is complete. Bytes beyond `max_bytes` wait in `_unread`.
+        """
         if max_bytes is not None and max_bytes < 1:
             raise ValueError("max_bytes must be at least 1")
         session = self._session
