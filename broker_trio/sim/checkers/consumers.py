@@ -62,12 +62,14 @@ class EverythingIsDelivered:
         lost = lost_reads(history)
         for placed in history.final:
             sent = attempts[placed.body]
-            if placed.topic != sent.topic:
+            if placed.topic != sent.topic:  # a copy in another topic, such as a retry
                 continue
             delay = DELAY_LEVELS_S[sent.delay_level - 1] if sent.delay_level else 0
             due = max(history.healed_at, sent.began) + delay + LIVE_S
             for consumer in self._consumers:
                 got = first.get((consumer, placed.body))
+                # The consumer has read a message at this or a later offset that was then lost. So
+                # it is past this offset, and may never get the message that is there now.
                 skipped = placed.offset <= lost.get((consumer, *placed[:3]), -1)
                 if (got is None and not skipped) or (got is not None and got.at > due):
                     when = "never" if got is None else f"at {got.at:.4f} s"

@@ -118,8 +118,10 @@ class PairOneOffsetOneMessage:
         held = {placed[:4]: placed.body for placed in history.final}
         for got in history.deliveries:
             position = (got.broker, got.topic, got.queue_id, got.offset)
+            # Skip queues that were not read at the run's end, and messages that are still there.
             if position[:3] not in history.first_offsets or held.get(position) == got.body:
                 continue
+            # A consumer has read a message that is gone, which the mode must allow.
             stored = min((got.store_ms - START_MS) / 1000, got.at)
             durability = self._promised.of_readers()
             if not self._promised.may_be_gone(

@@ -65,6 +65,10 @@ class PopBook:
         """Note the response, maybe empty, to a pop that was sent at `asked_s`.
 
         `invisible_s` is the length of the lease that the pop asked for.
+
+        A message must not come after its ack, or before its lease has ended, with two exceptions. A
+        fault may have undone the ack or the lease before it was durable (`_is_kept`). And in an
+        ordered queue, a redelivery repeats the messages behind it, even acknowledged ones.
         """
         now = trio.current_time()
         if self.is_ordered:
@@ -93,6 +97,11 @@ class PopBook:
         return before.delivered_s > self.fate(one).delivered_s
 
     def _check_order(self, popped: list[PoppedMessage], now: float) -> None:
+        """Check I41 for one response.
+
+        The offset before each message must have had its ack sent, or come earlier in this response.
+        And no message of the same queues may still be leased without an ack.
+        """
         positions = [(one.handle.queue_id, one.handle.offset) for one in popped]
         for index, (queue_id, offset) in enumerate(positions):
             before = self.fates.get((queue_id, offset - 1))

@@ -46,18 +46,25 @@ class AddressWatch:
             await trio.sleep(ASK_EVERY_S)
 
     def _poll(self, now: float) -> None:
+        """Give the replica's status to the grant, and check both halves of I23.
+
+        With automatic failover, a host must not keep the address for longer than `allowed_s` after
+        its lease's last renewal, or after its disk began to hang. And a host that has been a
+        working master for `AFTER_S` must be allowed to claim the address.
+        """
         name = self._name
         grant = self._grant
         replica = self._pair.replica(name)
         disk = self._pair.node(name).disk
-        if replica is None:
+        if replica is None:  # The broker does not run.
             grant.refused(now)
             self._leased_at = NEVER
         else:
             grant.answered(now, replica.status())
             machine = replica.machine
             renewed_at = machine.lease_until - machine.timing.lease_s
-            # It is about to become the master.
+            # A replica that has proposed itself as the master, or is still saving that, counts as
+            # freshly renewed.
             is_proposing = machine.leads and not machine.is_master
             self._leased_at = max(self._leased_at, now if is_proposing else renewed_at)
         if not disk.hangs:

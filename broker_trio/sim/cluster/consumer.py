@@ -128,6 +128,10 @@ class SimConsumer:
     async def _read(
         self, group: GroupCalls, queue: MessageQueue, known: dict[MessageQueue, str]
     ) -> None:
+        """Pull one queue for ever. `known` has the address of its master, which `_find` updates.
+
+        An `offset` of -1 means that the next round must first ask for the group's offset.
+        """
         offset = -1
         address = ""
         while True:

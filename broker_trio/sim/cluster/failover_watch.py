@@ -75,6 +75,7 @@ class FailoverWatch:
             if machine.state.proposed is not None and not self.has_operator:
                 self._check_proposal(name, machine.state.proposed, now)
         expects_acks = self.expects_acks and not pair.world.network.has_firewall
+        # The time allowed by I21 runs only while the scenario sends and some replica must serve.
         if not (expects_acks and any(self._must_serve(name, now) for name in machines)):
             self._waits_since = now
         elif now - self._waits_since > AVAILABLE_S:
@@ -94,7 +95,12 @@ class FailoverWatch:
         ]
 
     def may_own(self, name: str) -> bool:
-        """Return whether this is a working member whose epoch record a majority would accept."""
+        """Return whether this host's replica could be the master.
+
+        It must be a running member with a good disk, and be neither stopping nor `fenced`
+        (forbidden to become master). A majority of the nameservers must also accept it. One does
+        if the replica's epoch is not below the `floor` of its record, or that names it as master.
+        """
         state = self._pair.kept(name)
         node = self._pair.node(name)
         if state is None or state.fenced or not node.disk.is_well or node.stopping.is_set():
@@ -137,7 +143,12 @@ class FailoverWatch:
         return is_barred(self._pair.other(name)) and barred >= self._needed
 
     def _note_links(self, name: str, machine: Machine | None, now: float) -> None:
-        """Note whether a host reaches a majority, has a good disk, and is a healthy master."""
+        """Note whether a host reaches a majority, has a good disk, and is a healthy master.
+
+        A master is healthy while it is not stopping, has a good disk, can be connected to, and has
+        a fresh lease and a working link to its slave or to a majority. These two sources are timed
+        separately in `_healthy_since`. `machine` is None if the host's broker does not run.
+        """
         pair = self._pair
         node = self._pair.node(name)
         is_heard = len(self._records(name)) >= self._needed
@@ -162,14 +173,18 @@ class FailoverWatch:
 
     def _check_proposal(self, name: str, record: EpochRecord, now: float) -> None:
         """Judge an epoch record when it is made, and again when a nameserver first holds it."""
+        # A planned switchover and a new pair's first record need no failure as their reason.
         if record.handover or record.prev == NO_EPOCH:
             return
         if record.epoch not in self._proposed:
             self._proposed.add(record.epoch)
-            if now - self._slow_at[name] > KNOWN_S:  # else the decision may be old
+            # If the host's disk was slow just now, the replica may have decided long before the
+            # record appears. The present state then says nothing about its reason.
+            if now - self._slow_at[name] > KNOWN_S:
                 self._check_reason(name, record, now)
         if record.epoch not in self._accepted and record in self._records(name):
             self._accepted.add(record.epoch)
+            # Right after a repair, a record may arrive that the fault had only delayed.
             if now - self._disturbed_at > LATE_S:
                 self._check_no_healthy_master(name, record, now)
 
@@ -200,6 +215,8 @@ class FailoverWatch:
             return False
         found = pilot.describe_situation(now)
         proposed = found.state.proposed
+        # The cool-down (`barred_s`) excuses only a replica that needs a failover to serve: one that
+        # does not lead, or whose switchover is unfinished. A pause (`paused_s`) excuses any.
         must_take_over = not found.leads or (proposed is not None and proposed.handover)
         return found.paused_s <= 0 and not (must_take_over and found.barred_s > 0)
 

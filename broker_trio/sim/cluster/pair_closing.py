@@ -87,7 +87,7 @@ async def until_healthy(pair: Pair, operator: Operator) -> None:
     right master (`owner`). Raises `Violation`.
     """
     deadline = trio.current_time() + HEALTHY_S
-    if pair.is_automatic:
+    if pair.is_automatic:  # Give automatic failover a moment before the operator steps in.
         await until(pair.is_healthy, OPERATOR_S)
     while not pair.is_healthy():
         if trio.current_time() > deadline:
@@ -108,6 +108,7 @@ async def until_healthy(pair: Pair, operator: Operator) -> None:
             raise Violation(
                 "I19", f"{found.owner} is not the master of a healthy pair, as was said"
             )
+    # The pair is healthy now. The verdict may lag behind, but must agree by the deadline.
     found = verdict(await operator.poll())
     while not found.whole or found.owner != operator.label(pair.master_name()):
         if trio.current_time() > deadline:

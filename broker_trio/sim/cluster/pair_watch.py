@@ -133,6 +133,12 @@ class PairWatch:
                 raise Violation("I9", f"{text}and {newest} is in force")
 
     def _check_master(self, master: _Seen, seen: list[_Seen]) -> None:
+        """Check a master that may write, against the other replica and against the last poll.
+
+        A replica that has settled the master's epoch must have a prefix of its log. If
+        acknowledgements also wait for that replica (`is_counted`), it must have all confirmed
+        messages. Group offsets are compared only within one epoch of one master (a `Reign`).
+        """
         settled = master.replica.machine.state.settled
         for other in seen:
             is_counted = settled.min == 2 and other.replica.store_id == settled.other(
@@ -161,7 +167,12 @@ class PairWatch:
         offsets.on_backwards[:] = [forget]
 
     def _check_non_members(self, master: _Seen, seen: list[_Seen]) -> None:
-        """Check that the copy of a store that is no member confirms nothing (rule 6)."""
+        """Check that the copy of a store that is no member confirms nothing (rule 6).
+
+        This applies while the master needs two copies, and the other host runs another store than
+        the member, as after its disk was emptied. The confirm offset must then stay where it was
+        when that store was first seen (`_shown`), for as long as the epoch lasts.
+        """
         settled = master.replica.machine.state.settled
         confirm = master.parts.store.confirm_offset
         member = settled.other(master.replica.store_id)
