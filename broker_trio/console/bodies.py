@@ -118,6 +118,11 @@ def _text(body: bytes, limit: int) -> str | None:
 
 
 def _document(body: bytes, *, is_text: bool) -> tuple[str, Any] | None:
+    """Return "JSON" or "CBOR" and the parsed body, or None if it is too large or neither.
+
+    Text is tried only as a JSON object or array. Other bytes are tried as a CBOR array, map or tag,
+    which must fill the whole body: much binary data begins with a valid CBOR value by chance.
+    """
     if len(body) > DECODED_BYTES_MAX:
         return None
     with suppress(ValueError, TypeError, RecursionError, cbor2.CBORDecodeError):
@@ -132,6 +137,10 @@ def _document(body: bytes, *, is_text: bool) -> tuple[str, Any] | None:
 
 
 def _lines(value: Any, depth: int = 0, key: str = "", comma: str = "") -> Iterator[BodyLine]:
+    """Yield a document's lines in the style of indented JSON, with `…` at `DEPTH_MAX`.
+
+    `key` goes before the value's first line, and `comma` after its last.
+    """
     indent = "  " * depth
     if isinstance(value, cbor2.CBORTag):
         yield from _lines(value.value, depth, f"{key}tag {value.tag} ", comma)

@@ -48,7 +48,11 @@ class Front:
         self._hosts = {host.strip("[]").lower() for host in hosts} - {"0.0.0.0", "::"}  # noqa: S104
 
     async def handle(self, request: HttpRequest, respond: Respond) -> None:
-        """Implements `HttpHandler`."""
+        """Run the application for one request, or respond with a refusal. Implements `HttpHandler`.
+
+        `receive` and `send` are ASGI's callbacks. The first hands over the whole body at once, and
+        the second collects the response, which is sent when its last piece has come.
+        """
         scope = self._scope_of(request)
         is_forwarded_https = request.header("x-forwarded-proto") == "https"
         unread = [request.body or b""]
@@ -69,7 +73,7 @@ class Front:
                 headers = _secure_headers(start["headers"], is_forwarded_https=is_forwarded_https)
                 await respond(HttpResponse(start["status"], headers, pieces))
 
-        form = None
+        form = None  # stays None if the body was too large or too slow, which `_refusal` refuses
         if request.body is not None:
             form = dict(parse_qsl(request.body.decode(errors="replace")))
         async with AsyncExitStack() as held:

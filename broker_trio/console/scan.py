@@ -104,8 +104,9 @@ class TopicScan:
         self._addresses = addresses
         self._select = select
         self._sign = -1 if newest_first else 1
+        # By queue, what `_read` has returned and `step` has not taken yet.
         self._buffers: dict[MessageQueue, list[tuple[int, int, MessageRow | None]]] = {}
-        self._counts: dict[MessageQueue, int] = {}
+        self._counts: dict[MessageQueue, int] = {}  # how many messages a queue's next read asks for
         self._heap: list[tuple[int, MessageQueue]] = []
 
     @property
@@ -114,7 +115,11 @@ class TopicScan:
         return sum(len(r) for q, r in self.ranges.items() if q.broker_name not in self.problems)
 
     async def step(self, rows_max: int, *, is_timed: bool) -> list[MessageRow]:
-        """The next rows. With `is_timed` it ends early, so that a search can show its progress."""
+        """Return the next rows, each time taking from the queue whose message is next by time.
+
+        A step ends at `rows_max` rows, after `STEP_MESSAGES_MAX` messages, or when none is left.
+        With `is_timed` it also ends after `STEP_S`, so that a search can show its progress.
+        """
         rows: list[MessageRow] = []
         for queue in self.ranges:
             await self._offer(queue)
@@ -136,7 +141,11 @@ class TopicScan:
         return rows
 
     async def _offer(self, queue: MessageQueue) -> None:
-        """Put the queue on the heap by the time of its next message, if it has one."""
+        """Put the queue on the heap by the time of its next message, if it has one.
+
+        After a broker fails, it is noted in `problems` and its queues are no longer read. Only a
+        refusal of the account fails the whole step.
+        """
         if queue.broker_name in self.problems or not self.ranges[queue]:
             return
         try:
@@ -148,11 +157,16 @@ class TopicScan:
             return
         if buffer:
             heapq.heappush(self._heap, (self._sign * buffer[-1][0], queue))
-        else:  # deleted meanwhile
+        else:  # The wanted messages have been deleted, so give up the rest of this queue.
             self.ranges[queue] = range(0)
 
     async def _read(self, queue: MessageQueue) -> list[tuple[int, int, MessageRow | None]]:
-        """Time, offset and row of the next messages, the very next one last."""
+        """Return the time, offset and row of a queue's next messages, the very next one last.
+
+        The row is None if `select` leaves the message out. The first read asks for one message,
+        whose size then shows how many fit into `READ_BYTES`. Brokers read only forwards, so a scan
+        from the newest reads the last offsets of the range that is left.
+        """
         count = self._counts.get(queue, 1)
         left = self.ranges[queue]
         wanted = left[-count:] if self._sign < 0 else left[:count]
@@ -168,5 +182,6 @@ class TopicScan:
                     row = self._select(one, queue.broker_name)
                     found.append((one.store_timestamp_ms, offset, row))
                 self._counts[queue] = min(max(READ_BYTES // one.size, 1), PAGE)
+            # A read that does not advance ends the loop.
             at = page.next_offset if page.next_offset > at else wanted.stop
         return found if self._sign < 0 else found[::-1]

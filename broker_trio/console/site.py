@@ -157,17 +157,21 @@ def _to_sign_in(visit: Visit) -> Response:
 
 
 def _render_failure(visit: Visit, error: BaseException) -> Response:
+    """Turn a page's error into an error page, or into a redirect to the sign-in form."""
+    # The cluster demands an account, and the visitor has not signed in.
     if isinstance(error, NotSignedIn) and not visit.session.user:
         return _to_sign_in(visit)
     failure = failure_of(error, visit.target, changes=False)
-    if not isinstance(failure, Failure):
+    if not isinstance(failure, Failure):  # `failure_of` returns an unexpected error unchanged
         log.error("console.page_failed", path=visit.request.scope["path"], exc_info=error)
         failure = Failure("the console has a defect", "its log has the traceback")
         return visit.render("failure", 500, failure=failure, status=500)
     if not visit.cluster_name and isinstance(failure, NobodyReached):
-        # The usual advice is about a command's options, which a visitor cannot change.
+        # The cluster did not respond even to the page's first requests, which find its name. The
+        # usual advice for that is about a command's options, which a visitor cannot change.
         failure.advice = next_command("broker-trio doctor", visit.target)
-    if NO_TLS in failure.message:  # its advice is for a client's URL
+    # A server speaks no TLS. The usual text advises on a client's URL, not the console's settings.
+    if NO_TLS in failure.message:
         text = failure.message.replace(NO_TLS, "it speaks no TLS, which the console demands")
         failure = Failure(text, NO_TLS_ADVICE)
     status = next((code for code, kinds in STATUSES if isinstance(error, kinds)), 502)

@@ -105,6 +105,7 @@ class Producer:
             marks = timing(delay, at, ordered=ordering_key is not None)
         message_id = self._ids.next()
         span = self._span(topic, message_id)
+        # With tracing on, the message carries its span's context, so it is encoded inside the span.
         if span is not NO_SPAN:
             encode = partial(
                 self._encode_message,
@@ -272,6 +273,8 @@ class Producer:
         if lite_topic is not None:
             lite_topic = read_lite_topic(lite_topic)
             marks = describe_lite_topic(lite_topic, ordering_key=ordering_key, queue=queue)
+        # Refuse one body given in place of the list, even an iterable one such as bytes or a
+        # pydantic model (`is_typed`).
         is_one_message = isinstance(messages, str | bytes | bytearray | memoryview | Message)
         if is_one_message or is_typed(messages) or not isinstance(messages, Iterable):
             raise wrong("messages", messages, "a list of messages, or use send()")
@@ -297,6 +300,8 @@ class Producer:
                 for message in given
             ]
             options = self._options
+            # Each piece is one request. After a piece fails, the later ones are not sent, and the
+            # error has None in place of each missing receipt.
             for piece in pieces(outgoing, options.batch_bytes_max, options.batch_messages_max):
                 try:
                     left_s = max(deadline - anyio.current_time(), 0)

@@ -33,7 +33,15 @@ _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 
 
 def timing(delay: Delay | None, at: object, *, ordered: bool = False) -> dict[str, str]:
-    """The properties that make a broker deliver later. Raises `InvalidArgument`."""
+    """Return the properties that make a broker deliver later. Raises `InvalidArgument`.
+
+    - `at`: a timer for that time, rounded up to a millisecond.
+    - A `DelayLevel`: that level alone.
+    - A duration that equals a level, such as 10 s: both a timer and the level, or only the level
+      if the send has an ordering key (`ordered`).
+    - Any other duration, such as 7 s: a timer alone.
+    - A duration of 0, or neither argument: no properties, so the message is delivered at once.
+    """
     if at is not None:
         if delay is not None:
             raise InvalidArgument("give either delay or at, not both")

@@ -168,7 +168,15 @@ class ClientTransactions:
         *,
         commit: bool,
     ) -> None:
+        """Send a block's decision to the broker that has its half message.
+
+        - The broker accepts it: the transaction is `confirmed`.
+        - The broker refuses a commit for good (`FINAL_REFUSALS`): that refusal is raised.
+        - Any other failure, such as a timeout or a refused rollback: it is only reported. If the
+          transaction is still open, a check settles it.
+        """
         receipt = transaction.receipt
+        # Our brokers report a send's durability, and Apache's do not.
         is_ours = receipt.durability is not Durability.NOT_TOLD
 
         async def carry(
@@ -178,6 +186,8 @@ class ClientTransactions:
             try:
                 await self._decide(address, header, commit=commit, within_s=within_s)
             except ClientError as error:
+                # `unknown` means that no response came, so the decision may have arrived. It is
+                # then not repeated to Apache's broker, which could deliver the message twice.
                 if _is_final(error) or (error.unknown and not is_ours):
                     return error
                 raise retriable_at_master(error) from error.__cause__
@@ -226,6 +236,12 @@ class ClientTransactions:
     # ---- checks
 
     def _handle_check(self, address: str, command: Command) -> None:
+        """Handle a broker's check, usually by starting a task that runs the topic's check function.
+
+        If a block or a check function is still working on that message, no task starts. The check
+        is only remembered, and the coming decision answers it. A check that cannot be answered is
+        reported and dropped, and the broker asks again later.
+        """
         try:
             asked = answered(command, CheckTransactionStateRequestHeader)
             message = Received(decode_record(command.body), asked.bname or "")

@@ -111,7 +111,7 @@ class Calls:
         within_s = self.timeout_s if within_s is None else within_s
         began = self._client.now()
         serialize = self._client.spoken(address)
-        if serialize is None:
+        if serialize is None:  # not connected yet, or it is unknown whether the peer reads CBOR
             serialize = await self._find_out(address, began, within_s)
         command = request(code, header, body, serialize)
         deadline = began + within_s + longer_s
@@ -121,6 +121,8 @@ class Calls:
             else:
                 sign = self.credentials.sign
                 response = await self._client.call(address, sign(command), deadline)
+                # If the peer refuses the account, its secret may have been rotated: read it again.
+                # With a new secret, `renew` replaces `sign`, and the request is sent once more.
                 if response.code not in accept and is_sign_in_refused(response):
                     self.credentials.renew()
                     if self.credentials.sign is not sign:  # a refused request was not carried out

@@ -108,8 +108,9 @@ class Nameservers:
         header = GetRouteInfoRequestHeader(
             topic=topic, accept_standard_json_only=True, pair_addresses=self._pair_addresses or None
         )
-        unknown = 0
+        unknown = 0  # the number of nameservers that do not know the topic
         problems = list[ClientError]()
+        # Routes in which a broker lacks its master: (number of masters, nameserver's index, route).
         headless = list[tuple[int, int, TopicRouteData]]()
         for index, address in self._rotate_addresses():
             try:
@@ -138,6 +139,7 @@ class Nameservers:
             return route
         if not unknown:
             raise self._build_unreachable_error(problems)
+        # If some nameservers failed, one of them may know the topic, so the error is not `certain`.
         why = [f"unknown to {unknown} of {len(self.addresses)} nameservers", *map(str, problems)]
         raise NoRoute(topic, "; ".join(why), certain=not problems)
 

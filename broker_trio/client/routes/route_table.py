@@ -212,7 +212,12 @@ class KnownRoutes:
                 return
 
     async def _ask(self, topic: str, *, for_send: bool, again: bool = False) -> KnownRoute:
-        """Send one request at a time for a topic and purpose; callers share its outcome."""
+        """Return a topic's route, with one request at a time for each topic and purpose.
+
+        A caller that has waited while another one's request ended gets that request's route or
+        error. Otherwise it gets the kept route, or sends a request if there is none or `again` is
+        set. A kept template counts only `for_send`, since a consumer needs a topic that exists.
+        """
         key = (topic, for_send)
         request = self._requests.setdefault(key, _Request())
         ended = request.ended
@@ -243,6 +248,16 @@ class KnownRoutes:
         request.ended += 1
 
     async def _read(self, topic: str, kept: KnownRoute | None, *, for_send: bool) -> KnownRoute:
+        """Ask the nameservers, and choose between their response and the `kept` route.
+
+        - No nameserver responds: the kept route stays. Without a usable one, raise `Unreachable`.
+        - The topic is unknown, but a real route is kept: it stays if some nameserver failed (the
+          error is not `certain`) or an outage has just ended. Otherwise it is dropped, and the next
+          case applies.
+        - The topic is unknown: a send gets the template route, and a consumer gets `NoRoute`.
+        - A route arrives: it replaces the kept one, unless an outage has just ended and it lacks a
+          master that the kept one has. That master may not have registered again yet.
+        """
         try:
             route = await self._nameservers.route(topic)
             template = False
@@ -277,6 +292,10 @@ class KnownRoutes:
         return anyio.current_time() < self._doubted_until
 
     def _keep(self, topic: str, new: KnownRoute) -> KnownRoute:
+        """Cache a route, and announce it if it has changed.
+
+        Watchers and events hear of no template, because its topic does not exist yet.
+        """
         old = self._kept.get(topic)
         self._brokers.update({data.broker_name: data for data in new.route.broker_datas})
         if old is not None and old.route == new.route and old.template == new.template:

@@ -189,12 +189,15 @@ async def _plan_topic(visit: Visit) -> PlannedChange:
         lite_expiration_minutes=minutes,
         retention_hours=hours,
     )
+    # If changing an existing topic would lose messages, the dry run returns a `LossRefused`. The
+    # plan then shows that loss, and the visitor accepts it by confirming.
     planned = await attempt(visit.cluster, create, accept_loss=False, dry_run=True)
     loses = isinstance(planned, LossRefused)
 
     async def work(cluster: Cluster, change: PlannedChange) -> None:
         made = await attempt(cluster, create, accept_loss=loses, dry_run=False)
-        if isinstance(made, LossRefused):  # a message came after the plan
+        # The plan showed no loss, but a message that would be lost has arrived since.
+        if isinstance(made, LossRefused):
             raise SafetyRefusal(str(made), "plan it again")
         change.result = made.lines
 
@@ -229,6 +232,12 @@ async def _plan_lite_group(visit: Visit) -> PlannedChange:
 
 
 async def _plan_reset(visit: Visit) -> PlannedChange:
+    """Plan a reset to the first message, the end, a time, or an offset of one queue.
+
+    The field `to` chooses among these, and `value` has the time or the offset. The page warns of a
+    loss if messages would be skipped. For a group of lite topics (`planned.lite`), the plan has no
+    moves of queues, and knows only whether some may be skipped.
+    """
     group = _name(visit, "group")
     topic = _name(visit, "topic")
     queue = visit.integer("queue")
@@ -357,6 +366,7 @@ async def _plan_send_back(visit: Visit) -> PlannedChange:
     options = {"rate": rate, "limit": limit, "cause": cause, "id": ids, "to": to}
     command = _command(visit, "dlq send-back", group, **options)
     planning = partial(plan_send_back, visit.cluster, request)
+    # To find given ids, the plan reads the dead letters. Without ids it only counts them.
     planned = await (_read_letters(visit, command, planning) if ids else planning())
     tally = SendBackTally(group)
     if not planned.wanted:
@@ -366,6 +376,8 @@ async def _plan_send_back(visit: Visit) -> PlannedChange:
         def advance() -> None:
             change.progress, change.result = change.progress + 1, tally.lines()
 
+        # These three fields say which letters were sent back or dismissed. If they have changed
+        # since the plan, applying it could send a letter twice, or send a dismissed one.
         now = await cluster.admin.dead_letters.of(group)
         before = [(one.place, one.returned, one.dismissed_runs) for one in planned.dead.queues]
         if [(one.place, one.returned, one.dismissed_runs) for one in now.queues] != before:

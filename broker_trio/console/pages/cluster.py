@@ -104,6 +104,8 @@ def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
     """
     name = view.broker_name
     brokers = {one.address: one for one in seen.brokers if one.name == name}
+    # A single broker, or an Apache master with its slaves, has no verdict. It is judged by whether
+    # a master responds, and by the damage that its stores report.
     if not is_pair(view, list(brokers)):
         boxes = [_build_registered_box(one) for one in brokers.values()]
         if any(box.role == "master" for box in boxes):
@@ -123,6 +125,8 @@ def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
         summary = Summary.of(brokers[address].runtime) if address in brokers else None
         lag = lags.get(status.replica_id)
         boxes.append(ReplicaBox(role, level, label(status), address, summary, lag))
+    # A server that gave no status gets a box if it is a replica's peer, or is registered under
+    # this name.
     peers = {status.peer for status in view.replicas.values()} | brokers.keys()
     boxes += [ReplicaBox("no response", "fail", name, at) for at in view.silent if at in peers]
     todo = found.instruction

@@ -56,14 +56,18 @@ def ranked(rows: Iterable[GroupRow]) -> list[RankedGroup]:
 
 
 def _status(row: GroupRow) -> tuple[str, str]:
+    """Return a group's level and status, by the first condition that applies."""
     if row.is_paused:
         return "warn", "paused"
-    if row.disagrees:
+    if row.disagrees:  # Its members have different subscriptions.
         return "fail", "members disagree"
+    # Members are online, but none of the group's topics exists.
     if row.members and row.topics and not row.has_topic:
         return "fail", "unknown topic"
     if row.lag and not row.members:
         return "fail", "nobody online"
+    # At its present rate, the group needs more than `BEHIND_S` for its lag. Popped messages that
+    # wait for a retry (`retrying`) are part of the lag, but cannot be consumed yet.
     if row.lag - row.retrying > row.out_per_s * BEHIND_S:
         return "warn", "behind"
     if row.retrying:

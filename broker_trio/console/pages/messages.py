@@ -46,6 +46,11 @@ Select = Callable[[MessageExt, str], MessageRow | None]
 
 
 async def browse(visit: Visit) -> Response:
+    """List the messages of a topic that pass the form's filter.
+
+    With an `id`, redirect to that message's page. With a `key`, look it up in each broker's index,
+    and show all results at once. With neither, read the next step of the queues.
+    """
     if message_id := visit.text("id"):
         return RedirectResponse(link("message", id=message_id, topic=visit.name), 303)
     try:
@@ -112,7 +117,15 @@ def _overlap(one: range, other: range) -> range:
 async def _scan(
     visit: Visit, select: Select, since_ms: int | None, until_ms: int | None
 ) -> Response:
-    """One step through the topic, with the link to the next."""
+    """Show one step through the topic, with the link to the next.
+
+    The first step covers the stored offsets within the form's times. A later step covers those that
+    its link names (`given`), as far as they are still stored. When tailing (`live`), the link names
+    the present end of each queue, so the next step shows only what has arrived since.
+
+    In `feed`, `next` is that link, and `auto_ms` is how long the page waits before it follows the
+    link by itself. With None, it waits for the visitor.
+    """
     admin = visit.cluster.admin
     is_live = bool(visit.text("live"))
     is_search = any(visit.raw(name) for name in ("tag", "text", "sql"))
@@ -131,7 +144,7 @@ async def _scan(
         ranges = {
             queue: _overlap(given[queue], stored[queue]) for queue in stored if queue in given
         }
-    elif lite is not None:
+    elif lite is not None:  # `select` tests the times of a lite topic's messages.
         ranges = stored
     else:
         ranges = await _narrow_ranges_by_time(visit, addresses, stored, since_ms, until_ms)
@@ -215,6 +228,7 @@ async def _narrow_ranges_by_time(
 
 async def story(visit: Visit) -> Response:
     """Show one message with its trace and its state in each group, as far as they exist."""
+    # Without an id, go on to a search by key in the given topic, or show the search form.
     if not visit.text("id"):
         if topic := visit.text("topic") or None:
             return RedirectResponse(link("topics", topic, "messages", key=visit.text("key")), 303)
@@ -228,13 +242,16 @@ async def story(visit: Visit) -> Response:
     target = visit.target
     message_id, topic = await _identify(visit)
     tracking = way_of(cluster, target, message_id, topic, groups_max=TRACKED_GROUPS_MAX)
-    way = await visit.part("its story", tracking)
+    way = await visit.part("its story", tracking)  # the trace and the states; None after a failure
     message = None
+    # A producer's id is looked up within a topic. If none was given, the trace names it.
     if way and not topic and not await _is_offset_id(visit, message_id):
-        topic = way["topic"]  # its trace names it
+        topic = way["topic"]
     try:
         message = (await by_any_id(cluster, target, message_id, topic))[0]
     except Failure as failure:
+        # No stored message was found. One that was deleted or rolled back may still have a trace,
+        # which is then shown alone. Without that either, the search form shows the failure.
         if way is None:
             del visit.missing["its story"]
             return visit.render("find_message", 404, failure=failure)
