@@ -248,7 +248,7 @@ class MetricsCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         """Scrape in one go for prometheus-client, joining the pieces of each family."""
-        whole: Metric | None = None
+        whole: Metric | None = None  # the family being joined; yielded when something else follows
         for ready in self.steps():
             if isinstance(ready, PagePiece):
                 family = ready.family
@@ -260,7 +260,7 @@ class MetricsCollector(Collector):
                     values = (*self.identity, *item.labels)
                     labels = dict(zip(family.label_names, values, strict=True))
                     add_lines(whole, family, labels, item.value)
-            elif ready is not None:
+            elif ready is not None:  # prometheus-client's own metrics; None is only a pause
                 if whole is not None:
                     yield whole
                 whole = None

@@ -90,6 +90,7 @@ def floating_problem(wanted: str, first: str, second: str) -> str | None:
     (host, _, port), (other_host, _, other_port) = first.rpartition(":"), second.rpartition(":")
     if wanted in (host, other_host):
         return f"{wanted} is a replica's own address; choose a free one in the same network"
+    # Only the IP address moves, so both replicas need the same port. A bracket means IPv6.
     if port != other_port or "[" in first + second:
         return f"{wanted} needs replicas on two IPv4 hosts with one port, not {first} and {second}"
     return None

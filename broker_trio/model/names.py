@@ -118,6 +118,8 @@ def full_topic(name: str, group: str, consumes: Callable[[str], bool]) -> str:
     `orders` if the group `consumes` that topic and not `dev%orders`.
     """
     namespace, _ = split_namespace(group)
+    # Add nothing if the group has no namespace, the name already has it, or the name is that of a
+    # retry or dead-letter topic.
     if not namespace or split_namespace(name)[0] == namespace or group_of(name) is not None:
         return name
     full = f"{namespace}%{name}"

@@ -433,7 +433,16 @@ class DiskStatus(msgspec.Struct, frozen=True, kw_only=True):
 def why_other_should_lead(own: DiskStatus | None, other: DiskStatus | None) -> str:
     """Return why the other replica's disk makes it the better master, or "" (rule T12).
 
-    Two replicas never both get a reason. Releases before 0.10 report no disk.
+    The first case that applies decides:
+
+    1. A replica reports no disk, as releases before 0.10 do: no reason.
+    2. This one would refuse sends, and the other would not: the other should lead.
+    3. The other had to delete messages that this one has: no reason, as groups would skip them.
+    4. This one is short of space, and the other is not: the other should lead.
+    5. This one had to delete messages that the other has, and the other has room: it should lead.
+
+    In cases 2 and 4, the other must be better by `HEADROOM_GAIN_MIN`. Two replicas never both get
+    a reason.
     """
     if own is None or other is None:
         return ""

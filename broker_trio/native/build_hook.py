@@ -86,11 +86,16 @@ class NativeHook(BuildHookInterface):  # type: ignore[type-arg]  # they differ b
         return [ZIG] if os.environ.get(NATIVE["CROSS"]) and not NATIVE["is_switched_off"]() else []
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        """Add the collection and the C module to `build_data`, Hatchling's plan of the wheel.
+
+        The wheel stays pure Python if the module is switched off or fails to compile, and on a
+        system other than Linux unless it is cross-compiled.
+        """
         self._directory = tempfile.TemporaryDirectory()
         # The wheel for hosts has no playbooks, and an editable one uses the checkout's collection.
         if Path(self.root, "playbooks").is_dir() and version != "editable":
             self._add_collection(build_data)
-        cpu = os.environ.get(NATIVE["CROSS"])
+        cpu = os.environ.get(NATIVE["CROSS"])  # set only to cross-compile, such as to "aarch64"
         if (sys.platform != "linux" and not cpu) or NATIVE["is_switched_off"]():
             return
         what = (NATIVE["MODULE"], NATIVE["digest_of_sources"](), self._directory.name)

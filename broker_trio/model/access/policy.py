@@ -143,6 +143,12 @@ def _pattern(entry: PolicyEntry, need: Need) -> str:
 
 
 def _counts(entry: PolicyEntry, need: Need, host: str) -> bool:
+    """Return whether the entry applies: it matches the resource, an action and the address.
+
+    A request for `%DLQ%g` needs the resource `Group:g`, and has `Topic:%DLQ%g` as its `topic`. An
+    entry for retry or dead-letter topics is matched against that `topic`, and any other entry
+    against the resource. So `Topic:*` does not apply to such a request.
+    """
     pattern = _pattern(entry, need)
     resource = need.topic if pattern.startswith(_GROUP_TOPICS) else need.resource
     return (

@@ -34,9 +34,10 @@ class Quantity(Enum):
         """Return the value in this unit, as an int if it has no fraction. Raises `ValueError`."""
         if self is Quantity.RATIO:
             return read_ratio(value)
-        number = find_number(value)
+        number = find_number(value)  # None unless it is a bare number, which needs no conversion
+        # A bare percentage between 0 and 1 is read below as a ratio, so that 0.85 means 85%.
         if self is Quantity.PERCENT and number is not None and 0 < number < 1:
-            number = None  # 0.85 means 85%, as it does for a ratio.
+            number = None
         if number is None:
             number = self._read_with_unit(str(value).strip())
         return int(number) if float(number).is_integer() else number

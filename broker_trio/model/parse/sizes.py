@@ -17,7 +17,8 @@ def read_size(value: str | int) -> int:
     found = _SIZE.match(str(value).strip())
     if found is not None:
         size = float(found[1].replace("_", "")) * (1 << 10 * _POWERS[(found[2] or "").lower()])
-        # Without a unit, a fraction means that the unit was forgotten.
+        # A fraction of a byte is rounded up after a unit ("0.1k"). Without one ("1.5") it is
+        # refused, because the unit was probably forgotten.
         if size.is_integer() or (found[2] and math.isfinite(size)):
             return math.ceil(size)
     raise ValueError(f"{value!r} is not a size; write bytes or a unit: 4096, 64k, 1.5 GiB")

@@ -143,6 +143,11 @@ def read_time(value: str, now_ms: int, *, is_end: bool = False) -> int:
 
 
 def _read_digits(text: str, now_ms: int, *, is_end: bool) -> int:
+    """Read a time that has only digits, by their number.
+
+    13 digits are milliseconds since 1970, and 10 are usually seconds. 8, 12 and 14 digits, and
+    otherwise 10, are the beginning of YYYYMMDDHHMMSS in local time.
+    """
     if len(text) == MS_DIGITS:
         return int(text)
     if len(text) == SECONDS_DIGITS and not _is_day_and_hour(text, now_ms):

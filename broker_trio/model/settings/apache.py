@@ -173,7 +173,9 @@ def setting_differences(
 ) -> list[SettingDifference]:
     """Compare two responses to GET_BROKER_CONFIG.
 
-    A setting that Apache's lacks is no difference.
+    A setting in `COMPARED` differs if both responses have it, with unequal values. One of the
+    `FEATURES` differs only if it is on at Apache's broker and not at ours. A difference is marked
+    as weaker if the setting `protects` messages, and ours is lower or off, or either is unreadable.
     """
     found = []
     for name, (key, form, protects) in COMPARED.items():

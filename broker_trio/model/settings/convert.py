@@ -50,7 +50,8 @@ def read_setting(kind: object, value: object, warn: Callable[[str], None] | None
 
     `warn` gets a sentence for each value that is read, but may mean something else.
     """
-    kind, _ = split_since(kind)
+    kind, _ = split_since(kind)  # drops the mark that says which release added the setting
+    # An annotated type is either a number with a unit (`Quantity`), or has an `Address` marker.
     if typing.get_origin(kind) is Annotated:
         plain, marker = typing.get_args(kind)[:2]
         if not isinstance(marker, Quantity):
@@ -62,7 +63,7 @@ def read_setting(kind: object, value: object, warn: Callable[[str], None] | None
     if typing.get_origin(kind) is tuple:
         entry = typing.get_args(kind)[0]
         return tuple(read_setting(entry, each, warn) for each in list_entries(value))
-    if typing.get_origin(kind) is dict and find_quantity(kind):
+    if typing.get_origin(kind) is dict and find_quantity(kind):  # a table of numbers with a unit
         entry = typing.get_args(kind)[1]
         return {key: read_setting(entry, each, warn) for key, each in read_table(value).items()}
     if typing.get_origin(kind) is typing.Literal:

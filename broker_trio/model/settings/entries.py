@@ -8,7 +8,11 @@ from broker_trio.model.parse.words import read_list
 
 
 def list_entries(value: object) -> Iterable[object]:
-    """The entries of a list or of a list's text; a single value is a list of one."""
+    """Return the entries of a list or of a list's text. A single value is a list of one.
+
+    The texts `a, b`, `["a", "b"]` and `[a, b]` all give a and b. In `[::1], [::2]` the brackets
+    belong to the IPv6 addresses, and are kept.
+    """
     if isinstance(value, str):
         bracketed = value.lstrip().startswith("[") and value.rstrip().endswith("]")
         if not bracketed:

@@ -97,16 +97,18 @@ def _override(
         for section in sections:
             inner = _section(here, section)
             nested = table.setdefault(section, {})
+            # There is no such section, or the file has given its name a plain value.
             if inner is None or not isinstance(nested, dict):
                 mistakes.append(
                     f"{variable}: {_describe_unknown_name('section', section, _sections(here))}"
                 )
+                # Remove the empty table that `setdefault` added, or `_walk` would report it too.
                 if not nested:
-                    del table[section]  # or it would be reported a second time
+                    del table[section]
                 break
             table = nested
             here = inner
-        else:
+        else:  # All sections exist. The last part must name a setting, and not a further section.
             fields = _fields(here)
             if key in fields and _struct_of(fields[key].type) is None:
                 table[key] = value
@@ -141,7 +143,11 @@ def _remove_apache_values(kind: type[msgspec.Struct], table: dict[str, object]) 
 def _walk(
     kind: type[msgspec.Struct], tree: dict[str, object], section: str, mistakes: list[str]
 ) -> list[str]:
-    """Convert the values of a table, and of those in it, to their types. Return warnings."""
+    """Convert the values of a table and of its nested sections to their types, in place.
+
+    Unknown names, invalid values and missing required settings are added to `mistakes`. Returns
+    warnings for values that are valid but ambiguous, such as `1M` for a duration.
+    """
     warnings = []
     fields = _fields(kind)
     where = f"[{section}] " if section else ""

@@ -127,10 +127,13 @@ def equal(left: Term, right: Term) -> Term:
         raise ValueError("NULL cannot be compared: write IS NULL or IS NOT NULL")
     if left.is_literal and right.is_literal and left.kind == "boolean" != right.kind:
         raise ValueError("TRUE and FALSE cannot be compared with a number or a text")
+    # The usual case: a property and a constant. A negated number, as in `a = -1`, is no literal,
+    # but every term of a numeric kind (`READERS`) is constant.
     if left.name and (right.is_literal or right.kind in READERS):
         return _compare_with_constant(left, operator.eq, right)
     first = _conversion(left, right)
     second = _conversion(right, left)
+    # `a = TRUE` reads the property as a boolean, but `TRUE = a` fails for a message that has `a`.
     if (left.kind, right.kind) == ("boolean", "text"):
         second = _misfit
 
@@ -150,7 +153,7 @@ def ordered(left: Term, symbol: str, right: Term) -> Term:
         if side.kind == "boolean" or (side.is_literal and side.kind == "text"):
             raise ValueError("<, <=, >, >= and BETWEEN compare only numbers and properties")
     holds = ORDERS[symbol]
-    if left.name and right.kind in READERS:
+    if left.name and right.kind in READERS:  # a property and a number, as in `a < 5`
         return _compare_with_constant(left, holds, right)
     first = _conversion(left, right)
     second = _conversion(right, left)

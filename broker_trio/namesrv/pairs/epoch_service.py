@@ -45,7 +45,7 @@ log = structlog.get_logger("namesrv")
 
 FILE: Final = "witness.cbor"
 ASK_S: Final = 3.0
-SKEW: Final = 1.02
+SKEW: Final = 1.02  # A lease is assumed to last 2 % longer, for clock drift.
 SAVING_MAX: Final = 256  # epoch records that wait for the file
 
 
@@ -74,7 +74,13 @@ class EpochService:
         self._saving = trio.Lock()
 
     def load(self) -> None:
-        """Read the file. If it is missing or damaged, this nameserver has lost its records."""
+        """Read the file at startup.
+
+        - It is readable: its records are in force.
+        - It is missing, and `new` is set: begin with no records. `run` writes the first file.
+        - It is damaged, or missing without `new`: this nameserver has lost its records (`forgot`).
+          It may take those of the others only after any lease that it granted has expired.
+        """
         config = self._config
         known = snapshot.load(self._disk, FILE, Known)
         if known is None and config.new and not self._disk.exists(FILE):
@@ -84,6 +90,7 @@ class EpochService:
         self.epoch_table = EpochTable(None, others=len(config.others), wait_until=until)
         if known is not None:
             self.epoch_table.state = known
+            # `kept` is what is on disk. While it differs from `state`, a save is due.
             self.epoch_table.kept = known if self._disk.exists(FILE) else None
         else:
             # A lone nameserver may serve no pair at all, so its missing file is no cause for a
@@ -93,6 +100,9 @@ class EpochService:
 
     async def run(self, client: RemotingClient) -> None:
         """Write a first file, or recover a lost one; return when it is on disk.
+
+        While the records are lost, ask the other nameservers for theirs at every heartbeat. Without
+        others, return at once, since only an operator can supply them. A full disk is only logged.
 
         Raises `StoreFailed`. A cancel leaves the file as it was.
         """
@@ -125,12 +135,16 @@ class EpochService:
         asked = bodies.decode(request.command.body, bodies.ConfirmRequest)
         name = asked.broker_name
         master = asked.epoch.master
+        # Even a refused request shows that its master is alive, which a slave checks before a
+        # failover. Unknown pairs are ignored, unless all are unknown because the records are lost.
         if (self.epoch_table.forgot or self.epoch_table.record(name)) and is_store_id(master):
             self.heard.asked(
                 name, master, asked.vitals, request.session.id, self._clock.monotonic()
             )
         yes = self.epoch_table.confirms(name, asked.epoch)
         found = None
+        # A confirmed master may ask this nameserver to test the ports of both replicas (`probe`).
+        # The response has the results so far.
         if yes and asked.probe is not None and self._probes is not None:
             found = self._probes.asked(name, master, asked.probe)
         return self._respond_with_verdict(name, yes=yes, probes=found)

@@ -80,9 +80,10 @@ class EpochTable:
         if self.state is None:
             return NO_FILE
         held = self.state.records.get(name, NO_EPOCH_RECORD)
-        if record.epoch == held.epoch:
+        if record.epoch == held.epoch:  # The record that is held was sent again.
             return ""
         why = pair.why_not(record, held, held.epoch)
+        # A pair's first record adds a broker name, and there may be no room for one more.
         if not why and held is NO_EPOCH_RECORD and len(self.state.records) >= NAMES_MAX:
             why = f"{NAMES_MAX} broker names have records here, limit {NAMES_MAX} (NAMES_MAX)"
         if not why:

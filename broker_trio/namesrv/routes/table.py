@@ -97,7 +97,7 @@ class RouteTable:
         """
         new = prepared.new
         before = self.live.get(new.cluster, new.broker_addr)
-        if before is not None and before.session_id > new.session_id:
+        if before is not None and before.session_id > new.session_id:  # Later ones have higher ids.
             return Registered("rejected")
         self._check_room_for_broker(new)
         self._check_room(*self.topics.missing(new.broker_name, prepared.news_to(self.topics)))
@@ -106,7 +106,7 @@ class RouteTable:
         for broker_id, address in list(addresses.items()):  # 2
             if address == new.broker_addr and broker_id != new.broker_id:
                 del addresses[broker_id]
-        holder = addresses.get(new.broker_id)
+        holder = addresses.get(new.broker_id)  # The id's present address; None if the id is new.
         if self._is_fenced(new.broker_name, new.broker_id, new.store_id):
             self._step_aside(new, addresses)
             raise registration.refuse(
@@ -185,11 +185,14 @@ class RouteTable:
 
     def _move_address(self, new: Registration, holder: str | None) -> None:
         """Remove the old address of the registration's id, and the old name of its address."""
+        # Another address had this id, such as the former master. It no longer counts as live.
         if holder is not None and holder != new.broker_addr:
             self._drop_live(new.broker_name, holder)
         before = self.live.get(new.cluster, new.broker_addr)
+        # In this cluster, the address is not live under this name. It may be in another cluster.
         if before is None or before.broker_name != new.broker_name:
-            self._drop_live(new.broker_name, new.broker_addr)  # it may have been in another cluster
+            self._drop_live(new.broker_name, new.broker_addr)
+        # The broker at this address has come back under another name.
         if before is not None and before.broker_name != new.broker_name:
             self.unregister(before.broker_name, before.broker_addr)
 
@@ -241,19 +244,28 @@ class RouteTable:
         return [cluster for cluster, names in self.clusters.items() if broker_name in names]
 
     def _store_topics(self, prepared: Prepared, *, everything: bool) -> None:
+        """Store the topics of a registration.
+
+        `everything` is set if the broker is new or its version has changed. Its topics then replace
+        the stored ones, including their permissions and the mappings of static topics. Otherwise
+        only missing topics are added.
+        """
         new = prepared.new
         queues = prepared.queues
         name = new.broker_name
         table = self.topics
+        # A nameserver setting can have topics removed that the broker no longer lists. That skips a
+        # registration of a single topic, which is only an update, and one with static topics.
         if new.delete_missing_topics and len(queues) > 1 and not new.mappings:
             for topic in table.topics_of(name):
                 if topic not in queues:
                     table.remove(topic, name)
         news = prepared.news_to(table)
-        if not everything:  # the broker's version is unchanged, so only missing topics are added
+        if not everything:
             news = {one: queue for one, queue in news.items() if not table.get(one, name)}
             queues = news
         table.put_all(name, news, prepared.hashes)
+        # An operator had made this broker read-only, and it has just stored a writable topic.
         if name in self.wiped and any(queue.writable for queue in queues.values()):
             self.wiped.discard(name)
         if everything:

@@ -139,14 +139,14 @@ class TopicTable:
         self._note_move(broker_name)
         names = self._names
         before = self._hashes.setdefault(broker_name, {})
-        new = _list_absent_topics(before, changed)
-        unknown = _list_absent_topics(names, new)
+        new = _list_absent_topics(before, changed)  # topics that this broker did not have
+        unknown = _list_absent_topics(names, new)  # those of them that no broker had
         if len(unknown) < len(new):  # other brokers have some of the new topics
             for topic in new:
                 names[topic] = _add_name(names.get(topic, ()), broker_name)
         names.update(dict.fromkeys(unknown, (broker_name,)))
         parts = hashes
-        if hashes.keys() != changed.keys():
+        if hashes.keys() != changed.keys():  # some hashes are missing, or are of unchanged topics
             parts = {one: hashes.get(one) or queue_hash(one, changed[one]) for one in changed}
         replaced = [before[topic] for topic in changed if topic in before] if before else ()
         self._add(sum(parts.values()) - sum(replaced))  # the table's hash is a sum of its entries'
