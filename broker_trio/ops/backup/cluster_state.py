@@ -72,19 +72,21 @@ async def ask_source(cluster: Cluster, config: BrokerConfig) -> SourceState:
     """
     address = find_address(config)
     log = await ask_log_range(cluster, address)
-    if not config.replication.peer:
+    if not config.replication.peer:  # A single broker: its whole log counts as confirmed.
         begins = LogBegins(own=log.start, pair=log.start)
         return SourceState(config.broker_name, ConfirmedEnd(log.stop), begins)
     ask = partial(status_of, cluster.calls, name=config.broker_name, within_s=STATUS_S)
     advice = f"broker-trio pair status {config.broker_name}"
     own = await ask(address)
-    if not isinstance(own, MemberStatus):
+    if not isinstance(own, MemberStatus):  # It is the reason why there is no status.
         raise NobodyReached(f"{address} gave no status of its pair: {own}", advice)
     peer = await ask(config.replication.peer)
     view = PairView.of(config.broker_name, [own, peer] if isinstance(peer, MemberStatus) else [own])
     master = view.owner
     if master is None:
         raise Failure(f"{config.broker_name} has no master that confirms its log", advice)
+    # The epoch record in force at the master says who is in sync. A slave counts only once the same
+    # record is in force for it.
     record = kept_of(master).settled
     in_sync = [
         one
@@ -99,6 +101,7 @@ async def ask_source(cluster: Cluster, config: BrokerConfig) -> SourceState:
     return SourceState(
         replica=label(own),
         confirmed=ConfirmedEnd(
+            # Back up only what is on this replica's disk and has been confirmed by the master.
             end=min(own.durable_end, master.confirm_offset),
             store_id=kept_of(own).store_id,
             epoch=tuple(record.epoch),

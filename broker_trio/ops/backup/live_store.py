@@ -73,9 +73,12 @@ def read_tables(disk: Disk, moment: TableBackup) -> dict[str, bytes]:
 
 
 def _read_checked(disk: Disk, path: str) -> bytes:
+    """Return a table's file. Raises `SourceDamaged` if it is missing or fails its checks."""
     content = read_table(disk, path)
     if content.data is None:
-        if path not in TABLES and disk.exists(path):  # No broker of ours would repair it.
+        # A damaged table that only Apache's broker uses is copied as it is. Our broker would never
+        # repair it, so it would fail every backup.
+        if path not in TABLES and disk.exists(path):
             return disk.read(path)
         raise SourceDamaged(Path(disk.root, path), content.problem or "the file is missing")
     if path.endswith(".cbor") and snapshot.extract_payload(content.data) is None:

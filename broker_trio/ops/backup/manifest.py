@@ -1,6 +1,8 @@
 """Describes one backup: the range of its log, and the size and hash of each file.
 
 A backup stores the commit log as pieces: files named log/OFFSET that each hold one range of it.
+It is kept in a directory or in an S3 bucket. Its manifest is written last, and is read to list,
+verify or restore it.
 """
 
 import hashlib
@@ -13,9 +15,12 @@ from broker_trio.ops.errors import Failure
 
 MANIFEST: Final = "manifest.json"
 PIECE: Final = re.compile(r"log/[0-9]{20}")
-# Any other file in log/ or commitlog/ would be written over the pieces.
+# A file is a piece, or DIRECTORY/NAME outside log/ and commitlog/. Any other file in those two
+# directories could overwrite the log during a restore.
 PATH_FORM: Final = rf"^({PIECE.pattern}|(?!log/|commitlog/)\w+/[^/.\x00][^/\x00]*)\Z"
-OBJECT_BYTES_MAX: Final = 2 << 30  # A piece may end with the filler of a whole segment.
+# The largest object that is read from a bucket. A piece there has about 8 MiB, but it may end with
+# a filler: the padding of the unused rest of a segment, which has 1 GiB by default.
+OBJECT_BYTES_MAX: Final = 2 << 30
 
 Offset = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 T = TypeVar("T")
@@ -37,7 +42,10 @@ def decode_document(name: str, data: bytes, kind: type[T]) -> T:
 
 
 class ManifestFile(msgspec.Struct, frozen=True):
-    """A table, or a piece of the log. Only a piece has a `begin` and an `end`."""
+    """One file of a backup: a piece of the log, or a table such as the topics or the offsets.
+
+    Only a piece has a `begin` and an `end`, which are offsets of the commit log.
+    """
 
     path: Annotated[str, msgspec.Meta(pattern=PATH_FORM)]
     size: Offset
@@ -61,30 +69,52 @@ def describe_file(path: str, data: bytes) -> ManifestFile:
 
 
 class PieceListLink(msgspec.Struct, frozen=True):
-    """Leads to the `PieceList` whose last piece ends at `end`."""
+    """Identifies a `PieceList` in a bucket: its object is named after these two fields.
+
+    `end` is where the list's last piece ends, and `sha256` is the hash of the list itself.
+    """
 
     end: Offset
     sha256: str
 
 
 class PieceList(msgspec.Struct, frozen=True):
-    """Older pieces, which the manifests in a bucket share so that they do not grow with the log."""
+    """A list of older pieces, stored as an object of its own, with a link to the list before it.
+
+    A bucket gets a new manifest about twice a minute. Each links to these shared lists instead of
+    repeating their pieces, so that it stays small however long the log is:
+
+        manifest (the newest pieces) ──earlier──▶ PieceList ──earlier──▶ PieceList (the oldest)
+    """
 
     pieces: list[ManifestFile]
     earlier: PieceListLink | None
 
 
 class BackupOrigin(msgspec.Struct, frozen=True):
-    """The stores that have had this log, and when the copied one was created; 0 if unknown."""
+    """Says where a backup came from, to tell apart clusters that have the same name.
+
+    `stores` has the ids of the stores (replicas' data directories) that have had this log, such as
+    the master, its slave and earlier masters. `created_ms` is when the store that was backed up
+    was created, or 0 if that is unknown.
+    """
 
     stores: list[str]
     created_ms: Offset
 
 
 class BackupManifest(msgspec.Struct, frozen=True):
-    """The description of one backup and its files.
+    """The description of one backup, which has the commit log from `begin` to `end`.
 
-    `source_repairs` is None unless the replica verified its log before the copy.
+    In a directory, `files` lists all pieces, and `earlier` is None. In a bucket, the stored `files`
+    has only the newest pieces, and `earlier` leads to the lists of the others. When
+    bucket/layout.py opens such a backup, it adds those pieces to `files`.
+
+    `source_repairs` is the number of repairs that the replica had made to its store by the time of
+    the copy. It is None unless the replica verified its log before the copy.
+
+    `replica` and `store_id` name the replica that was backed up. `epoch` is its pair's epoch at
+    that time: a counter and the master's store id. A single broker has no store id and no epoch.
     """
 
     format: Literal[1]
@@ -100,14 +130,18 @@ class BackupManifest(msgspec.Struct, frozen=True):
     epoch: tuple[int, str] | Literal[""] = ""
     time: str = ""
     earlier: PieceListLink | None = None
-    scheduled: bool = False
-    origin: BackupOrigin | None = None  # Only a directory has it, from 0.12.0 on.
+    scheduled: bool = False  # Taken by a schedule, which also deletes its own old backups.
+    origin: BackupOrigin | None = None  # None in a bucket, and in backups from before 0.12.0.
 
     @property
     def pieces(self) -> list[ManifestFile]:
         return [file for file in self.files if file.is_piece]
 
     def require_whole_log(self, name: str) -> None:
+        """Raise `BackupDamaged` unless the pieces cover the log from `begin` to `end` exactly.
+
+        Only `files` is checked, so the caller must first add the pieces that `earlier` leads to.
+        """
         pieces = self.pieces
         begins = [*(piece.begin for piece in pieces), self.end]
         ends = [self.begin, *(piece.end for piece in pieces)]

@@ -115,8 +115,9 @@ class Backup:
                 if not (accept_loss and file.is_piece):
                     raise
                 lost.append(file)
-                # Only the pieces in a bucket consist of whole records. In those of a directory,
-                # the broker finds the damaged records and gives up only these.
+                # A piece from a bucket (`lineage` is above 0) consists of whole records, so it can
+                # be replaced by placeholders. One from a directory may be cut inside a record.
+                # It is restored as it is, and the broker later gives up only the damaged records.
                 return self._make_placeholders(file) if self.entry.lineage else self._fetch(file)
 
         try:
@@ -174,6 +175,9 @@ def _read_ahead(
     files: list[ManifestFile], read: Callable[[ManifestFile], bytes], bytes_max: float
 ) -> Iterator[tuple[ManifestFile, bytes]]:
     """Read a few files side by side, and yield them in their order.
+
+    At most `READ_AT_ONCE` files and `bytes_max` bytes are read at a time. A larger file is read
+    alone.
 
     A read may retry for minutes. Ctrl-C does not wait for Trio's threads, as it would for a pool's.
     """

@@ -29,7 +29,11 @@ class RestorePlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def choose_backup(backups: Backups, name: str, at_ms: int | None) -> Backup:
-    """Choose the backup to restore. `name` is that of a broker, or of a backup in a bucket."""
+    """Open the backup to restore, and verify all its files except the pieces. Raises `Failure`.
+
+    If `name` is a broker's, that is its newest backup up to the time `at_ms` (None: up to now). If
+    `name` is that of a backup in a bucket, it is that backup, which must not be after `at_ms`.
+    """
     entry = parse_entry(name) or backups.find_backup(name, at_ms)
     if entry is None:
         entries = backups.list_backups(name)

@@ -46,7 +46,8 @@ PROXY_REFUSAL: Final = re.compile(r"status code: 407\b|ProxyAuthRequired")
 def explain_error(settings: BucketSettings, action: str, text: str) -> Failure:
     """Return a short `Failure` for the library's error text, with the secrets masked.
 
-    That text is a summary, followed by a dump of all underlying errors.
+    That text is a summary, followed by a dump of all underlying errors. The result's type tells the
+    caller whether a retry may help: only `BucketBusy` and `BucketUnreachable` are transient.
     """
     what = f"{settings}: cannot {action}"
     summary, _, dump = _hide_secrets(settings, text).partition("\n\nDebug source:")
@@ -57,14 +58,16 @@ def explain_error(settings: BucketSettings, action: str, text: str) -> Failure:
         )
     if "redirect without LOCATION" in summary:
         return Failure(f"{what}: the bucket is not in region {settings.region}", WRONG_REGION)
+    # If the bucket responded, the summary has S3's XML error or at least an HTTP status.
     response = re.findall(r"<(?:Code|Message|Endpoint)>([^<]*)<", summary)
     response = response or re.findall(r"status code: (\d{3}[^:]*)", summary)
     if response:
         advice = ADVICE.get(response[0], "look this response up in the provider's documentation")
-        if response[0] == "AccessDenied" and "<Endpoint>" in summary:  # Aliyun's wrong region
+        if response[0] == "AccessDenied" and "<Endpoint>" in summary:  # Aliyun, in a wrong region
             advice = WRONG_REGION
         kind = BucketBusy if PASSING.search(summary) else Failure
         return kind(f"{what}: the bucket responded {_join_parts(response)}", advice)
+    # There was no response. The dump says why, such as a timeout or an untrusted certificate.
     details = re.findall(r'(?:message|error): "([^"]*)"', dump)
     details += re.findall(r"TimedOut|InvalidCertificate|IncompleteMessage", dump)
     cause = _join_parts([summary.rpartition(" - ")[2], *details])

@@ -139,6 +139,7 @@ class Shipper:
             self.status.confirmed_end = state.confirmed.end
             lineage = join_lineage(self._bucket, self._config.broker_name, stores)
             self.status.newest = self._find_newest(lineage)
+            # Only a master with an in-sync slave has a `slave_begin`, and may yield to that slave.
             may_yield = overdue_s > 0 and state.slave_begin is not None
             if may_yield and self._is_slaves_turn(lineage, state, overdue_s):
                 self._leave_upkeep()
@@ -148,9 +149,9 @@ class Shipper:
             if began >= self._upkeep_at:
                 self._upkeep_at = began + UPKEEP_S
                 self._keep_up(lineage, stores)
-        except turns.SlavesTurn:
+        except turns.SlavesTurn:  # During its upload, this master saw the slave uploading too.
             log.info("backup.left_to_slave")
-        except SourceDamaged as damage:
+        except SourceDamaged as damage:  # The replica's own store is damaged, not the bucket.
             self._ask(partial(self._request_repair, damage=damage))
             raise
         except OSError as error:
@@ -172,12 +173,18 @@ class Shipper:
     def _is_slaves_turn(self, lineage: Lineage, state: SourceState, overdue_s: float) -> bool:
         """Whether this master should leave the round's upload to its slave."""
         newest = self.status.newest
-        if newest is None:  # The first upload may take hours.
+        # The first upload may take hours, so it is never overdue. The slave makes it, unless the
+        # master has older parts of the log that the slave lacks.
+        if newest is None:
             return state.slave_begin == state.begins.pair
         is_recent = self._clock.wall_ms() - newest.time_ms < overdue_s * 1000
         return is_recent or self._slave_uploads.are_running(lineage, newest.end)
 
     def _upload(self, lineage: Lineage, state: SourceState, *, may_yield: bool) -> None:
+        """Add one backup to `lineage`, the pair's series of backups, building on the newest one.
+
+        Raises `SlavesTurn` if `may_yield` is set and the slave turns out to be uploading as well.
+        """
         previous_begin = self.status.newest.end if self.status.newest else 0
 
         def take_turn(piece: ManifestFile) -> None:
@@ -192,6 +199,8 @@ class Shipper:
             previous_begin = piece.begin
 
         store = self._store
+        # The newest backup is not the one that this process remembers, as after a restart or an
+        # upload by the other replica.
         if self._uploaded.entry != self.status.newest:
             self._uploaded = self._load_base(lineage)
         self._refresh_cluster_files()

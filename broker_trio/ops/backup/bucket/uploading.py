@@ -118,7 +118,15 @@ class BucketUpload:
             )
 
     def _keep_pieces(self, end: int) -> list[ManifestFile]:
-        """Return the pieces of the previous backup that are still part of the pair's log."""
+        """Return the pieces of the previous backup that are still part of the pair's log.
+
+        Pieces are dropped if they begin before the log of both replicas, or reach beyond `end`. A
+        failover may also have rewritten the log's end. So the rest is compared with the store from
+        the newest piece backwards, and one that differs is dropped with all later ones. That stops
+        once `EQUAL_PIECES` in a row match, or at a piece that only the other replica still has.
+
+        Raises `Failure` if this store begins after the offset from which the upload must continue.
+        """
         begins = self._begins
         pieces = [one for one in self._base.pieces if one.begin >= begins.pair and one.end <= end]
         for number in reversed(range(len(pieces))):

@@ -158,7 +158,7 @@ def list_directory(directory: Path) -> DirectoryListing:
     listing = DirectoryListing(directory, [], set(), [], {})
     for path in candidates:
         try:
-            if not (path / MANIFEST).exists():
+            if not (path / MANIFEST).exists():  # The backup is still running, or was interrupted.
                 continue
             manifest, _ = read_manifest(path)
             entry = _make_entry(path, manifest)
@@ -213,10 +213,15 @@ class DirectoryBackups:
         return [entry for entry in self._entries if entry.broker == broker]
 
     def find_backup(self, broker: str, at_ms: int | None = None) -> BackupEntry | None:
+        """Return the broker's newest backup that is not after `at_ms`, or None.
+
+        Raises `BackupDamaged` if a backup with an unreadable manifest would have been chosen. An
+        older one has fewer messages, so it is never taken silently in its place. Also raises a
+        `Failure` if the broker's backups are of several clusters, or only of unselected ones.
+        """
         self._check_clusters(broker)
         found = [one for one in self.list_backups(broker) if at_ms is None or one.time_ms <= at_ms]
         newest = found[-1] if found else None
-        # An older backup has fewer messages, so it is never taken in place of a damaged one.
         for bad in self._listing.unreadable:
             is_newer = newest is None or bad.time_ms > newest.time_ms
             is_wanted = bad.broker == broker and (at_ms is None or bad.time_ms <= at_ms)

@@ -73,7 +73,11 @@ def is_named_after(directory: str, broker: str) -> bool:
 def find_base(
     parent: Path, cluster: str, broker: str, warn: Warn, checked_max: int | None = None
 ) -> BaseBackup:
-    """Find the newest backup, and read all its pieces or `checked_max` random ones."""
+    """Return the broker's newest backup in `parent` as the base, or an empty base if there is none.
+
+    The size of each piece is checked, and the hash of all or of `checked_max` random ones. Damaged
+    pieces are reported and left out of the base, so the next backup copies them again.
+    """
     if not parent.is_dir():
         return BaseBackup()
     listing = list_directory(parent)
@@ -269,7 +273,17 @@ class DirectoryCopy:
     def _choose_new_pieces(
         self, pieces: list[SegmentPiece], log: ConfirmedEnd
     ) -> tuple[list[SegmentPiece], int | None]:
-        """Return the pieces to copy, and the replica's count of repairs once it verified them."""
+        """Return the pieces to copy, and the replica's count of repairs once it verified them.
+
+        - Without a verified base, the replica first verifies its whole log.
+        - With one, it verifies from the first new piece on. If no piece is new, it verifies from
+          the last byte, which still returns its count.
+        - If that count has changed, a repair may have changed pieces that the base has. So they are
+          chosen again, by their hashes, and any earlier piece that is now new is verified too.
+        - If the replica cannot verify, the count is None, and the pieces are copied unverified.
+
+        A dry run verifies nothing.
+        """
         dry_run = self._options.dry_run
         repairs = self._options.base.source_repairs
         verified_from = log.end
