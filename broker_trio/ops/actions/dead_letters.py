@@ -89,7 +89,11 @@ class SendBackTally:
 
 
 async def plan_send_back(cluster: Cluster, request: SendBackRequest) -> SendBackPlan:
-    """Count the dead letters that would be sent back. Changes nothing."""
+    """Count the dead letters that would be sent back. Changes nothing.
+
+    With `ids`, the letters are read and the count is exact. Otherwise none is read, so the count
+    ignores the filters by cause, topic and tag, and is only an upper limit.
+    """
     dead = await cluster.admin.dead_letters.of(request.group)
     waiting = dead.total if request.everything else dead.waiting
     if request.ids:
@@ -203,7 +207,12 @@ async def apply_send_back(
 
 
 def filter_of(wanted: LetterFilter, attempts: int) -> Callable[[MessageExt], bool] | None:
-    """Return a predicate for the dead letters that match `wanted`, or None if all do."""
+    """Return a predicate for the dead letters that match `wanted`, or None if all do.
+
+    `attempts` is the group's limit of retries, which gives a cause to letters that carry none. The
+    wanted cause may be any part of a letter's, also of its masked form with `*` for each address
+    and id.
+    """
     if not any(wanted):
         return None
     part = wanted.cause.lower()

@@ -65,7 +65,12 @@ async def is_lite_group(cluster: Cluster, group: str, topic: str) -> bool:
 async def plan_lite_reset(
     cluster: Cluster, group: str, parent: str, name: str | None, to: Place, broker: str = ""
 ) -> LiteReset:
-    """Count the backlog that a reset could skip. Changes nothing. Raises `Failure`."""
+    """Count the backlog that a reset could skip. Changes nothing. Raises `Failure`.
+
+    If `name` is None, the reset covers all lite topics of the group, and `to` cannot be an offset
+    (an int). Otherwise it covers that one lite topic, at each broker that has it, and an offset
+    must be within its range at each of them.
+    """
     admin = cluster.admin
     masters = await admin.brokers.masters_of_topic(parent)
     if broker:

@@ -53,7 +53,12 @@ class QueueReset(NamedTuple):
 
 
 async def plan_undo(cluster: Cluster, group: str, *, accept_incomplete: bool = False) -> ResetPlan:
-    """Plan a reset to the offsets before the last one. Changes nothing. Raises `Failure`."""
+    """Plan a reset to the offsets before the last one. Changes nothing.
+
+    Raises `Failure` if no reset is recorded, if it is undone already, if the group consumes lite
+    topics, or if the topic or the offsets were replaced since. If a timeline has gaps since that
+    reset, or recorded only some of its queues, the undo needs `accept_incomplete`.
+    """
     brokers = await _read_brokers(cluster, since_ms=0)
     resets = _list_resets(brokers, group)
     last = next((one.event for one in reversed(resets) if one.event.operation != UNDO), None)
@@ -155,6 +160,8 @@ def _refuse_if_replaced(
     later = [event for broker in brokers for event in broker.events if event.at_ms >= since_ms]
     for event in later:
         subjects = {change.subject for change in event.changes}
+        # If an event's list of changes was cut short (`changes_omitted`), assume that the omitted
+        # ones concern this topic and group.
         may_name_topic = on_topic(GET, topic).resource in subjects or event.changes_omitted
         may_name_group = f"Group:{group}" in subjects or event.changes_omitted
         if (event.request in TOPIC_DELETIONS and may_name_topic) or (

@@ -45,6 +45,8 @@ async def plan_reset(
     """Count the messages that a reset would repeat and skip. Changes nothing."""
     warnings = await _check_store_times(cluster, topic, broker) if isinstance(to, AtTime) else []
     noted = {"warnings": warnings} if warnings else {}
+    # A group that consumes lite topics (small ordered queues inside `topic`) has its offsets in
+    # those. Its plan has `lite` instead of moves.
     if lite_topic is not None or await is_lite_group(cluster, group, topic):
         if queue_id is not None:
             raise Failure(f"group {group} consumes lite topics, not queues: name a lite topic")
@@ -53,6 +55,7 @@ async def plan_reset(
     moves = await cluster.admin.offsets.plan_reset(
         group, topic, to, queue_id=queue_id, broker=broker
     )
+    # The topic's brokers that have no master. Their queues are left as they are, with a warning.
     left = {} if broker else headless(await cluster.nameservers.route(topic))
     time_ms = to.timestamp_ms if isinstance(to, AtTime) else None
     again = sum(m.again for m in moves)
@@ -60,7 +63,7 @@ async def plan_reset(
     text = f"{again} messages to be consumed again, {skipped} to be skipped"
     if time_ms is not None:
         text = f"{when_text(time_ms)}: {text}"
-    if moves and all(move.before < 0 for move in moves):
+    if moves and all(move.before < 0 for move in moves):  # -1: no offset was committed
         text += f"; group {group} had no offset in {topic} before"
     text = "; ".join([text, *(f"{why}, so its queues are not reset" for why in left.values())])
     tree = {

@@ -51,6 +51,7 @@ async def plan_pause(
     if is_hidden(group):
         raise Failure(f"group {group} belongs to the brokers and their tools, and cannot be paused")
     configs = (await cluster.admin.groups.configs(group)).values()
+    # A paused group has `consume_enable` off too. Off without a pause means that it is disabled.
     if any(not one.consume_enable and not is_paused(one) for one in configs):
         enable = shlex.join(["broker-trio", "group", "change", group, "--enable"])
         text = f"group {group} is disabled, so its consumers are refused"
@@ -78,6 +79,7 @@ async def apply_pause(cluster: Cluster, target: ClusterTarget, plan: PausePlan) 
     groups = cluster.admin.groups
     replicas = await cluster.admin.brokers.replicas()
     asked = await (groups.pause if plan.paused else groups.resume)(plan.group)
+    # Brokers that do not know the request fail a pause. A resumption ignores them.
     foreign = [name for name, problem in asked.problems.items() if is_foreign(problem)]
     if foreign and plan.paused:
         disable = shlex.join(["broker-trio", "group", "change", plan.group, "--disable"])
@@ -86,6 +88,7 @@ async def apply_pause(cluster: Cluster, target: ClusterTarget, plan: PausePlan) 
             f"{listed(asked.answers)}. A disabled group gets errors instead of messages",
             next_command(disable, target),
         )
+    # A broker that has only slaves was not asked. Count it as failed, so that `done` raises.
     for name in {one.broker_name for one in replicas} - asked.answers.keys():
         asked.problems.setdefault(name, NoRoute("", f"broker {name} has no master now"))
     for name in foreign:

@@ -77,6 +77,7 @@ async def create_topic(
     shapes = {(row["read_queues"], row["write_queues"], row["perm"]) for row in rows}
     (reads, writes, letters), *others = shapes
     tree = {"topic": name, "queues": reads, "perm": letters, "brokers": list(found)}
+    # One line is enough if all brokers agree, and have as many read queues as write queues.
     if reads == writes and not others:
         lines = [f"{name}: {reads} queues, {letters}, on {', '.join(found)}"]
     else:
@@ -86,12 +87,14 @@ async def create_topic(
         present = lite_model.lite_expiration_minutes(next(iter(found.values())))
         minutes = lite_expiration_minutes or present
         tree["lite_expiration_minutes"] = minutes
+        # -1 minutes means never. Any other time is raised to the broker's minimum.
         minimum = await read_expiration_minimum(admin, next(iter(found))) if minutes > 0 else 0
         expiration = real_expiration_text(minutes, minimum)
         lines.append(f"a parent of lite topics; they expire: {expiration}")
     if retention_hours:
         tree["retention"] = await _read_retention(admin, name, found)
         lines += retention_lines(tree["retention"])
+    # After a real change, point out attributes that were stored but have no effect.
     if attributes and not consent.get("dry_run"):
         with suppress(NoRoute):  # Apache's broker registers a new topic later
             notes += list_ignored(name, await read_settings(admin, name))

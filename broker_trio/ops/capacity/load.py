@@ -181,6 +181,10 @@ class PacedLoad:
             readers.cancel_scope.cancel()
 
     async def _produce(self, stream: ByteStream, pace: Pace, count: int) -> None:
+        """Write `count` sends to one connection, each when it is due, or stop if they pile up.
+
+        All sends that are due when this task wakes up go into one write.
+        """
         sends = cycle(self._sends)
         due = pace.take(trio.current_time())
         while count and not self._meter.was_cut_short:

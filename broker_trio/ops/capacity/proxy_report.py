@@ -79,6 +79,11 @@ def evaluate_proxy(measurement: ProxyMeasurement, p99_ms_max: float, rate: int) 
 
 
 def describe_proxy(result: ProxyCapacity, p99_ms_max: float) -> list[str]:
+    """Return the report's lines about one proxy.
+
+    If no step ran, or none passed, the headline says so. Otherwise it gives the workers that are
+    needed. A `problem` that ended the search after some steps is added below their findings.
+    """
     name = f"proxy {result.name}"
     problem = result.measurement.problem
     has_steps = bool(result.measurement.search.steps)

@@ -98,7 +98,13 @@ def find_bounds(steps: Sequence[LoadStep], p99_ms_max: float) -> tuple[int, Load
 
 
 def choose_next_rate(steps: Sequence[LoadStep], p99_ms_max: float) -> int | None:
-    """Return the rate of the next step, or None if the search is over."""
+    """Return the rate of the next step, or None if the search is over.
+
+    - No rate above the highest that passed has failed: double it, or begin with `FIRST_RATE`.
+    - The lowest such rate has failed only once, and its sends did not pile up: try it again.
+    - No rate has passed: halve the lowest, and give up below `RATE_MIN`.
+    - Otherwise try the geometric mean of the two, until they are within `RESOLUTION`.
+    """
     highest, failed = find_bounds(steps, p99_ms_max)
     if failed is None:
         return 2 * highest or FIRST_RATE

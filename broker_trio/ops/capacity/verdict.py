@@ -85,17 +85,24 @@ def split_delay(step: LoadStep) -> dict[Bottleneck, float]:
 
 
 def find_cause(step: LoadStep, p99_ms_max: float) -> Bottleneck:
+    """Return the bottleneck of a failed step, by the first case that applies."""
     if step.master.refused_for_disk:
         return Bottleneck.DISK
     is_slow = step.load.p99_ms > p99_ms_max
+    # The latency was within its limit, but the slave did not keep up.
     if step.is_slave_behind and not is_slow:
         return Bottleneck.SLAVE
     delays = split_delay(step)
+    # The measured delays explain at least half of the latency, so blame the largest.
     if is_slow and sum(delays.values()) >= step.load.p99_ms / 2:
         return max(delays, key=delays.__getitem__)
+    # The master had CPU time to spare, and waited for its disk or slave for long enough to have
+    # held sends back.
     awaited = max(Bottleneck.DISK, Bottleneck.SLAVE, key=delays.__getitem__)
     if delays[awaited] >= HELD_BACK_MS and step.master.cpu_ratio < BUSY_CPU_RATIO:
         return awaited
+    # The master reports being near its limit. Either its core was full, or its event loop ran late
+    # without using the core, as on a busy host.
     if step.saturation >= SATURATION_MIN:
         if is_out_of_cpu(step):
             return Bottleneck.CPU
@@ -124,6 +131,7 @@ def judge_step(step: LoadStep, p99_ms_max: float) -> CapacityVerdict:
 
 
 def describe_evidence(step: LoadStep, cause: Bottleneck) -> str:
+    """Return the figures that show the cause, or those of all places if it is unknown."""
     master = step.master
     generator = (
         f"the load generator ran {step.load.generator_lag_ms:,.0f} ms late "

@@ -116,19 +116,23 @@ def next_command(advice: str, target: "ClusterTarget") -> str:
 def failure_of(error: BaseException, target: "ClusterTarget", *, changes: bool) -> BaseException:
     """The `Failure` for an error of the client; other errors are returned unchanged."""
     if isinstance(error, NoRoute):
+        # Without a topic, the error is about a broker that is unknown or has no master.
         advice = "broker-trio topic list" if error.topic else "broker-trio cluster list"
         return Failure(str(error), next_command(advice, target))
     if isinstance(error, NoAnswer):
         return _failure_of_silence(error, target, changes=changes)
     if isinstance(error, Unreachable) and not isinstance(error, TlsRefused):
+        # When all nameservers have failed, `address` is a text without a port instead of host:port.
         if ":" not in error.address or error.address in target.nameservers:
             return no_nameserver(target, f"no nameserver responds: {error.cause}")
         return NobodyReached(f"unreachable: {error}", next_command("broker-trio doctor", target))
-    if isinstance(error, NoSuchBroker) and not error.known:
+    if isinstance(error, NoSuchBroker) and not error.known:  # no other broker is registered either
         return no_broker(target)
+    # No broker may take a topic, or would keep it for its retention. The error has its own advice.
     if isinstance(error, PlacementRefused):
         commands = [next_command(command, target) for command in error.commands]
         return SafetyRefusal(str(error), "\n    ".join([error.advice, *commands]))
+    # Only some brokers made a change. With `unknown`, a silent one may have made it too.
     if isinstance(error, DoneInPart):
         kind = OutcomeUnknown if error.unknown else Failure
         return kind(str(error), "run the same command again to finish the rest")
@@ -151,6 +155,8 @@ def advice_of(error: BrokerTrioError, user: str) -> str:
         return (
             "--ca-file FILE, with the cluster's CA (an inventory's tls/ca.pem, up's secure/ca.pem)"
         )
+    # The user named an account, and it was refused. The next case is a command that signed with
+    # no account, or with the cluster secret from this host's files (`CLUSTER_USER`).
     if isinstance(error, NotSignedIn) and user not in {"", CLUSTER_USER}:
         return (
             "check the user name and the secret file; an administrator can see the reason with: "
@@ -158,6 +164,7 @@ def advice_of(error: BrokerTrioError, user: str) -> str:
         )
     if isinstance(error, NotSignedIn):
         return "--user NAME --secret-file FILE, or --profile NAME, or sudo on a host of the cluster"
+    # The broker lets no dead letter go back to this group's retry topic, so use their own topics.
     if isinstance(error, OrderedGroup):
         return f"broker-trio dlq send-back {shlex.quote(error.group)} --to origin --yes"
     if isinstance(error, NoSuchAccount):

@@ -120,7 +120,13 @@ def reachable(address: str) -> str:
 
 
 def why_these(nameservers: tuple[str, ...]) -> tuple[str, str]:
-    """Where the addresses come from, and the first thing to do if none responds."""
+    """Return where the addresses come from, and the first thing to do if none responds.
+
+    - They are those of this host's files: name the files, and advise checking the nameservers.
+    - They are the default, and this host's files are unreadable: say so, and how to read them.
+    - Otherwise the source is "". For loopback addresses on a host whose files name no nameservers,
+      the advice is to start a local cluster.
+    """
     here = read_host_nameservers(DIRECTORY)
     read_there = "on their hosts: systemctl status broker-trio-nameserver"
     if here.addresses and nameservers == here.addresses:

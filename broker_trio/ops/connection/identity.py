@@ -73,11 +73,17 @@ def find_identity(
 
 
 def _identity(named: OptionNames, nameservers: tuple[str, ...]) -> CommandIdentity:
+    """Build the identity from `named`, the options and the profile, and from this host's servers.
+
+    Only servers that use one of `nameservers` count. They supply the cluster secret if no account
+    is named and the caller may read it. They supply their certificate unless TLS is switched off,
+    or `named` has a CA or a certificate of its own.
+    """
     user = named.get("user", "")
     path = str(named.get("secret_file", ""))
     if bool(user) != bool(path):
         raise ValueError("an account needs both --user NAME and --secret-file FILE")
-    if named.get("tls") is False:
+    if named.get("tls") is False:  # switched off explicitly, which overrides a profile's TLS files
         named = {**named, "ca_file": "", "certificate_file": "", "tls_names": None}
     options = Options(**named)
     connect = None
@@ -94,6 +100,7 @@ def _identity(named: OptionNames, nameservers: tuple[str, ...]) -> CommandIdenti
         connect = connector(options)
     if not path or Path(path).is_file():
         return CommandIdentity(user, path, None, connect)
+    # The path is no regular file. It may be a pipe, which can be read only once, so read it here.
     return CommandIdentity(user, "", read_secret_file(path), connect)
 
 

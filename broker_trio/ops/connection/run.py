@@ -111,6 +111,8 @@ def run_connected(
             try:
                 return await work(mq)
             except (NoRoute, BaseExceptionGroup) as error:
+                # If a topic has no route, ask the nameservers why while the client is still open.
+                # All other errors are translated below.
                 sole = sole_error(error) if isinstance(error, BaseExceptionGroup) else error
                 if not isinstance(sole, NoRoute) or not sole.topic:
                     raise

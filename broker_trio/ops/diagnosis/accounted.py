@@ -41,13 +41,13 @@ def dead_letters(facts: GroupFacts) -> Iterator[GroupCause]:
     read = dead.causes.total()
     among = f"of {read}" if read >= dead.waiting else f"of the newest {read}"
     evidence = [f"{cause} ({count} {among})" for cause, count in dead.causes.most_common()]
-    is_recent = True
+    is_recent = True  # assumed if no dead letter could be read
     if dead.newest_ms is not None:
         evidence.insert(0, f"the latest was given up {age_text(dead.newest_ms, facts.now_ms)}")
         is_recent = facts.now_ms - dead.newest_ms < RECENT_MS
     done = sum(balance.counts()["done"] for balance in facts.topic_balances)
     is_failing = is_recent or dead.waiting >= (done + dead.waiting) * DEAD_SHARE
-    origins = [
+    origins = [  # the topics with dead letters that were not dismissed
         balance.topic for balance in facts.topic_balances if balance.dead > balance.dead_dismissed
     ]
     text = f"the group has given up {counted(dead.waiting, 'message')}"
@@ -71,11 +71,14 @@ def deleted_unread(facts: GroupFacts) -> Iterator[GroupCause]:
     evidence = []
     for queue, progress in facts.offsets.items():
         first = facts.first_offset(queue)
+        # Deleted messages that still lie ahead of the group's offset.
         not_passed = max(first - max(progress.pull_offset, progress.consumer_offset), 0)
-        # Only our brokers since 0.9.0 report `lag`; for them `skipped` alone is used.
+        # `skipped` is the broker's own count of the loss. It is used alone if the broker is ours
+        # since 0.9.0, which is recognised by its reporting `lag`.
         count = max(not_passed, progress.skipped or 0) if progress.lag is None else progress.skipped
         if not count:
             continue
+        # A loss that the group has not passed yet, or whose time is unknown, counts as recent.
         at_ms = facts.now_ms if not_passed else progress.skipped_at_ms or facts.now_ms
         line = f"made the group skip {count}, {age_text(at_ms, facts.now_ms)}"
         if not_passed:
@@ -190,12 +193,14 @@ def health_evidence(facts: GroupFacts) -> str:
     knows_queues = any(not is_retry(queue.topic) for queue in facts.offsets)
     if not knows_queues or _topics_without_progress(facts):
         return ""
+    # Messages wait that may pass the group's filter. By the check above, their topics advance.
     if facts.lag > sum(map(facts.waiting, facts.only_filtered)):
         return f"it has acknowledged messages in the last {span_text(facts.stuck_s)}"
     if facts.lag:
         return "its filter passes none of the messages that wait"
     if any(balance.retry_copies for balance in facts.topic_balances):
         return "only retries wait, for their delay"
+    # There is no lag, but messages lie in queues that nobody may read, which is not healthy.
     if any(balance.unreadable for balance in facts.balances.values()):
         return ""
     return "no message is waiting for it"

@@ -113,11 +113,13 @@ class Gathering:
         """
         facts = self._facts
         await self._brokers()
-        if not self._masters:
+        if not self._masters:  # No master responds, so there is nothing more to find out.
             return
         await (self._members() if facts.online else self._find_unseen_consumers())
         unseen = (topic for topics in facts.unseen.values() for topic in topics)
         names = {*facts.subscriptions, *(queue.topic for queue in facts.offsets), *unseen}
+        # A group that is bound to a parent topic consumes the lite topics (small ordered queues)
+        # inside it. Those are examined instead of queues.
         if parent := next(filter(None, map(bound_parent, facts.configs.values())), None):
             facts.lite = LiteFacts(parent)
             names.add(parent)
@@ -130,7 +132,7 @@ class Gathering:
             await self._queues()
         else:
             await self._lite_topics(facts.lite)
-        if facts.configs and not facts.is_broadcast:
+        if facts.configs and not facts.is_broadcast:  # Without `configs`, no master has the group.
             await self._sample_dead_letters()
         if not facts.online or facts.stalled_s:
             await together(self._refusals, self._bars)
@@ -255,6 +257,12 @@ class Gathering:
     # -- topics ----------------------------------------------------------------------------------
 
     async def _topic(self, name: str) -> None:
+        """Read a topic's route and offsets, and then look for a reason why it gives no messages.
+
+        - It has never had a message: count delayed and uncommitted ones, and list similar names.
+        - It has no route: list similar names, since it may be misspelt.
+        - Otherwise, if the group has a filter: try it on recent messages.
+        """
         topic = self._facts.topics[name]
         with self._note_failed_check(f"topic {name}"):
             try:
@@ -353,6 +361,7 @@ class Gathering:
     async def _stalls(self) -> None:
         """Read the next message of the queues with lag, and find out which queues are stuck."""
         facts = self._facts
+        # A topic that no member has ever pulled or popped is reported as that, not as a stall.
         never_asked_for = facts.never_asked_for
         queues = {
             queue: progress
@@ -367,11 +376,14 @@ class Gathering:
         with self._note_failed_check("the next messages"):
             for queue in first[:HEADS_MAX]:
                 progress = queues[queue]
+                # In a popped queue, the next message is the first that was never delivered.
                 at = progress.pull_offset if progress.is_popped else progress.consumer_offset
                 begin = max(at, facts.first_offset(queue))
                 found = await self._find_next_message(queue, begin, progress.broker_offset)
                 if isinstance(found, MessageExt):
                     facts.heads[queue] = replace(found, stored_body=b"")  # each may have 4 MiB
+                # The search reached the queue's end without a match, and no lease is open. So the
+                # lag consists of messages that the filter rejects, which is no stall.
                 elif found == progress.broker_offset and not (
                     progress.in_flight or progress.waiting
                 ):
@@ -384,11 +396,17 @@ class Gathering:
             del facts.stalled_s[queue]
 
     def _may_await_checkpoint(self, queue: MessageQueue) -> bool:
-        """Whether a stalled queue's messages went to an application that commits by itself."""
+        """Whether a stalled queue's messages went to an application that commits by itself.
+
+        A Flink job, for example, commits only at its checkpoints. The queue must have been fetched
+        beyond its commit, and have stood for less than `CHECKPOINT_FACTOR` times `stuck_s`. And the
+        members must either choose their own queues, or be polling consumers whose reports show that
+        the application has taken every fetched message of this queue.
+        """
         facts = self._facts
         progress = facts.offsets[queue]
         stood_s = facts.stalled_s[queue]
-        if progress.stalled_ms is None:
+        if progress.stalled_ms is None:  # The broker reports no time, so use the head's age.
             stood_s = facts.age_s(facts.heads[queue])
         is_fetched = progress.pull_offset > progress.consumer_offset
         if not is_fetched or stood_s >= facts.stuck_s * CHECKPOINT_FACTOR:
@@ -431,15 +449,20 @@ class Gathering:
             if queue in holders:
                 held = facts.reports[holders[queue]].mq_table[queue]
             if held is not None and held.commit_offset > progress.consumer_offset:
-                # It has advanced since its last commit, or it has not followed a reset yet.
+                # The member is ahead of the committed offset, so no stall is noted. Within what the
+                # group has fetched, that is progress since its last commit. Beyond it, the group
+                # was reset backwards, and the member has not followed yet.
                 if held.commit_offset <= progress.pull_offset:
                     facts.seen_advancing.add(queue.topic)
-            elif progress.stalled_ms is not None:
+            elif progress.stalled_ms is not None:  # The broker has timed the stall itself.
                 if progress.stalled_ms >= facts.stuck_s * 1_000:
                     facts.stalled_s[queue] = progress.stalled_ms / 1_000
             elif progress.lag is not None and queue.topic in advancing:
-                continue  # its broker will report the time within seconds
+                # The broker is ours, and will report a time within seconds. The topic advances, so
+                # a second reading is not worth the wait.
+                continue
             elif queue in facts.heads and facts.age_s(facts.heads[queue]) >= facts.stuck_s:
+                # The broker reports no time, and the head is old: the queue is stuck or only slow.
                 doubtful.append(queue)
         return doubtful
 
@@ -547,7 +570,12 @@ class Gathering:
     # -- refusals --------------------------------------------------------------------------------
 
     async def _refusals(self) -> None:
-        """Collect the recent requests to consume that were refused (`gaps` in a report)."""
+        """Collect the recent requests to consume that access control has refused.
+
+        Each server lists the requests that lacked an account or a right (`gaps`), but only in the
+        mode `enforcing` did it refuse them. A request counts if it needed the right `Sub`, and was
+        for this group or its topics, or came from a consumer that has reached only a nameserver.
+        """
         facts = self._facts
         resources = {f"Group:{facts.group}", *(f"Topic:{topic}" for topic in facts.topics)}
         asked = await self._admin.accounts.reports()

@@ -180,6 +180,7 @@ def nobody_online(facts: GroupFacts) -> Iterator[GroupCause]:
     Nothing is reported for a group that no master knows, or whose consumers are running but ask for
     a topic without a route.
     """
+    # A proxy's client has not named its group, so it may belong to another one, and is ignored.
     own = (names for peer, names in facts.unseen.items() if peer not in facts.through_proxy)
     asked_for = {name for names in own for name in names}
     is_running = any(facts.topics[name].no_route for name in asked_for & facts.topics.keys())
@@ -202,13 +203,15 @@ def nobody_online(facts: GroupFacts) -> Iterator[GroupCause]:
 
 def subscriptions_differ(facts: GroupFacts) -> Iterator[GroupCause]:
     """Report members that subscribe differently, as the broker or their own reports show."""
-    variants: dict[frozenset[object], str] = {}
+    variants: dict[frozenset[object], str] = {}  # for each distinct subscription, one example
     for client_id, report in facts.reports.items():
         own = [one for one in report.subscription_set if not is_retry(one.topic)]
         reads = listed(f"{one.topic} with filter {one.sub_string!r}" for one in own)
         key = frozenset((one.topic, one.tags_set or one.sub_string.strip() or "*") for one in own)
         if own:
             variants.setdefault(key, f"{client_id} reads {reads}")
+    # Prefer the broker's own finding. Otherwise go by the reports, except for broadcasting members,
+    # each of which reads all queues by itself.
     if facts.online and facts.online.disagreement:
         evidence: tuple[str, ...] = (facts.online.disagreement,)
     elif len(variants) > 1 and not facts.is_broadcast:
@@ -246,6 +249,7 @@ def idle_members(facts: GroupFacts) -> Iterator[GroupCause]:
     name = max(queues, key=lambda topic: len(queues[topic]), default="")
     members = facts.online.members
     busy = {holder for queue, holder in facts.holders.items() if not is_retry(queue.topic)}
+    # Nobody is idle if the largest topic has enough queues, or every member holds some queue.
     if not name or not 0 < len(queues[name]) < len(members) or len(busy) == len(members):
         return
     idle = [one for one in members if one.client_id in facts.reports.keys() - busy]
@@ -254,6 +258,7 @@ def idle_members(facts: GroupFacts) -> Iterator[GroupCause]:
         "queue has one reader: the others get nothing"
     )
     evidence = some(f"{process_text(member)} holds no queue" for member in idle)
+    # `--queues` counts the queues on each broker.
     each = math.ceil(len(members) / len({queue.broker_name for queue in queues[name]}))
     advice = command("topic", "change", name, "--queues", each)
     yield GroupCause("idle_members", "warn", text, evidence, advice)
@@ -309,7 +314,9 @@ def unmatched_filters(facts: GroupFacts) -> Iterator[GroupCause]:
         seen = [f"recent tags: {listed(search.tags)}"]
         if wanted.expression_type == SQL92:
             seen.append(f"recent properties: {listed(search.properties)}")
-        meant = re.split(r"[\s,;|]+", wanted.sub_string.lower())  # another case or separator
+        # A filter looks misspelt if it would match a stored tag in another letter case, or with
+        # another separator: `paid,sent` for messages with the tag `Paid`.
+        meant = re.split(r"[\s,;|]+", wanted.sub_string.lower())
         is_misspelt = any(tag.lower() in meant for tag in search.tags - wanted.tags_set)
         is_sure = search.complete or (is_misspelt and wanted.expression_type != SQL92)
         which = "stored" if search.complete else "recent"

@@ -141,6 +141,7 @@ def _explain_unsubscribed_topics(facts: GroupFacts, lite: LiteFacts) -> Iterator
     never subscribed are only a hint.
     """
     advice = _list_command(facts, lite)
+    # The group has an offset in these, so it once subscribed. In the next case it has no offset.
     if left := _select_samples(lite, "no_subscriber"):
         text = "nobody subscribes any longer to lite topics in which messages wait"
         evidence = some(_backlog_text(facts, sample) for sample in left)
@@ -154,6 +155,7 @@ def _explain_unsubscribed_topics(facts: GroupFacts, lite: LiteFacts) -> Iterator
             *([] if lite.subscriptions else [LITE_CONSUMERS]),
             *some(_backlog_text(facts, sample) for sample in unknown),
         )
+        # A group that subscribes to nothing and has consumed nothing may expect all lite topics.
         if not lite.subscriptions and not has_consumed:
             to_all = command("group", "change", facts.group, "--lite-mode", "wildcard")
             evidence = (*evidence, f"if the group is to get all lite topics: {to_all}")
@@ -163,8 +165,8 @@ def _explain_unsubscribed_topics(facts: GroupFacts, lite: LiteFacts) -> Iterator
 def _explain_held_messages(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:
     """Report lite topics that are blocked by a message that has been in flight for too long.
 
-    If the broker does not know for how long, an old message counts while the group is not
-    advancing.
+    `held_ms` is None if the broker does not know for how long. The lite topic is then reported if
+    its oldest unread message is not recent, and the group has acknowledged nothing recently.
     """
     lines = []
     for sample in _select_samples(lite, "in_flight"):

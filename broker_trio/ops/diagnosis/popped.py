@@ -101,7 +101,13 @@ def _lease_limit(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def _explain_old_leases(facts: GroupFacts) -> Iterator[GroupCause]:
-    """Report old leases. In an ordered queue, the oldest lease blocks all later messages."""
+    """Report queues whose oldest lease has been there for too long.
+
+    - In an ordered group, that lease blocks all later messages. After `stuck_s` this is a failure,
+      provided that the group has a consumer.
+    - Otherwise it is a warning after `LATE_S`, if the message is still in flight at its first
+      attempt, which suggests a handler that hangs.
+    """
     is_ordered = any(config.consume_message_orderly for config in facts.configs.values())
     held = []
     for queue, found in facts.leases.items():

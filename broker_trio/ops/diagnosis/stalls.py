@@ -42,14 +42,20 @@ def process_text(member: Member) -> str:
 
 
 def stuck_queues(facts: GroupFacts) -> Iterator[GroupCause]:
-    """One cause for each member with stuck queues, and for each blocked ordered queue."""
+    """Explain each stuck queue that is not popped, by the first case that applies.
+
+    - Its holder's own offset is below the group's: the member has not followed a reset.
+    - Its holder consumes in order, and has fetched the next message: that message blocks the queue.
+    - It has a holder: that member is stuck. One cause covers all such queues of the member.
+    - No member reports holding it: one cause covers all such queues.
+    """
     members = {each.client_id: each for each in (facts.online.members if facts.online else ())}
     holders = facts.holders
     by_holder = dict[str | None, list[MessageQueue]]()
     for queue in sorted(one for one in facts.stalled_s if not facts.offsets[one].is_popped):
         holder = holders.get(queue)
-        # Java's report leaves out the message in an ordered handler.
         progress = facts.offsets[queue]
+        # Go by the broker's offsets, since Java's report omits the message in an ordered handler.
         is_fetched = progress.pull_offset > progress.consumer_offset and queue in facts.heads
         own = facts.reports[holder].mq_table[queue].commit_offset if holder else -1
         if holder and 0 <= own < progress.consumer_offset:

@@ -101,15 +101,16 @@ def failover_of(view: PairView) -> Iterator[Finding]:
     """Which faults does a pair with automatic failover survive, and does anything suspend that?"""
     name = view.broker_name
     reported = [one.takeover for one in view.replicas.values() if one.takeover is not None]
-    if not reported:
+    if not reported:  # No replica has automatic failover.
         return
-    if not view.is_automatic:
+    if not view.is_automatic:  # One has it, but its peer does not, or is not known to.
         text = 'it works as a manual pair until both replicas run with takeover = "auto"'
         yield Finding("warn", "takeover", name, text, advice_of(name))
         return
     if paused_ms := max(one.paused_ms for one in reported):
         text = f"automatic failover is paused for another {span_text(paused_ms / 1000)}"
         yield Finding("warn", "takeover", name, text, f"broker-trio pair resume {name}")
+    # A pair that is paused or unhealthy would not survive the faults below, so list none.
     if paused_ms or not verdict(view).whole:
         return
     first = min(view.replicas.values(), key=lambda one: one.replica_id)
@@ -154,7 +155,9 @@ def balancer_of(view: PairView, error: str) -> Iterator[Finding]:
         yield Finding("warn", "balancer", name, text, advice)
     elif problem := balancer_problem(view):
         advice = advice_of(name)
-        # Its health checks arrive but no request does, so the routes leave it out.
+        # The balancer's health checks reach the master, but no request through it does, so the
+        # routes leave it out. If doctor's own request failed too, it forwards wrongly. If that one
+        # arrived, only the replicas' probes cannot get through.
         if balancer is not None and balancer.checking and balancer.withheld:
             problem += f"; a request from here: {error or 'it reached the master'}"
             advice = TARGET_ADVICE if error else PROBE_ADVICE
@@ -162,6 +165,7 @@ def balancer_of(view: PairView, error: str) -> Iterator[Finding]:
     elif balancer is not None and not error:
         text = f"{balancer.address} checks /master, and a request through it reached the master"
         yield Finding("ok", "balancer", name, text)
+    # The routes send clients to the balancer, but doctor's own request through it failed.
     if balancer is not None and balancer.is_advertised and error:
         yield _judge_failed_request(name, balancer, error)
 
@@ -183,16 +187,17 @@ def java_wait_of(view: PairView, balancer_error: str = "") -> Iterator[Finding]:
     if master is None or not verdict(view).whole:
         return
     if balancer_error and master.pair_address:
-        return  # From here they would not even connect, which `balancer_of` reports.
+        return  # Clients on this host could not connect at all, which `balancer_of` reports.
     is_automatic = view.is_automatic and master.mode == "sync"
     failover = "the failover" if is_automatic else "a slave to be promoted"
-    if master.floating is None and master.balancer is None:
+    if master.floating is None and master.balancer is None:  # The pair has no pair address.
         text = f"if the master fails, they wait for {failover}, and then {ROUTE_REFRESH}"
         yield Finding("info", JAVA, name, text, PAIR_ADDRESS_ADVICE)
+    # It has one, but the routes do not show it now, or the balancer would miss a failover.
     elif not master.pair_address or balancer_problem(view):
         text = f"if the master fails now, they wait for {failover}, and then {ROUTE_REFRESH}"
         yield Finding("info", JAVA, name, text, advice_of(name))
-    elif not is_automatic:
+    elif not is_automatic:  # The address works, but a failover may need an operator.
         text = f"if the master fails, they wait for {failover}, and keep {master.pair_address}"
         yield Finding("info", JAVA, name, text, advice_of(name))
     else:

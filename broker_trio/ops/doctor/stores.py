@@ -24,7 +24,12 @@ CHECK: Final = "integrity"
 
 
 def judge_store(broker: BrokerSeen) -> Finding | None:
-    """Judge a broker's integrity report, or return None if it gave none."""
+    """Judge a broker's integrity report, or return None if it gave none.
+
+    - fail: damage remains, or messages were lost within a day.
+    - warn: a pass is overdue, a repair was needed within a day, or the start of the log is missing.
+    - info: the store was never fully verified, or is verified only on request.
+    """
     report = broker.integrity
     if report is None:
         return None

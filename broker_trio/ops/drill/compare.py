@@ -54,6 +54,7 @@ def compare(last: dict[str, Any], now: dict[str, Any]) -> list[FigureChange]:
     for key, name in _choose_times(now).items():
         before = last.get(key)
         after = now.get(key)
+        # Skip a time that one run lacks, or that is 0 in both.
         if before is not None and after is not None and (before or after):
             trend = _judge_trend(before, after, max(SAME_SHARE * max(before, after), SAME_S))
             found.append(FigureChange(name, seconds_text(before), seconds_text(after), trend))

@@ -45,7 +45,17 @@ def mode_of(drill: Drill, view: PairView, *, human: bool) -> DrillMode:
 
 
 def drill_of(run: DrillRun) -> Drill:
-    """Return the drill with its steps and requirements adapted to this run's mode."""
+    """Return the drill with its steps and requirements adapted to this run's mode.
+
+    The catalogue's steps stay if the mode is not `auto`, if the drill demands no action, or if it
+    demands "degrade" of a pair that may not run degraded. Otherwise the operator's commands are
+    removed, and the first step, the fault, is followed by:
+
+    - "handover": no wait, because the master switches over while it stops.
+    - "degrade": a wait for the master to act. Sends must recover within `RTO_MAX_S`.
+    - "takeover": a wait for the slave to act. Sends must recover within `RTO_MAX_S`, or, if the new
+      master may not run degraded, within `AFTER_HEAL_MAX_S` of the revert.
+    """
     drill = BY_NAME[run.drill]
     if run.takeover != "auto" or (drill.automatic == "degrade" and not run.goes_on_alone):
         return replace(drill, automatic=None)

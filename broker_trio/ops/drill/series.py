@@ -158,8 +158,10 @@ def bands_of(run: DrillRun, samples: Sequence[StatusSample], fault_ms: int) -> l
             continue
         at = (sample.at_ms - fault_ms) / 1_000
         state = sample.state
+        # A nameserver that responds is drawn by the master that it shows, unless it lost its data.
         if sample.who in run.nameservers and state != SILENT:
             state = FORGOT if sample.forgot else shown_by(run, sample.shows)
+        # Each sample extends the last span up to its own time. A change of state opens another.
         if band.spans:
             first, _, last = band.spans[-1]
             band.spans[-1] = (first, at, last)

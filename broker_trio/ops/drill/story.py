@@ -82,6 +82,7 @@ def capitalize(text: str) -> str:
 
 
 def _list_happenings(run: DrillRun, outcome: DrillOutcome) -> Iterator[str]:
+    """Yield the sentences on what happened: the failover, the sends, any loss, and the end."""
     for mark in outcome.marks:
         if mark.name == "aborted":
             yield f"The drill was aborted: {' '.join(mark.text.split())}"
@@ -100,7 +101,7 @@ def _list_happenings(run: DrillRun, outcome: DrillOutcome) -> Iterator[str]:
     in_sync_ms = outcome.at_ms(MomentNumber.IN_SYNC)
     if not outcome.has_passed("whole again") or in_sync_ms is None:
         yield "The pair was not seen healthy at the end"
-    elif outcome.at_ms(MomentNumber.SERVERS_BACK) is None:
+    elif outcome.at_ms(MomentNumber.SERVERS_BACK) is None:  # as when the fault silenced no server
         yield "Both replicas were in sync at the end"
     else:
         after = seconds_text((in_sync_ms - fault_ms) / 1_000)
@@ -119,6 +120,7 @@ def _describe_sends(outcome: DrillOutcome, fault_ms: int) -> str:
     after = seconds_text((ended_ms - fault_ms) / 1_000)
     text = f"{failed}, and {'' if count == 1 else 'last '}recovered {after} after the fault"
     reverted_ms = outcome.at_ms(MomentNumber.REVERTED)
+    # In some drills, sends can recover only after the revert. There, give the time from that too.
     if outcome.has_check("recovery after the healing") and reverted_ms and ended_ms >= reverted_ms:
         text += (
             f", which was {seconds_text((ended_ms - reverted_ms) / 1_000)} after it was reverted"
@@ -181,10 +183,12 @@ def list_figures(outcome: DrillOutcome) -> list[Figure]:
         return []
     ledger = outcome.ledger
     lost = f"lost, of {ledger.acknowledged:,} acknowledged messages (RPO)"
+    # A count of 0 is shown only if the check "lost" passed, which means that all were verified.
     if ledger.lost.count or outcome.has_passed("lost"):
         figures = [Figure(lost, f"{ledger.lost.count:,}", not ledger.lost.count)]
     else:
         figures = [Figure(lost, "not proved")]
+    # The RTO covers only the first outage, so it would mislead if there were several.
     if len(outcome.outages) == 1:
         recovery = "no recovery" if outcome.rto_s is None else seconds_text(outcome.rto_s)
         figures.append(Figure("from the fault until sends recovered (RTO)", recovery))
@@ -193,7 +197,7 @@ def list_figures(outcome: DrillOutcome) -> list[Figure]:
     if ledger.unknown:
         failed += f"; {ledger.unknown:,} of them had an unknown outcome"
     figures.append(Figure(failed, f"{ledger.failed + ledger.unknown:,}"))
-    if outcome.person_s is not None:
+    if outcome.person_s is not None:  # a practice drill, in which an operator recovered the pair
         figures.append(Figure("until the operator acted", seconds_text(outcome.person_s)))
         figures.append(Figure("hints given", f"{outcome.hints}"))
     return figures

@@ -194,9 +194,12 @@ def _find_last_return(
 ) -> int | None:
     """Return when the last server that the fault silenced responded again (T7).
 
-    `healed` is marked only after the revert has finished, so a server may be back up to
-    `HEALING_MS` earlier. A server in `hit` may be back much earlier, because a host boots long
-    before the playbook can log in.
+    Returns None if the fault was not reverted, no server counts, or one never responded again.
+
+    A server that the fault was aimed at (`hit`) counts if it was silent at any time before the mark
+    `healed`, because a host boots long before the playbook can log in and revert. Any other server
+    counts only if it was silent within `HEALING_MS` before that mark, which is written only after
+    the revert has finished.
     """
     if healed is None:
         return None
@@ -244,7 +247,7 @@ def epochs_overlap(run: DrillRun, samples: Sequence[StatusSample]) -> str | None
     epoch. Replicas trim their lists of epochs, so epochs before the start of either list are not
     compared. Nor are epochs that begin at or after the end of the shorter log.
     """
-    lists = dict[str, dict[int, int]]()
+    lists = dict[str, dict[int, int]]()  # by replica, the offset at which each epoch begins
     ends = dict[str, int]()
     for sample in samples:
         if sample.who in run.replicas and sample.state != SILENT:
@@ -259,6 +262,7 @@ def epochs_overlap(run: DrillRun, samples: Sequence[StatusSample]) -> str | None
     reported = {
         c for c in {*one, *other} if c >= first and min(one.get(c, end), other.get(c, end)) < end
     }
+    # An epoch that must be compared is newer than all in one replica's list, so that list is stale.
     if max(reported, default=0) > min(max(one), max(other)):
         return None
     wrong = [c for c in sorted(reported) if one.get(c) != other.get(c)]
@@ -275,13 +279,15 @@ def acknowledged_late(evidence: Evidence) -> str:
     Such a send began after a newer epoch had acknowledged another one. Two replicas were then
     acknowledging at the same time, whatever their logs look like now.
     """
-    taken = [
+    taken = [  # each acknowledged send: its epoch, its start, its acknowledgement and its number
         (outcome.epoch, writer.wall_ms(writer.attempts[n].t), writer.wall_ms(outcome.t), n)
         for writer in evidence.writers.values()
         for n, outcome in writer.outcomes.items()
         if outcome.how == "ok" and outcome.epoch and n in writer.attempts
     ]
-    newer: tuple[int, int] | None = None  # first acknowledgement in a higher epoch
+    # Go from the highest epoch down. `newer` has the time and the epoch of the earliest
+    # acknowledgement in any higher epoch.
+    newer: tuple[int, int] | None = None
     for epoch, group in groupby(sorted(taken, reverse=True), key=lambda one: one[0]):
         sends = list(group)
         late = [n for _, began, _, n in sends if newer is not None and began > newer[0]]

@@ -228,6 +228,12 @@ class Conductor:
             raise Failure(f"{degraded} runs degraded, so the fault was not injected")
 
     async def _break(self, step: Step) -> None:
+        """Mark a fault, and inject it.
+
+        `corrupt` damages the message that an earlier step has verified, and `flood` has the
+        watchers overload the master. Every other fault goes to the injector. For a drill's first
+        fault on a remote host, the time at which it took effect there may be marked as `hit`.
+        """
         is_first = self._fault_ms is None
         if is_first:
             self._check_before_fault()

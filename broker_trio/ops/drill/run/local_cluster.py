@@ -87,7 +87,11 @@ def who_of(config: Path) -> str:
 
 
 def find_home(directory: Path | None, nameservers: tuple[str, ...] = ()) -> Path:
-    """The directory of the running `up`. Raises `Failure` where it is unclear or missing."""
+    """Return the directory of the running `up`. Raises `Failure` if there is none, or several.
+
+    If `directory` is given, an `up` must run there. Otherwise one that runs any of `nameservers` is
+    preferred over the user's other clusters.
+    """
     homes = sorted({child.directory.parent for child in children()})
     if directory is not None:
         if directory.absolute() in homes:

@@ -291,7 +291,13 @@ class Observer:
             await trio.sleep(POLL_S)
 
     async def _watch_alerts(self) -> None:
-        known: dict[str, str] | None = None  # alerts that fired before are not recorded
+        """Poll Prometheus, and record each alert that begins or ends to fire.
+
+        The first response is only the baseline, so the start of an alert that was already firing is
+        not recorded. Each outage of Prometheus (`now` is None) gets one mark, `alerts_unknown`. If
+        the canary's alert begins after the fault, that is marked as `paged`.
+        """
+        known: dict[str, str] | None = None  # the firing alerts of the last response
         answered = True
         while True:
             now = await firing(self._prometheus, self.run.cluster)
