@@ -186,7 +186,18 @@ class AccessGate:
     def check_request(
         self, request: Request, route: Route[Any]
     ) -> Response | Parked | Later | None:
-        """Return None if the handler may run, or else the result to use in its place."""
+        """Return None if the handler may run, or else the result to use in its place.
+
+        The first case that applies decides:
+
+            `FAILURES_MAX` sign-ins have failed on the connection   no response; it is closing
+            the request is not enforced, as under `permissive`      served; a failure is noted
+            this server has not received the accounts yet           `Refused`: SYSTEM_BUSY *
+            the sign-in fails                                       refused a second later
+            the account lacks a right                               `Refused`: NO_PERMISSION
+
+            * except for `CLUSTER_USER`, the account of our own servers, which needs no table
+        """
         command = request.command
         session = request.session
         if self._failures and self._failures.get(session.id, 0) >= FAILURES_MAX:
@@ -228,13 +239,15 @@ class AccessGate:
         if permit is None:
             return None
         sender = permit.sender
-        key = permit.key
+        key = permit.key  # None for unsigned sends, which run as `anonymous`
         for send in sends:
             is_proven = key is None or compare_digest(
                 key.signature(send.signed_fields, send.body), send.signature
             )
             if not is_proven or send.account != sender.claimed or send.by != permit.by:
-                del self._permits[session.id]  # The client may have changed to its other secret.
+                # This send does not match the cached sender: the client may have changed to its
+                # account's other secret. Dropping the permit makes the next burst sign in afresh.
+                del self._permits[session.id]
                 return None
             if send.topic not in permit.topics:
                 if not self.allows(sender, [rights.to_send(send.topic)]):
@@ -245,6 +258,12 @@ class AccessGate:
         return sender.name
 
     def _find_permit(self, session: Session, first: DecodedSend) -> _SendPermit | None:
+        """Return the connection's cached sender, or else sign in with the burst's first send.
+
+        None leaves the burst to `check_request`. That happens if a sign-in has failed on this
+        connection, if an enforcing server has not received the accounts yet, if the account is
+        unknown or disabled, or if this sign-in fails.
+        """
         if session.id in self._failures:
             return None
         if self.is_enforcing and not self._file.is_complete:
@@ -384,7 +403,16 @@ class AccessGate:
         return sender
 
     def _believe(self, sender: RequestSender, active: ActiveAccount | None, is_tls: bool) -> None:
-        """Set `sender.account` if the sign-in is valid. Otherwise `sender.cause` says why not."""
+        """Set `sender.account` if the sign-in is valid. Otherwise `sender.cause` says why not.
+
+        `active` is the named account, or `anonymous` for an unsigned request. The causes are:
+
+            "account"     That account is unknown or disabled (`active` is None), or the request is
+                          unsigned and `anonymous` has no Allow entry for the client's address.
+            "signature"   The request names an account, but none of its secrets made the signature.
+            "plaintext"   An administrator ("Super") came without TLS from beyond loopback, and
+                          this server does not trust plaintext.
+        """
         if active is None:
             return
         if not sender.claimed and not allows_anything(active.account.entries, host_of(sender.peer)):

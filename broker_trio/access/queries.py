@@ -42,13 +42,13 @@ def respond_to_query(table: AccountTable, mode: str, request: Request, _header: 
     need = _need_in(query)
     address = query.address or host_of(session.peer_address)
     response = AccessAnswer(mode=mode, address=address, tls=session.is_tls)
-    if request.caller is None:
+    if request.caller is None:  # Accounts are disabled.
         response = replace(response, allowed=True if need else None)
     else:
         sender = sender_of(request)
         is_other = query.user not in {"", sender.claimed}
         if is_other or query.address:
-            sender.is_enforced = True
+            sender.is_enforced = True  # Even the mode `permissive` refuses a non-administrator.
             sender.require(ADMINISTRATION)
         response = replace(response, user=query.user, old_secret=sender.has_old_secret)
         response = _add_account_and_need(
@@ -74,6 +74,13 @@ def _need_in(query: AccessQuery) -> Need | None:
 def _add_account_and_need(
     account: Account | None, need: Need | None, response: AccessAnswer
 ) -> AccessAnswer:
+    """Add the account's details to the response, and whether it has the right `need`, if any.
+
+    `account` is None if it does not exist, or if the sender's own sign-in failed. Then it has no
+    right, like a disabled account, and like `anonymous` at an address for which it has no Allow
+    entry. An administrator ("Super") has every right. For any other account the best matching
+    policy entry decides, and the response shows it. Without such an entry the right is denied.
+    """
     if account is not None:
         response = replace(response, user=account.name, type=account.type, status=account.status)
     if need is None:

@@ -197,6 +197,11 @@ def _build_new_account(request: Request, header: UserHeader, known: Account | No
 
 
 def _build_updated_account(request: Request, header: UserHeader, known: Account | None) -> Account:
+    """Apply the request's fields to the `known` account. Omitted fields keep their values.
+
+    The old secret, which stays valid during a rotation, is the exception. A new password without
+    `old_password` drops it, and so does an empty `old_password`.
+    """
     known = _require_account(known, header)
     info = decode_request(request.command.body, Serialize.JSON, UserInfo)
     secret = Secret(info.password) if info.password else known.secret
@@ -210,7 +215,9 @@ def _build_updated_account(request: Request, header: UserHeader, known: Account 
         status=read_choice("status", info.user_status or known.status, ACCOUNT_STATUSES),
         sees_secrets=known.sees_secrets if info.sees_secrets is None else info.sees_secrets,
     )
-    # Whoever could change more than the status of such an account could read every secret.
+    # An account with `sees_secrets` may read the secrets of all others. An administrator may enable
+    # or disable it, or take that flag away. Other changes need the servers' own account: whoever
+    # could set the flag or the password could read every secret.
     is_handed_out = wanted.sees_secrets and replace(wanted, status=known.status) != known
     if is_handed_out and sender_of(request).claimed != CLUSTER_USER:
         raise ValueError(

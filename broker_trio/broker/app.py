@@ -168,6 +168,7 @@ class BrokerApp:
 
     async def _serve(self, stopping: trio.Event, task_status: trio.TaskStatus[None]) -> None:
         where: str | Listener = self._config.listen
+        # With port 0 the system chooses the port. Bind it first: message ids contain the address.
         if isinstance(where, str) and where.endswith(":0"):
             where = await self._network.listen(where)
         bound = where if isinstance(where, str) else where.address
@@ -178,7 +179,7 @@ class BrokerApp:
             if self._read_keys is not None:
                 nursery.start_soon(self.pair_keys.watch, self._config.replication, self._read_keys)
             self.access.load(self._accounts)
-            if self._disk.exists(ABORT_PATH):  # The recovery may take long.
+            if self._disk.exists(ABORT_PATH):  # After an unclean stop the recovery may take long.
                 await self._open_http(nursery)
             nursery.start_soon(self._show_long_work, nursery)
             parts = await self._open_store(nursery, client)
@@ -194,10 +195,14 @@ class BrokerApp:
             await self._open_http(nursery)
             self._not_ready = ""
             self._log_ready()
+            # Warn of messages in delay levels that the settings lack. The slave of an Apache master
+            # does not, because it takes that master's levels.
             if parts.classic is None or parts.role.is_master():
                 parts.schedule.tell_foreign()
             task_status.started()
             await stopping.wait()
+            # Under automatic failover, a master first switches over to its slave. The broker then
+            # stays up to forward the sends of clients that still have the old route.
             if parts.pairing is not None and parts.pairing.autopilot is not None:
                 await parts.pairing.autopilot.leave()
             if parts.draining is not None:
@@ -509,6 +514,7 @@ class BrokerApp:
 
     def _role(self) -> str:
         """Return the role for metrics. In a pair the epoch record decides, not the settings."""
+        # A broker that is set to follow an Apache master is a slave until it is promoted.
         if self._config.classic.follow and self.parts is not None:
             classic = self.parts.classic
             return "slave" if classic is not None and not classic.is_master else "master"

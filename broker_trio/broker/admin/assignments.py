@@ -48,7 +48,20 @@ def share_of(
 def assigned(
     queues: list[MessageQueue], members: list[str], asked: QueryAssignment, mode: RequestMode
 ) -> list[MessageQueue] | None:
-    """The queues of a member. None makes it keep those that it has."""
+    """Return the queues of the member that asks. None makes it keep those that it has.
+
+    A member's *share* is its part of the queues by the client's strategy. Under pop, the group's
+    `pop_share_queue_num` says of how many following members it gets the shares too. The first case
+    that applies decides:
+
+        the group broadcasts                        all queues
+        an unknown strategy, or no known member     None
+        pop, and that number is 0 or less, or       `ANY_QUEUE` of each broker, which pops from
+        covers all other members                    all of that broker's queues
+        the client is not a member yet              no queue
+        pop, with more members than queues          one queue, which other members may get too
+        otherwise                                   its share, under pop with the following ones
+    """
     if constant(asked.message_model, MESSAGE_MODELS) == "BROADCASTING":
         return queues
     if asked.strategy_name not in STRATEGIES or not members:

@@ -120,7 +120,12 @@ class OffsetAdmin:
     # -- progress ------------------------------------------------------------------------------
 
     def consume_stats(self, request: Request, header: GetConsumeStatsRequestHeader) -> Later:
-        """GET_CONSUME_STATS (208): a group's progress in each queue; empty if it is unknown."""
+        """GET_CONSUME_STATS (208): a group's progress in each queue; empty if it is unknown.
+
+        It covers the topics that the request names, or else all that the group reads. A request in
+        CBOR comes from our own tools, and also gets the balances, whether the group is paused, and
+        the parent topic if the group consumes lite topics.
+        """
         group = header.consumer_group
         serialize = request.command.serialize
         named = [header.topic] if header.topic else (header.topic_list or "").split(";")
@@ -249,6 +254,11 @@ class OffsetAdmin:
     async def _stats_by_topic(
         self, group: str, with_offsets: list[str], serialize: Serialize, *, is_order: bool
     ) -> list[ConsumeStats]:
+        """Return a group's progress in each topic, or with `is_order` in each ordered topic.
+
+        Our tools (CBOR) get every topic with a balance, even one without queue offsets, such as a
+        topic from which only dead letters are left. Apache's tools get only topics with queue rows.
+        """
         read = self._topics_read(group, with_offsets, serialize)
         sheets = self._balances.of_group(group, with_offsets) if read else {}
         stats = []
@@ -277,7 +287,13 @@ class OffsetAdmin:
     # -- changes -------------------------------------------------------------------------------
 
     def reset(self, request: Request, header: ResetOffsetRequestHeader) -> Later:
-        """INVOKE_BROKER_TO_RESET_OFFSET (222): reset to a time, the end (-1) or an offset."""
+        """INVOKE_BROKER_TO_RESET_OFFSET (222): reset to a time, the end (-1) or an offset.
+
+        An ordinary group moves in one queue or in all. A *lite* group consumes the lite topics
+        (small ordered queues) inside the named topic, and has an offset in each of them. If the
+        request names a `lite_topic`, only that offset moves. Otherwise the queue offsets move, and
+        the request that includes queue 0 also moves the group in all its lite topics.
+        """
         config = self._topics.require(header.topic)
         is_lite = bound_parent(self._groups.require(header.group)) == header.topic
         if header.lite_topic:
@@ -294,7 +310,7 @@ class OffsetAdmin:
         if header.operation_id == UNDO:
             request.notes.action = f"undo the reset of Topic:{header.topic} Group:{header.group}"
         command = request.command
-        for_c = command.language == LanguageCode.CPP
+        for_c = command.language == LanguageCode.CPP  # C++ clients expect another form of body.
 
         async def later() -> Response:
             targets = {queue_id: await self._target(header, queue_id) for queue_id in queues}
@@ -302,7 +318,7 @@ class OffsetAdmin:
                 await self._lite.reset_all(header.topic, header.group, lite_to_ms)
             if not self._role.is_master():  # A failover came while the offsets were looked up.
                 self._role.check_master()
-            self._topics.require(header.topic)
+            self._topics.require(header.topic)  # It may have been deleted meanwhile.
             table: dict[MessageQueue, int] = {}
             for queue_id, offset in targets.items():
                 before = self._offsets.query(header.group, header.topic, queue_id)
@@ -313,7 +329,7 @@ class OffsetAdmin:
                     before=before if before >= 0 else None,
                     after=offset,
                 )
-                request.notes.add(moved)  # Also if it is the same, for `offset undo`.
+                request.notes.add(moved)  # `offset undo` needs the note even of an unmoved offset.
                 table[MessageQueue(header.topic, self._identity.broker_name, queue_id)] = offset
             return Response(body=encode_reset_offset(table, command.serialize, for_c=for_c))
 
@@ -331,6 +347,7 @@ class OffsetAdmin:
             raise Refused(ResponseCode.INVALID_PARAMETER, str(error)) from None
 
         async def later() -> Response:
+            # The target is the given offset, or else the given time, or else (None) the end.
             offset = None if header.offset == -1 else header.offset
             if offset is None and header.timestamp >= 0:
                 reader = self._store.lite_reader
@@ -420,7 +437,11 @@ class OffsetAdmin:
 
 
 def _find_lite_time(header: ResetOffsetRequestHeader) -> int:
-    """Return the time to which a lite group is reset, with its parent's queue 0."""
+    """Return the time to which a lite group is reset in all its lite topics, or -1 for the end.
+
+    Our tools send one request for each queue, and name the common time in `all_to_ms`. Any other
+    request must cover all queues and give no offset, which would mean nothing in a lite topic.
+    """
     if header.all_to_ms is not None:
         return header.all_to_ms
     if header.queue_id == ALL_QUEUES and header.offset in {None, -1}:

@@ -130,7 +130,9 @@ class RuntimeAdmin:
         changes = parse_properties_text(request.command.body)
         present = self.properties()
         for name, value in changes.items():
-            if find_live_name(name):  # The entry of a quota may have any word in its name.
+            # Live settings are checked by `read_changes` below. They bypass the black list, because
+            # a quota's name includes a topic or an account, which may contain a word like "host".
+            if find_live_name(name):
                 continue
             if BLACK_LISTED.search(name):
                 raise Refused(ResponseCode.NO_PERMISSION, f"{name} can not be changed by a request")
@@ -150,6 +152,8 @@ class RuntimeAdmin:
         request.notes.compare(subject, before=present, after=self.properties())
         if wanted:
             log.info("broker.settings_changed", peer=request.session.peer_address, **wanted)
+        # Three switches affect routes. The first two create or resize the template of auto-created
+        # topics, and a new permission makes the broker register all topics again.
         if "auto_create_topic_enable" in fresh:
             self._topics.create_system_topics(self._config.cluster_name, self._config.broker_name)
         if "default_topic_queue_nums" in fresh:

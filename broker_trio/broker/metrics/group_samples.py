@@ -53,9 +53,10 @@ def group_samples(parts: GroupParts, now_ms: int) -> Iterator[Sample]:
         if parts.groups.get(group) is None or group == CONSUME_GROUP:
             continue
         if group.startswith(CANARY_GROUP):
-            continue  # What a canary leaves unread is in no lag.
+            continue  # The canary sends test messages, and those that it leaves unread are no lag.
         for topic, sheet in parts.balances.of_group(group, topics).items():
             is_system = parts.topics.is_system(topic) or is_system_group(group)
+            # A topic that the group only subscribes to, without offsets, shows only a nonzero lag.
             if topic in topics or sheet.total.lag:
                 yield from _lag(parts, group, sheet.total, now_ms, is_system=is_system)
             if parts.role.is_master() and not is_system and not is_dlq(topic):

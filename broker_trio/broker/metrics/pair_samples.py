@@ -10,7 +10,12 @@ from broker_trio.model.pair import CAUSES, ReplicationLag
 
 
 def pair_samples(pairing: Pairing, log_end: int, now: float, wall_ms: int) -> Iterator[Sample]:
-    """Yield the samples of a master or slave. `now` (monotonic) and `wall_ms` are one moment."""
+    """Yield the samples of a master or slave. `now` (monotonic) and `wall_ms` are one moment.
+
+    Both report their role and their counters. With a floating address, a load balancer or automatic
+    failover (the `autopilot`), they report its state too. The master (`role.leads`) adds the count
+    and the lag of its slaves (`followers`), and a slave its own connection and lag.
+    """
     replication = pairing.replication
     role = pairing.replica
     yield sample("brokertrio_epoch", role.epoch.counter)
@@ -29,6 +34,8 @@ def pair_samples(pairing: Pairing, log_end: int, now: float, wall_ms: int) -> It
     yield from counter_samples(replication)
     if (autopilot := pairing.autopilot) is not None:
         found = autopilot.describe_situation(now)
+        # Failover is *armed* if the other replica has it too, and no operator has paused it or
+        # has fenced this replica, which forbids it to become the master.
         is_armed = found.peer_is_auto and not found.paused_s and not found.state.fenced
         yield sample("brokertrio_takeover_armed", float(is_armed))
         epochs = {action.cause: action.epoch for action in autopilot.status().orders}
@@ -39,7 +46,7 @@ def pair_samples(pairing: Pairing, log_end: int, now: float, wall_ms: int) -> It
     followers = list(replication.followers.table.values())
     if role.leads:
         in_sync = [one for one in followers if replication.followers.in_sync(one, log_end, now)]
-        counted = replication.followers.counted()
+        counted = replication.followers.counted()  # the slave whose acks count for SEND_OK, if any
         states = ("attached", len(followers)), ("counted", int(counted is not None))
         for state, count in (*states, ("in_sync", len(in_sync))):
             yield sample("brokertrio_replication_replicas", count, state)

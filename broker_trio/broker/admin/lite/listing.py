@@ -59,16 +59,19 @@ class LiteListing:
         started_only = header.started_only
         if header.group:
             config, _ = lookup.require_group(header.group, header.topic)
+            # `started_only` omits the lite topics in which the group has no offset. A wildcard
+            # group consumes those too, so none is omitted for it.
             started_only = started_only and not is_wildcard_group(config)
         elif header.order != "name" or header.unread_only or started_only:
             raise invalid("a list by backlog, age or lease needs a group")
+        # Name only the groups that the sender may see. `caller` is None without accounts.
         groups = [
             group
             for group in lookup.groups_by_parent().get(header.topic, ())
             if request.caller is None or request.caller.may(on_group(GET, group))
         ]
         minutes = lite_expiration_minutes(parent)
-        if minutes > 0:
+        if minutes > 0:  # -1 means that the lite topics never expire.
             minutes = max(minutes, self._expiration_minutes_min)
 
         async def later() -> Response:
@@ -92,6 +95,12 @@ class LiteListing:
     async def _select(
         self, header: ListLiteTopicsRequestHeader, *, started_only: bool
     ) -> list[LiteTopic]:
+        """Return the lite topics of the page: the one that `header.name` names, or else by order.
+
+        "name" goes on alphabetically behind `header.after`. "lease" has only those in which the
+        group has a lease, sorted by `_rank`. "backlog" and "age" have those with the group's
+        largest and oldest backlogs.
+        """
         reader = self._lookup.reader
         group = header.group or ""
         if not header.count or len(header.contains) > LITE_NAME_LENGTH_MAX:
