@@ -62,10 +62,16 @@ class ChangeConfirmer:
 
         The result lists the warnings' keys. `step_downs` is what `count_step_downs` returned
         before the change, which shows whether this replica has lost the master's role since.
-        Raises `Refused`.
+        Raises `Refused`. There are three cases:
+
+            a single broker (no `markers`)   saves its tables, which is all the copies it needs
+            a slave (`step_downs` is None)   saves its tables, and warns of one copy
+            the master of a pair             saves them, and waits for the slave's echo
         """
         markers = self._role.markers
         start_count = self._starts.count
+        # `deleted` remembers deleted offsets until no other replica can bring them back. That is at
+        # once on a single broker, and in a pair once the slave has echoed a later marker.
         if markers is None:
             self._offsets.deleted.note_all_saved()
         if markers is None or step_downs is None:

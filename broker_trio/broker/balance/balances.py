@@ -140,7 +140,16 @@ class Balances:
         return sheets
 
     def of_topic(self, group: str, topic: str) -> TopicSheet:
-        """The balance in a topic's queues alone, where failed messages count as done."""
+        """The balance in a topic's queues alone, where failed messages count as done.
+
+        Ordinarily it is the sum of the queues' balances. The special cases are:
+
+        - The group has offsets, but all its members subscribe only to other topics (`has_left`):
+          its unconsumed messages count as filtered out.
+        - The group consumes the topic's lite topics: their balance stands in as that of queue 0.
+        - A queue lies beyond the topic's read queues: what waits there is also `unreadable`.
+        - The group broadcasts: its members keep their own offsets, so every message is `unknown`.
+        """
         online = self._sessions.consumer_group(group)
         key = f"{topic}@{group}"
         has_left = key in self._offsets.table and self.wanted.has_left(group, topic)
@@ -245,6 +254,11 @@ class Balances:
         return origins
 
     def _count_copies(self, group: str, sheets: dict[str, TopicSheet]) -> GroupCopies:
+        """Count a group's pending retries and its dead letters by origin.
+
+        A retry waits in the group's retry topic, in a delay level, as a timer, or in a pop retry
+        topic. Timers are counted only by their target topic, so their origin is not known.
+        """
         retry_topic = names.retry_topic(group)
         dlq_topic = names.dlq_topic(group)
         copies = GroupCopies(self._count_stored(group, retry_topic))
@@ -254,6 +268,8 @@ class Balances:
             copies.uncounted += unread
         tracker = self._timers.tracker
         copies.retries[NO_ORIGIN] += tracker.pending.by_topic[retry_topic]
+        # The count of timers is incomplete while some are unread, while the tracker awaits its
+        # rebuild, or if there are too many topics to count each. Any message may then be retrying.
         if tracker.behind or tracker.is_stale or tracker.pending.by_topic[OTHER_TOPICS]:
             copies.uncounted += max(sum(sheet.total.stored for sheet in sheets.values()), 1)
         self._count_pop_retries(group, sheets, copies)
@@ -263,12 +279,14 @@ class Balances:
         copies.dead = self._count_stored(names.TOOL_GROUP, dlq_topic)
         if copies.dead:
             copies.dismissed = self._count_dismissed(dlq_topic)
+        # Count the dead letters that retention deleted before they were sent back. That cannot be
+        # done if the dead-letter topic itself was deleted, which also moves its first offset.
         if not self._store.queues.deletions.topics.get(dlq_topic):
             for queue in self._store.queues.queues_of(dlq_topic):
                 sent_back = self._offsets.query(names.TOOL_GROUP, dlq_topic, queue.queue_id)
                 copies.dead_deleted += max(queue.min_offset - max(sent_back, 0), 0)
         copies.dead[NO_ORIGIN] += copies.dead_deleted
-        copies.retries = +copies.retries
+        copies.retries = +copies.retries  # This drops the origins whose count is 0.
         copies.dead = +copies.dead
         return copies
 

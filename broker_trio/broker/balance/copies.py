@@ -131,6 +131,11 @@ class CopyIndex:
         return copies
 
     def _add(self, copies: QueueCopies, records: Iterable[bytes]) -> None:
+        """Add records to a queue's index, by target and origin.
+
+        In a retry or dead-letter topic, the target is that topic. A delay level also has ordinary
+        delayed messages, so only those count whose REAL_TOPIC is a retry topic.
+        """
         topic = copies.queue.topic
         for record in records:
             try:

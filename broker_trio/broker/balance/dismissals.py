@@ -68,6 +68,7 @@ class Dismissals:
         store = self._store
         while True:
             end = store.queues.max_offset(DISMISSALS_TOPIC, 0)
+            # At the first call, and after the log was cut, the table is built from the beginning.
             if self._opening != store.log.openings or end < self._next:
                 self._table.clear()
                 self._next = 0
@@ -85,7 +86,7 @@ class Dismissals:
             if offset != self._next or opening != store.log.openings:
                 continue  # another task has read it meanwhile, or the log was cut
             if got.next_begin_offset <= offset:
-                return  # it is being repaired
+                return  # The record is damaged and being repaired; the next call tries again.
             for record in got.records:
                 self._apply(record)
             self._next = got.next_begin_offset

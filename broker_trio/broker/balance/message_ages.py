@@ -57,7 +57,9 @@ class Ages:
     def kept_since(self) -> int | None:
         """A lower bound of the oldest store time; None if it is unknown or the log is empty.
 
-        It is as exact as the ages of groups, with which it is compared while retention deletes.
+        Ordinarily it is the cached time of the log's first message. If retention has deleted that
+        message since the last poll, it is the later of that time and the mark before the log's new
+        beginning. So it stays as exact as the ages of groups, with which it is compared.
         """
         log = self._store.log
         oldest = self._oldest
@@ -103,11 +105,16 @@ class Ages:
     def _stored_since(
         self, queue: ConsumeQueue, offset: int, seen: UnreadMessage | None
     ) -> int | None:
-        """The best known lower bound of this message's store time."""
+        """Return the best known lower bound of this message's store time, or None.
+
+        `seen` is the group's next message at the last poll, if it had one. If that is this message,
+        its time is exact. Otherwise there may be two bounds, and the later one counts: the mark
+        before this message, and the time of `seen`, unless the group has gone back before `seen`.
+        """
         if seen is not None and seen.offset == offset:
             return seen.stored_ms
         since = None
-        if queue.physical_end > self._marks.begin:
+        if queue.physical_end > self._marks.begin:  # Else the queue is older than every mark.
             unit = queue.peek_unit(offset)
             since = None if unit is None else self._marks.stored_since(unit.physical_offset)
         if seen is None or seen.offset > offset:

@@ -57,6 +57,7 @@ class QueueProgress(NamedTuple):
 
 
 def find_progress(offsets: ConsumerOffsets, group: str, queue: ConsumeQueue) -> QueueProgress:
+    """Find the boundaries of the module's diagram. Under pop, `offset` is the cursor."""
     key = f"{queue.topic}@{group}"
     end = queue.max_offset
     first = min(queue.min_offset, end)
@@ -64,14 +65,16 @@ def find_progress(offsets: ConsumerOffsets, group: str, queue: ConsumeQueue) -> 
     tally = offsets.tallies.find(key, queue.queue_id) or QueueTally(queue.queue_id)
     offset = find_first_wanted(offsets, group, queue)
     if offsets.query_chosen(group, queue.topic, queue.queue_id) == NONE:
+        # No consumer has committed in this queue yet, so count as if the group started at `offset`.
         tally = offsets.tallies.plan_start(key, queue.queue_id, offset)
     popped = offsets.pop_progress(group, queue.topic, queue.queue_id)
     if popped is not None:
         offset = popped.cursor
-    offset = max(offset, tally.origin)
+    offset = max(offset, tally.origin)  # lower offsets belong to a deleted topic of this name
     offset = min(offset, end)  # a slave's offsets may be ahead of its log
     pulled = offset
-    if popped is None and reads is not None and reads.is_held:  # Its puller is still connected.
+    # Pulled messages are in flight only while the group is online. Afterwards they wait again.
+    if popped is None and reads is not None and reads.is_held:
         pulled = min(max(reads.end, offset), end)
     waiting_from = max(pulled, first)
     is_read_here = popped is not None or reads is not None
@@ -120,12 +123,15 @@ def _add_tally(balance: Balance, progress: QueueProgress) -> None:
     balance.filtered = tally.filtered
     balance.lost_at_ms = tally.lost_at_ms or None
     seen, unseen = tally.count_passed(offset)
-    # Filtered and leased messages are taken to be among the seen ones, which claims the least.
+    # It is not known whether filtered and leased messages were seen. Subtracting them from the seen
+    # ones never overstates `acknowledged`. Only an excess is subtracted from the unseen ones.
     acknowledged = seen - tally.filtered
     if progress.popped is not None:
         acknowledged -= progress.in_flight + progress.retry_leases
     balance.acknowledged = max(acknowledged, 0)
     balance.unobserved = max(unseen + min(acknowledged, 0), 0)
+    # "filtered" and "done" are estimates if a filtering group has passed messages that nobody saw
+    # it read, or if `tally.filtered` includes messages that its offset has not reached yet.
     may_have_filtered = tally.has_filter and (tally.has_gap or balance.unobserved)
     if may_have_filtered or offset < tally.filtered_to:
         counted_ahead = max(tally.filtered_to - offset, 0)

@@ -123,6 +123,10 @@ class ConsumerCrashes:
     def _note_start(
         self, message: _HandledMessage, client_id: str, *, is_alone: bool
     ) -> _CrashHistory:
+        """Note that a client is about to handle a message, and return the message's history.
+
+        If another client began it, reported no end and has left the group, that was a crash.
+        """
         history = self._histories.pop(message, None) or _CrashHistory()
         if len(self._histories) >= HISTORIES_MAX:
             del self._histories[next(iter(self._histories))]
@@ -130,7 +134,8 @@ class ConsumerCrashes:
         if history.client_id and self._has_vanished(message.group, history.client_id, client_id):
             history.crashes += 1
             history.crashed_alone = history.is_alone
-        # After a crash, the client starts this message only once no other is in a handler.
+        # A client that learns of a crash from this response does not start the message yet. It
+        # reports again, with `is_alone`, once no other message is in a handler.
         will_start = is_alone or not history.crashes
         history.client_id = client_id if will_start else ""
         history.is_alone = is_alone

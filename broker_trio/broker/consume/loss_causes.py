@@ -51,11 +51,22 @@ class LossCauses:
             self._record_all_ends("a power loss with ASYNC_FLUSH")
 
     def note_role(self, machine: Machine) -> None:
-        """Record loss points if a promotion may have lost messages. Call it at each role change."""
+        """Record loss points if a promotion may have lost messages. Call it at each role change.
+
+        This acts once for each epoch in which this replica is the master:
+
+        - An operator forced the promotion, accepting a loss: every queue gets a point.
+        - The last master acknowledged sends without this replica (`record.wait`), and the change
+          was no switchover (`record.handover`): every queue gets a point.
+        - The ends of empty queues are *unchecked*: only those queues get a point. A master before
+          0.10.0 does not tell its slave where the queues end whose messages have all expired, so
+          the slave's may end too early.
+        """
         record = machine.current
         if self._is_new_release:
             self._is_new_release = False
-            # Consumers have their offsets from the master, so only a slave's queues can be behind.
+            # Another release ran last, and did not note whether the ends are unchecked. Assume so
+            # on a slave whose log lacks its beginning. A master's ends are those consumers know.
             was_slave = record.epoch != NO_EPOCH and record.epoch.master != machine.state.store_id
             has_expired = self._store.log.min_offset > 0
             self._points.set_unchecked_ends(are_unchecked=was_slave and has_expired)
@@ -64,7 +75,7 @@ class LossCauses:
         self._led_epoch = record.epoch
         if record.forced:
             self._record_all_ends("a promotion that accepted a loss")
-        elif record.wait and not record.handover:  # The last master acknowledged on its own.
+        elif record.wait and not record.handover:
             self._record_all_ends("an asynchronous failover")
         elif self._points.has_unchecked_ends:
             cause = "an older release may have rebuilt this replica"

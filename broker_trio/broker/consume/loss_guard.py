@@ -112,7 +112,16 @@ class LossGuard:
             request.watch(partial(self._note_told, request.session, header))
 
     def limit_commit(self, session: Session, header: ConsumerHeader) -> int:
-        """Return how much of the request's `commit_offset` the group has certainly consumed."""
+        """Return how much of the request's `commit_offset` the group has certainly consumed.
+
+        After a loss, a commit is lowered to the loss point, or to the stored offset if that is
+        higher. It stays as it is in these cases:
+
+        - The connection has pulled at this slave from a valid offset, and commits no more than the
+          group has read here.
+        - The reader has passed the loss, and does not just repeat its commit from before the loss.
+        - The offset was reported to this connection, or skips no stored message.
+        """
         offset = header.commit_offset
         if not self._points.losses or not self._applies_to(session, header):
             return offset
@@ -123,10 +132,11 @@ class LossGuard:
         if reader.has_read_at_slave and offset <= last_read:
             return offset
         if reader.has_passed:
-            # Java's lite pull consumer repeats its old commit until it polls a new message.
+            # Java's lite pull consumer repeats its old commit until it polls a new message. Such a
+            # commit lies beyond the last read, and no further than where the reader was moved from.
             if not last_read < offset <= reader.stale_offset:
                 return offset
-            client_id = ""
+            client_id = ""  # This finds the loss point as for a reader that has not passed it.
         else:
             client_id = self._sessions.client_id_of(session)
         if self._is_known_offset(session, header, offset):
@@ -139,7 +149,15 @@ class LossGuard:
     ) -> Rewind | None:
         """Return where the consumer must continue, or None if its pull may read.
 
-        Call this after the pull's commit. A slave moves nobody, since its table may be behind.
+        Call this after the pull's commit. After a loss, the first case that applies decides:
+
+        - This client id is known to have passed the loss (`is_saved`): the pull reads.
+        - This broker is a slave: the pull reads, since a slave's table may be behind.
+        - The offset is valid, or the connection has passed the loss, or it has ignored
+          `REWINDS_MAX` rewinds: the pull reads, and the reader is noted as having passed.
+        - Neither a client id nor a stored offset is known, but the offset is valid for the client's
+          host, which has passed the loss before: the pull reads.
+        - Otherwise the consumer is moved back.
         """
         session = request.session
         if not self._points.losses or not self._applies_to(session, header):
@@ -162,7 +180,8 @@ class LossGuard:
         if not client_id and stored == NONE:
             valid_to = self._points.find_point(_name_host(session), *queue)
             if header.queue_offset <= valid_to:
-                reader.has_passed = header.queue_offset < reader.stale_offset  # It has gone back.
+                # The connection itself has passed only if it has obeyed an earlier rewind.
+                reader.has_passed = header.queue_offset < reader.stale_offset
                 return None
         rewind = _choose_rewind(request, valid_to, stored, is_lite_pull=is_lite_pull)
         reader.rewind_count += 1

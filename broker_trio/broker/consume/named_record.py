@@ -20,13 +20,14 @@ async def named_record(request: Request, store: Store, physical_offset: int) -> 
     Raises `Refused` if the sender may not read the record's topic, and `OSError`.
     """
     record = await store.reader.record_at(physical_offset)
-    if record is None or request.caller is None:
+    if record is None or request.caller is None:  # `caller` is None while accounts are disabled.
         return record
     info = check_record(record, 0, physical_offset)
     assert isinstance(info, RecordInfo), "the reader has checked it"
     queue = store.queues.get(info.topic, info.queue_id)
     if queue is None or not queue.min_offset <= info.queue_offset < queue.max_offset:
         return None
+    # A *unit* is the consume queue's entry for one message, with the offset of its true record.
     unit = decode_unit(await queue.units(info.queue_offset, 1))
     if unit is None or unit.physical_offset != physical_offset:
         return None

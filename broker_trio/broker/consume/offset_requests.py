@@ -84,7 +84,8 @@ class OffsetRequests:
         """QUERY_CONSUMER_OFFSET (14): the committed offset, or else where the group goes on.
 
         QUERY_NOT_FOUND (22) lets the client choose its start. A tool that only wants to see the
-        committed offset says `setZeroIfNotFound=false`.
+        committed offset says `setZeroIfNotFound=false`. Our consumers set `find_start`. With a
+        committed offset they then also learn where the group's last read here ended.
         """
         group = header.consumer_group
         offset = self._offsets.query_chosen(group, header.topic, header.queue_id)
@@ -94,6 +95,7 @@ class OffsetRequests:
             return Response(ext=to_ext(found))
         if offset >= 0:
             return _build_offset_response(offset)
+        # No consumer has chosen an offset yet, so the group's next pull or commit shows its start.
         queue = self._store.queues.get(header.topic, header.queue_id)
         if queue is not None and len(group) <= GROUP_LENGTH_MAX:
             self._offsets.expect_start(group, header.topic, header.queue_id)
@@ -102,6 +104,15 @@ class OffsetRequests:
         return partial(self._find_start, header)
 
     async def _find_start(self, header: QueryConsumerOffsetRequestHeader) -> Response:
+        """Respond to a group that has no offset in the queue. The first case that applies decides.
+
+        - Apache's client asks about a young queue (`_is_young`): the queue's first offset.
+        - The group has not started in the topic, or this is a retry topic: QUERY_NOT_FOUND.
+        - Our client asks (`find_start`): the offset from which messages are meant for the group,
+          marked `is_start`, so that the client may still choose an earlier one.
+        - Apache's client asks: that offset, if it is the queue's first or if the group is set to
+          begin at the end. Otherwise QUERY_NOT_FOUND.
+        """
         group = header.consumer_group
         topic = header.topic
         if self._peers.must_ask(group, topic):
@@ -138,6 +149,8 @@ class OffsetRequests:
             return False
         unit = queue.unit_at(0)
         if unit is None:
+            # The queue's entry for offset 0 is only on the disk, or the queue begins later. It does
+            # so if messages have expired, and is then not young, or if its topic was created again.
             first = queue.min_offset
             is_recreated = topic in self._store.queues.deletions.topics  # within this log
             if not is_recreated and not await queue.has_its_first():

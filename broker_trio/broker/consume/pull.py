@@ -167,7 +167,7 @@ class PullRequests:
         reset_offset = self._offsets.redirect_pull(
             group, topic, queue_id, header.queue_offset, is_paused=paused
         )
-        if reset_offset is not None:
+        if reset_offset is not None:  # An operator has reset the offset; the consumer must follow.
             return self._respond_with_reset(header, reset_offset)
         queue_end = self._store.queues.max_offset(topic, queue_id)
         self._commit_offset(request, header, queue_end)
@@ -188,7 +188,12 @@ class PullRequests:
     def _find_subscription(
         self, header: PullMessageRequestHeader, *, broadcast: bool
     ) -> SubscriptionData:
-        """Return the subscription that the pull brings, or else that of the group's heartbeats."""
+        """Return the subscription that the pull brings, or else that of the group's heartbeats.
+
+        `broadcast` says whether the group may broadcast. A pull names the version of its
+        subscription. If the heartbeats have brought only an older one, a pull by tags gets all
+        messages, and one with an SQL92 filter is refused.
+        """
         if header.sys_flag & SUBSCRIPTION:
             return parse_subscription(header.topic, header.subscription, header.expression_type)
         group = self._sessions.consumer_group(header.consumer_group)
@@ -202,7 +207,7 @@ class PullRequests:
                 BROADCASTING,
                 f"group {header.consumer_group} may not broadcast (consumeBroadcastEnable)",
             )
-        group.shares_filter = True
+        group.shares_filter = True  # Members with different filters then affect each other.
         subscription = group.subscriptions.get(header.topic)
         if subscription is None:
             raise Refused(
@@ -255,6 +260,8 @@ class PullRequests:
         if result.count:
             return self._respond_with_messages(header, result, wanted)
         response = self._build_empty_response(header, result, wanted)
+        # A slave's queue may begin later than its master's. A pull before that beginning is sent to
+        # the master at once, since no new message would help it.
         only_master_has_it = result.status is GetStatus.OFFSET_TOO_SMALL and self._redirects
         if may_hold and response.code == ResponseCode.PULL_NOT_FOUND and not only_master_has_it:
             return self._hold_pull(request, header, wanted)
@@ -341,6 +348,8 @@ class PullRequests:
             deadline=self._clock.monotonic() + wait_ms / 1_000,
             resume=partial(self._resume_pull, request, header, wanted, revision),
         )
+        # Choose the messages that wake the pull: none for a paused group, those that an SQL92
+        # expression may match, or those with one of the tag codes (all, if `wanted` is None).
         if paused:
             pull.offset = PAUSED_OFFSET
             pull.resume = partial(self._respond_while_paused, header)
@@ -390,7 +399,12 @@ class PullRequests:
     def _build_empty_response(
         self, header: PullMessageRequestHeader, result: GetResult, wanted: Wanted
     ) -> Response:
-        """Count a read that found no message, and tell the consumer where to go on."""
+        """Count a read that found no message, and tell the consumer where to go on.
+
+        `_CODE_BY_STATUS` gives the code, with two exceptions. If the offset is outside a slave's
+        queue, the consumer keeps it and gets "no message". In an empty queue, offset 0 gets "no
+        message", and any other is corrected.
+        """
         next_offset = result.next_begin_offset
         code = _CODE_BY_STATUS.get(result.status)
         replica = self._role.replica
@@ -401,7 +415,7 @@ class PullRequests:
         elif code is None:  # The queue is empty.
             is_at_start = header.queue_offset == 0
             code = ResponseCode.PULL_NOT_FOUND if is_at_start else ResponseCode.PULL_OFFSET_MOVED
-        elif next_offset > header.queue_offset:
+        elif next_offset > header.queue_offset:  # It passes filtered, deleted or damaged messages.
             self._count_skipped(header, result, wanted)
         self._stats.totals.get_misses += 1
         ext = _build_ext(MASTER, next_offset, result.min_offset, result.max_offset)
@@ -474,9 +488,9 @@ class PullRequests:
         group = header.consumer_group
         if header.queue_offset < 0:
             return  # No message ever had such an offset.
-        if result.status is GetStatus.OFFSET_TOO_SMALL:
+        if result.status is GetStatus.OFFSET_TOO_SMALL:  # The pull is before the queue's beginning.
             if self._offsets.query(group, header.topic, header.queue_id) == NONE:
-                return  # The group is looking for its start.
+                return  # A group without an offset is looking for its start, and loses nothing.
             wanted = None  # Retention has deleted them, so no filter has seen them.
         reads = self._offsets.tallies.note_read(
             f"{header.topic}@{group}",
@@ -484,10 +498,11 @@ class PullRequests:
             header.queue_offset,
             result.next_begin_offset,
         )
-        reads.is_held = True
+        reads.is_held = True  # A member that is still online has made this read.
         online = self._sessions.consumer_group(group)
         if wanted is not None and online is not None and not online.is_broadcasting:
-            # Java's lite pull consumer commits nothing in a queue until a message matches.
+            # The filter has rejected everything. Java's lite pull consumer commits nothing until a
+            # message matches, so the broker itself stores where the group began, if it has not yet.
             self._offsets.store_chosen_start(group, header.topic, header.queue_id)
         self._count_undelivered(header, result, wanted)
 

@@ -67,7 +67,8 @@ class ConsumerReader:
         """Return the group if it may read the queue now. Raises `Refused`.
 
         A `queue_id` of None stands for any queue. A paused group passes, and the caller must give
-        it no messages.
+        it no messages. With `create`, a missing group is created if the broker allows that. A
+        group that is bound to lite topics passes only for a lite consumer (`is_lite`).
         """
         if not self._settings.readable:
             raise forbidden(BROKER, "this broker is not readable (brokerPermission)")

@@ -202,7 +202,7 @@ class Sessions:
         except Refused as refusal:
             log.info("heartbeat.group_refused", group=data.group_name, reason=refusal.remark)
             return
-        if config is None:
+        if config is None:  # The group does not exist, and may not be created automatically.
             return
         self._topics.ensure_retry(
             data.group_name, config.retry_queue_nums, order=self._is_ordered(data)
@@ -211,6 +211,7 @@ class Sessions:
         subscriptions = data.subscription_data_set[:SUBSCRIPTIONS_MAX]
         weight = weight_of(data)
         key = variant_key(data.message_model, subscriptions)
+        # Only the growth counts against the limit of bytes, not what this heartbeat replaces.
         freed = 0 if group is None else group.weigh_replaced(key, channel.client_id)
         self._admit_subscriptions(data.group_name, weight - freed)
         if group is None:
@@ -234,7 +235,11 @@ class Sessions:
             self._notifier.notify(group)
 
     def touch_consumer(self, data: ConsumerData, channel: Channel, fingerprint: int) -> bool:
-        """Apply a heartbeat without subscriptions; False if the client must send them again."""
+        """Apply a heartbeat without subscriptions; False if the client must send them again.
+
+        The member gets the subscriptions of the group's last full heartbeat (`latest`), provided
+        that some member still has them and that their `fingerprint`, a hash, is the same.
+        """
         group = self.consumers.get(data.group_name)
         if group is None or group.latest is None or group.fingerprint != fingerprint:
             return False
@@ -361,13 +366,15 @@ class Sessions:
         group = self.consumers.get(name) if consumer else None
         channels = self._channels(consumer, name)
         channel = channels.get(client_id)
+        # `session` may be an earlier connection of this client id, which a newer one has displaced.
+        # Then only that connection is forgotten, and the member stays.
         if channel is not None and channel.displaced is not None and session is not None:
             channel.displaced.remove(session)
         if channel is None or (session is not None and channel.session.id != session.id):
             return
         del channels[client_id]
         self.channels -= 1
-        if group is None:
+        if group is None:  # The member is a producer.
             self._stop_producing(client_id, name)
         else:
             variants = len(group.variants)
@@ -380,6 +387,7 @@ class Sessions:
             keys.discard(key)
             if not keys:
                 del self._of_session[channel.session.id]
+        # Remaining consumers are told to rebalance. A group without members is forgotten.
         if channels:
             config = self._groups.get(name)
             if group and (config is None or config.notify_consumer_ids_changed_enable):
@@ -418,7 +426,7 @@ class Sessions:
                     if not scanned % SCANNED_A_SLICE:
                         yield
                     channel = channels.get(client_id)
-                    if channel is None:
+                    if channel is None:  # It has left during a pause of this scan.
                         continue
                     if consumer and channel.caller is not None and channel.caller.is_revoked:
                         log.info("client.account_revoked", group=name, client_id=client_id)

@@ -111,7 +111,11 @@ class ConsumerOffsets:
         return self.query(group, topic, queue_id)
 
     def commit(self, group: str, topic: str, queue_id: int, offset: int) -> bool:
-        """Store an offset; False if a reset is pending. Raises `Refused` 1 for a full table."""
+        """Store a consumer's offset. Raises `Refused` 1 for a full table.
+
+        Return False and store nothing if a reset is pending, or if the commit is a stale one that
+        would undo a reset. Otherwise the commit replaces the offset, even a tentative one.
+        """
         key = f"{topic}@{group}"
         tally = self.tallies.find(key, queue_id)
         if tally is not None and tally.has_pending_reset:
@@ -122,15 +126,17 @@ class ConsumerOffsets:
         if was_tentative:
             self._end_tentative(key, queue_id)
         before = self._put(key, queue_id, offset)
-        if NONE < before < offset:
-            if self.pop_progress(group, topic, queue_id) is not None:
+        if NONE < before < offset:  # The usual case: an existing offset moves forward.
+            if self.pop_progress(group, topic, queue_id) is not None:  # The group popped so far.
                 self.tallies.note_end_of_pops(key, queue_id, before)
             self.tallies.advance(key, queue_id, before, offset)
             self.tallies.note_acknowledged(key)
         elif was_tentative or offset < before:
+            # The offset did not advance, but the consumer may have begun earlier than the stored
+            # one, and what it has read before `offset` counts as delivered.
             self.tallies.count_read(key, queue_id, offset)
         if offset != before and key in self.popped.groups:
-            self.popped.drop(key, queue_id)
+            self.popped.drop(key, queue_id)  # The cursor and the leases belong to the old offset.
         if offset < before and not was_tentative:
             self._note_backwards(key, queue_id, before, offset)
         return True
@@ -214,7 +220,7 @@ class ConsumerOffsets:
         before = NONE if queues is None else queues.get(queue_id, NONE)
         if offset == before:
             return before
-        if before == NONE:
+        if before == NONE:  # This is the group's first offset in the queue: its start.
             if self.entries >= self.entries_max:
                 self.refused += 1
                 raise Refused(
@@ -223,7 +229,7 @@ class ConsumerOffsets:
                     f"{self.entries_max} consumer offsets in use",
                 )
             self.entries += 1
-            if queues is None:
+            if queues is None:  # It is also the first in the whole topic.
                 queues = self.table[key] = {}
                 self.starts.note_first_offset(key)
             self.stored.note_start(key)

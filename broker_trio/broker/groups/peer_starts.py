@@ -4,15 +4,15 @@ A group *starts* in a topic when it stores its first offset at any broker. All m
 are meant for it, also at a broker that it contacts only later. Without this exchange, the group
 would look new there, and might begin at the end of the queues.
 
-    a group starts here                  ─▶ GROUP_STARTED to the others  ─▶ offsets there
-    a topic is new or changed here,
-    or this broker has become the master ─▶ STARTED_GROUPS for all groups ─▶ offsets here
-    a group without offsets asks for one ─▶ STARTED_GROUPS for that group ─▶ `TopicStarts`
+    1. a group starts here               ─▶ GROUP_STARTED to the others   ─▶ they store offsets
+    2. a topic is new or changed here,
+       or this broker becomes the master ─▶ STARTED_GROUPS for all groups ─▶ we store offsets
+    3. a consumer finds no offset here   ─▶ STARTED_GROUPS for its group  ─▶ it is told its start
 
-The first two make lag, metrics and retention know a group at a broker that it has never contacted.
-They run in the background, and are repeated while a broker is silent. The third covers a consumer
-that arrives before them. It does not wait for a silent broker: the consumer then chooses its start
-as a new group does.
+1 and 2 make lag, metrics and retention know a group at a broker that it has never contacted. They
+run in the background, and are repeated while a broker is silent. 3 covers a consumer that arrives
+before them. It does not wait for a silent broker: the consumer then chooses its start as a new
+group does.
 """
 
 from collections.abc import Callable
@@ -45,7 +45,9 @@ from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.base import Header, to_ext
 from broker_trio.wire.headers.offset import GroupStartedRequestHeader, StartedGroupsRequestHeader
 
-ROUTE_S: Final = 0.9  # this and the next together stay below the 2 s that a first pop may take
+# The timeouts for the topic's route and for a broker. A new group's pop waits for both in its first
+# try, so together they stay below the 2 s that broker/pop/waiting.py allows for that try.
+ROUTE_S: Final = 0.9
 PEER_S: Final = 0.9
 ASKED_S: Final = 5.0  # the least time between two queries about one group and topic
 ASKED_MAX: Final = 10_000  # pairs of topic and group; the oldest are forgotten first
@@ -87,7 +89,13 @@ class Exchange(NamedTuple):
 
 @final
 class PeerStarts:
-    """Asks the other brokers for the starts of groups, and responds to them."""
+    """Asks the other brokers for the starts of groups, and responds to them.
+
+    A start is sent as an age, which the receiver turns into the offset of each queue's first
+    message since then. `TopicStarts` keeps these offsets in memory, and tells consumers where to
+    begin. A broker that has forgotten the time, as after a restart, sends no age. The group then
+    begins at each queue's first message, which skips nothing.
+    """
 
     def __init__(
         self,
@@ -116,12 +124,16 @@ class PeerStarts:
         self._clock = clock
         self._broker_name = broker_name
         self._asked_at: dict[tuple[str, str], float] = {}  # by group and topic
-        self._due: dict[Exchange, None] = {}  # the newest is made first
+        self._due: dict[Exchange, None] = {}  # The newest request is sent first.
         self._was_master = False
         self._wake = trio.Event()
         self._silent_log = LogLimit()
 
     def routes(self) -> tuple[Route[Any], ...]:
+        """Return the two requests, which Apache lacks ("ours") and only our servers may send.
+
+        The effect "reads" changes nothing, and "local" concerns only the broker that is asked.
+        """
         return (
             Route(RequestCode.STARTED_GROUPS, StartedGroupsRequestHeader, self.list_started,
                   SERVERS, "reads",
@@ -156,12 +168,18 @@ class PeerStarts:
         return adopt
 
     def _moment_of(self, age_ms: int | None) -> float:
+        """Return a start's monotonic time. An unknown age gives -inf: before every message."""
         return -inf if age_ms is None else self._clock.monotonic() - age_ms / 1_000
 
     # -- when a group asks ------------------------------------------------------------------------
 
     def must_ask(self, group: str, topic: str) -> bool:
-        """Whether `ask` must run before `TopicStarts.start_in_queue` can be trusted."""
+        """Whether `ask` must run before `TopicStarts.start_in_queue` can be trusted.
+
+        That is so for a group without offsets in an existing topic, unless the others were asked
+        within `ASKED_S`. Without nameservers no other broker is known. Retry topics are always read
+        from their first message, and the groups of tools share no starts.
+        """
         if not self._lookup.nameservers or is_retry(topic) or _is_tool(group):
             return False
         if f"{topic}@{group}" in self._offsets.table or len(group) > GROUP_LENGTH_MAX:
@@ -187,11 +205,15 @@ class PeerStarts:
             del asked_at[next(iter(asked_at))]
 
     def _warn_of_silence(self, group: str, topic: str, silent: list[str]) -> None:
+        """Log that a group may wrongly look new, unless the rate limit suppresses the line."""
         if self._silent_log.skipped_before(self._clock.monotonic()) is not None:
             log.warning("group.start_unknown", group=group, topic=topic, silent=silent)
 
     async def _note(self, group: str, topic: str, started_at: float) -> None:
-        """Find where the topic's queues ended when the group started."""
+        """Tell `TopicStarts` where the topic's queues ended when the group started.
+
+        If that time is unknown (-inf), no ends are given, so every queue is read from its start.
+        """
         ends = {}
         if started_at != -inf:
             age_ms = int((self._clock.monotonic() - started_at) * 1_000)
@@ -217,7 +239,12 @@ class PeerStarts:
         return PeerReports(started_at, responses.silent)
 
     async def _call_peers(self, topic: str, code: RequestCode, header: Header) -> PeerResponses:
-        """Send one request to each other broker of the topic."""
+        """Send one request to each other broker of the topic.
+
+        A broker counts as *silent* if it is unreachable, late or responds with an error, and so do
+        the nameservers if they give no route. Apache's broker and older releases do not know the
+        request. They count as neither successful nor silent, since asking again would not help.
+        """
         responses = PeerResponses()
         route = await self._lookup.find(topic, ROUTE_S)
         if route is None:
@@ -231,7 +258,6 @@ class PeerStarts:
             except (Unreachable, RemoteProtocolError, trio.TooSlowError):
                 responses.silent.append(name)
                 return
-            # Apache's broker and older releases do not know the request, and never will.
             if response.code == ResponseCode.SUCCESS:
                 responses.successes.append(response)
             elif response.code != ResponseCode.REQUEST_CODE_NOT_SUPPORTED:
@@ -256,7 +282,7 @@ class PeerStarts:
         while True:
             with trio.move_on_after(AGAIN_S if self._due else inf):
                 await self._wake.wait()
-            await self._registrar.synced()
+            await self._registrar.synced()  # The nameservers should know of a new topic first.
             unfinished = []
             while self._due:
                 exchange, _ = self._due.popitem()
@@ -309,7 +335,8 @@ class PeerStarts:
         reports = await self._collect(StartedGroupsRequestHeader(topic=topic))
         for group, started_at in sorted(reports.started_at.items()):
             await trio.lowlevel.checkpoint()
-            # Deleted offsets must not come back from a broker that deletes them later.
+            # Skip a group whose offsets were deleted here, which leaves an entry in `generations`.
+            # The other broker may not have got that deletion yet, and must not bring them back.
             if f"{topic}@{group}" not in self._offsets.generations:
                 await self._adopt(group, topic, started_at)
         return not reports.silent
@@ -324,7 +351,11 @@ class PeerStarts:
             log.warning("group.not_adopted", group=group, topic=topic, reason=str(error))
 
     def _store_offsets(self, group: str, topic: str) -> None:
-        """Store the group's start in each queue in which it has no offset."""
+        """Store the group's start in each queue in which it has no offset.
+
+        These offsets are *tentative*: the group's first consumer here may still choose an earlier
+        start, and its first commit replaces them.
+        """
         config = self._topics.get(topic)
         if config is None or not self._role.is_master():
             return

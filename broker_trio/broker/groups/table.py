@@ -76,22 +76,23 @@ class OffsetTable:
             prepare=self._prepare,
             log_is_empty=log_is_empty,
         )
+        # In a store that Apache's broker ran with `enableLmq`, another file has the newer offsets.
         if lmq := load_newer_lmq_offsets(self._disk, PATH, loaded, log_is_empty=log_is_empty):
             loaded = without_light_queues(lmq)
             self.file.touch()
-        if loaded is None:
+        if loaded is None:  # There are no saved offsets, as in a new store.
             return
         self.data_version = loaded.data_version
         self.offsets.update(loaded.offset_table)
         self.generations.update(loaded.pair_resets or {})
         for key in self.generations:
-            if key not in self.offsets:
+            if key not in self.offsets:  # A generation without offsets marks a deletion.
                 self.deleted.add(key)
         self.epoch = _parse_epoch(loaded.pair_epoch)
         self._printed_offsets.changed.update(self.offsets)
         self._printed_generations.changed.update(self.generations)
         self.adopt_tallies(self.offsets, loaded.tallies or {})
-        if loaded.tallies is None:
+        if loaded.tallies is None:  # Release 0.8.0 had no tallies, and kept starts in another file.
             self._load_old_starts()
 
     def _load_old_starts(self) -> None:

@@ -126,7 +126,15 @@ class GroupTallies:
         self.skip(key, queue_id, [(stored, chosen)], "started_later")
 
     def begin(self, key: str, queue_id: int, offset: int) -> None:
-        """Record the group's first offset in a queue. Some clients consume before they commit."""
+        """Record the group's first offset in a queue. Some clients consume before they commit.
+
+        The start is where the reads began that have led to this offset, or else the offset itself.
+        If it was expected, the earlier messages count as skipped. If not, they count as unknown.
+        A start at 0 has no earlier messages, and needs no tally.
+
+        Example: a new group asks for its offset, pulls from 40 and commits 50. Its start is 40, and
+        ten messages count as delivered.
+        """
         if key not in self.table:
             self.table[key] = {}
             self._stored.touch(key)
@@ -205,7 +213,11 @@ class GroupTallies:
         return reads
 
     def note_filtered(self, key: str, queue_id: int, runs: list[Run]) -> None:
-        """Note what the filter of the latest read has rejected, which may be nothing."""
+        """Note what the filter of the latest read has rejected, which may be nothing.
+
+        The `runs` ordinarily wait in memory until the group's offset passes them, and only then
+        enter the tally. They enter it at once if no commit may ever pass them, or if too many wait.
+        """
         reads = self.find_reads(key, queue_id)
         if reads is None:
             return
@@ -269,13 +281,16 @@ class GroupTallies:
         runs = None if reads is None else reads.filtered_runs
         if reads is None or not runs or runs[0][0] >= end:
             return
-        if not self._has_offset(key, queue_id):  # a broadcasting member never commits
+        # Without an offset there is no tally to count in, as for a broadcasting group, which never
+        # commits. The runs are dropped, together with the record of having read them.
+        if not self._has_offset(key, queue_id):
             self._drop_runs_from(reads, 0)
             reads.begin = reads.end
             return
         tally = self._edit(key, queue_id)
         tally.has_filter = True
-        # Record the gap now: advancing `filtered_to` would hide it.
+        # Messages between what is counted and `reads.begin` were not read here, so it is unknown
+        # how many were filtered. Note that gap first, because advancing `filtered_to` hides it.
         unread_from = max(self._offsets[key][queue_id], tally.filtered_to, tally.counted_from)
         if reads.begin - unread_from > tally.skipped_within(unread_from, reads.begin):
             tally.has_gap = True
@@ -338,7 +353,13 @@ class GroupTallies:
     # -- offsets that move -----------------------------------------------------------------------
 
     def advance(self, key: str, queue_id: int, before: int, offset: int) -> None:
-        """Record that the group's own commit has moved its offset forward."""
+        """Record that the group's own commit has moved its offset forward, from `before`.
+
+        The passed messages that this process has read for the group count as delivered or filtered
+        out. Those before or behind these reads go to `_pass_unread`. Example: after a restart the
+        offset is 10, a member pulls from 20 up to 30, and commits 30. Then 10 to 19 are unread.
+        """
+        # The broker has stored a start while a consumer was choosing one, and this is its choice.
         if self._expected and self.is_expected(key, queue_id):
             self._note_later_start(key, queue_id, before, offset)
         reads = self.find_reads(key, queue_id)
@@ -350,7 +371,8 @@ class GroupTallies:
         if is_delivered and tally is not None and tally.seen_to == before:
             tally.seen_to = offset  # The ordinary commit, which has touched the key already.
             return
-        if before < reads.begin:  # first, or the filtered messages behind this gap would hide it
+        # An unread gap before the reads is recorded first: counting filtered ones would hide it.
+        if before < reads.begin:
             self._pass_unread(key, queue_id, before, reads.begin)
         if offset <= reads.end:
             self._count_read(key, queue_id, reads, offset)
@@ -361,7 +383,9 @@ class GroupTallies:
     def _pass_unread(self, key: str, queue_id: int, begin: int, end: int) -> None:
         """Record that a commit has passed messages which this process did not read for the group.
 
-        The group has read them before a restart, at the other replica, or not at all.
+        The group has read them before a restart, at the other replica, or not at all. Nothing is
+        recorded if all are already counted as skipped or filtered out. Otherwise those that
+        retention has deleted count as skipped, but only as an estimate, and the tally notes a gap.
         """
         tally = self.find(key, queue_id) or QueueTally(queue_id)
         begin = tally.pass_rejected(max(begin, tally.counted_from))

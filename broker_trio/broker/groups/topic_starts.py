@@ -51,6 +51,14 @@ class TopicStarts:
 
         None means that the group has not started in the topic, as far as this broker knows, so its
         first consumer chooses. Otherwise every message from the returned offset on waits for it.
+        The first case that applies decides, and no result lies before the queue's first message:
+
+            the group's own retry topic                     the first message
+            no offset in the topic, and no other broker     None
+            has reported a start
+            the broker has stored a tentative offset        that offset
+            the start is not in memory, as after a restart  the first message
+            otherwise                                       the queue's end when the group started
         """
         key = f"{topic}@{group}"
         first = self._queues.min_offset(topic, queue_id)
