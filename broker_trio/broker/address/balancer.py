@@ -55,7 +55,11 @@ class BalancerGate:
         self._log_limit = LogLimit()
 
     async def read_client(self, stream: trio.abc.Stream, peer: str) -> str | None:
-        """Return the client's host:port, or None if the connection is to be closed."""
+        """Return the client's host:port, or None if the connection is to be closed.
+
+        Without `balancer.proxy_protocol`, the `peer` is taken to be the client. With it, the peer
+        must be one of `balancer.sources`, and must name the client in a PROXY header.
+        """
         if not self._settings.proxy_protocol:
             return peer
         if not self._settings.is_source(peer):
@@ -91,7 +95,8 @@ class BalancerGate:
 
 async def _read_client(stream: trio.abc.Stream, balancer: str) -> str:
     client, _ = await receive_header(stream)
-    # Loopback may do some things without TLS, but the balancer's loopback is another machine.
+    # The connection counts as the balancer's own if the header names no client, or names a loopback
+    # address of a remote balancer. That client must not get the trust of this host's loopback.
     if client is None or (is_loopback(client) and not is_loopback(balancer)):
         return balancer
     return client

@@ -41,11 +41,20 @@ class AddressGrant:
     def answered(self, asked_at: float, status: MemberStatus) -> None:
         """Update the grant from the broker's status.
 
-        Times count from the request, since responses may be late.
+        Times count from the request (`asked_at`), since responses may be late. The grant ends:
+
+        - for a master with a lease: after `GRANT_S`, or sooner if the lease ends or its slave may
+          replace it before that;
+        - in a state of `WITHOUT_RIGHT`: at once;
+        - for a former master that still forwards sends (`passing`): after `GRANT_S`, but at most
+          `DRAIN_S_MAX` after it last led;
+        - in any other state: at most `GRANT_S` after it last led.
         """
         self._leads = status.state in LEADING
-        failover = status.takeover
-        kept = status.kept
+        failover = status.takeover  # None unless failover is automatic
+        kept = status.kept  # the replica's state on disk
+        # The current epoch began with a switchover between two automatic replicas, so the former
+        # master may still use the address to forward sends.
         self.yields = bool(failover and failover.peer_is_auto and kept and kept.settled.handover)
         if not self._leads:
             self.reason = f"the broker's state is {status.state}"
@@ -62,7 +71,9 @@ class AddressGrant:
             (status.lease_ms / 1_000, "the broker's lease has ended"),
         ]
         if failover is not None and (vitals := failover.vitals) is not None:
-            # A slave takes over without waiting for the end of the lease.
+            # Under automatic failover, the slave may take over once the master's last lease renewal
+            # or disk response is `after_s` old, even if the lease still lasts. `vitals` has the
+            # ages of both.
             after_s = self._failover_after_s
             limits += [
                 (after_s - vitals.lease_ms / 1_000, "the broker's lease is not renewed"),

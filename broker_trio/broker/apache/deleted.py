@@ -54,23 +54,27 @@ class DeletedQueues:
 
         `behind` is the master's `dispatchBehindBytes`. Raises `OSError`, and whatever `call` does.
         """
+        # After a change of topics, a sweep is due once the master's present log end is dispatched.
         if self._is_changed:
             self._is_changed = False
             self._next_at = master_end
         elif self._next_at is not None:
             self._next_at = min(self._next_at, master_end)  # the master may have lost its tail
-        # The master does not read both numbers in one step, so two rounds must agree.
+        # Find how far both brokers have dispatched. The master does not read its end and `behind`
+        # at one moment, so the lower result of this round and the last one counts.
         before = self._dispatched
         self._dispatched = master_end - _number(behind)
         dispatched = min(before, self._dispatched, self._queues.dispatched_offset)
         if not self._left and self._next_at is not None and dispatched >= self._next_at:
-            self._left = self._queues.topics()
+            self._left = self._queues.topics()  # The last sweep is over, and the next one begins.
             self._next_at = None
         part = self._left[-TOPICS_A_ROUND:]
         dead = dict[tuple[str, int], int]()
         for topic in part:
             for queue in sorted(self._queues.queues_of(topic), key=attrgetter("physical_end")):
-                end = queue.physical_end
+                end = queue.physical_end  # where its last message ends in the log; 0 without one
+                # Leave the topic at the first queue that the master still has, or that may look
+                # empty there only because its last message is not dispatched yet.
                 if end > dispatched or (end and not await self._is_empty(topic, queue.queue_id)):
                     break
                 if end:

@@ -97,6 +97,7 @@ class ClassicMaster:
             log.info("classic.slave_left", peer=slave.address, reported=slave.reported)
 
     async def _receive(self, stream: trio.abc.Stream, slave: ClassicSlaveConnection) -> None:
+        """Read the slave's reports of its log end, until it closes the connection."""
         reports = wire.Reports()
         while True:
             try:
@@ -108,9 +109,9 @@ class ClassicMaster:
             if not data:
                 return
             end = reports.receive_data(data)
-            if end is None:
+            if end is None:  # Only a part of a report has arrived.
                 continue
-            if slave.reported < 0:
+            if slave.reported < 0:  # The first report decides where sending begins.
                 slave.sent = self._begin(end, slave)
             elif end > slave.sent:
                 text = f"it reports {end}, and was sent the log to {slave.sent}"

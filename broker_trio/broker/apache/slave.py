@@ -181,6 +181,12 @@ class ClassicSlave:
     # -- the log ----------------------------------------------------------------------------------
 
     async def _keep_following(self) -> None:
+        """Reconnect whenever a session ends, and record in `watch` how it ended.
+
+        The checks of a promotion need to know whether the master closed or reset the replication
+        connection (`note_stream_closed`), or failed to respond properly (`LOST`). A refusal, as for
+        a log that differs, is only shown. The pause grows while sessions receive nothing.
+        """
         failures = 0
         while True:
             watch = self.watch
@@ -250,6 +256,7 @@ class ClassicSlave:
         await first_of(lambda: self._receive(stream), lambda: self._report(stream))
 
     async def _receive(self, stream: trio.abc.Stream) -> None:
+        """Take the master's chunks of the log, until it closes the connection."""
         store = self._store
         watch = self.watch
         chunks = wire.Chunks(store.log.segments.segment_bytes)
@@ -267,14 +274,14 @@ class ClassicSlave:
                 if piece.offset != self._next:
                     text = f"a chunk at {piece.offset}, the next byte here is {self._next}"
                     raise RemoteProtocolError(text)
-                if piece.data:
+                if piece.data:  # A piece without data is a heartbeat.
                     watch.grew_at = self._clock.monotonic()
                     await self._take(piece.data)
             store.write_out()
             watch.bytes_received += len(data)
             watch.problem = ""
             watch.heard_at = self._clock.monotonic()
-            if not watch.following:
+            if not watch.following:  # These were the first bytes of this session.
                 watch.following = True
                 for hook in self.on_source:
                     hook()
@@ -305,6 +312,8 @@ class ClassicSlave:
             self._next += len(mine)
             data = data[len(mine) :]
         if self._next >= own.max_offset:
+            # The whole overlap is equal, so appending begins. A log that was not made by following
+            # has proven to be the master's, and may be cut from here on.
             self._splitter = self._replica_log.splitter()
             self._overlap = OVERLAP_BYTES
             if not self._may_cut():
@@ -319,7 +328,7 @@ class ClassicSlave:
         text = f"the master's log differs at {differs}"
         if not self._may_cut():
             text += ", and this log was not replicated from it: is it the right data directory?"
-        elif common < self._began:
+        elif common < self._began:  # The logs may also differ before the compared part.
             self._overlap *= WIDER
             text += "; more is compared"
         elif common <= low:

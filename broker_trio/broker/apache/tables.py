@@ -135,6 +135,7 @@ class MasterTables:
         body = (await self.ask(code)).body
         if body != self._bodies.get(code):
             self._deleted.topics_changed()
+        # A table is applied if the master's has changed, or if ours was changed here since.
         if body != self._bodies.get(code) or self._versions.get(code) != topics.data_version:
             self._topics(body)
             self._bodies[code], self._versions[code] = body, topics.data_version
@@ -153,6 +154,8 @@ class MasterTables:
         await self._read_config()
         runtime = await self._runtime()
         _, end = ends_of(runtime)
+        # All that follows refers to positions in the master's log. Skip it if the logs have not
+        # been compared yet, or if the replication connection has changed during this round.
         if agreed is None or agreed is not agreement():
             return end
         if timers.code == ResponseCode.SUCCESS and self._tables.timers is not None:
@@ -192,6 +195,11 @@ class MasterTables:
     # -- applying ---------------------------------------------------------------------------------
 
     def _topics(self, body: bytes) -> None:
+        """Replace our topics by the master's, but keep our system topics that it lacks.
+
+        A topic may have an attribute that has no effect here. If its clients lose something by
+        that (`is_weaker`), it is logged once.
+        """
         table = decode_body(body, Serialize.JSON, TopicConfigSerializeWrapper)
         topics = self._tables.topics
         put = table.topic_config_table
@@ -230,6 +238,11 @@ class MasterTables:
         groups.adopt(table.data_version, list(put.values()), delete, dict(table.forbidden_table))
 
     def _offsets(self, body: bytes) -> None:
+        """Replace our consumer offsets by the master's, except for the keys in `_own`.
+
+        A consumer has committed those here. They keep the larger offset of each queue, until the
+        master's offsets have caught up. Offsets in lite topics are only kept for the promotion.
+        """
         offsets = self._tables.offsets
         every = decode_consumer_offsets_file(body).offset_table
         self.lite_offsets = find_lite_offsets(every)

@@ -184,23 +184,25 @@ class Autopilot:
         surveyed = self._survey.peer(self._clock.monotonic())
         sent = surveyed.sent
         peer = surveyed.status
-        if peer is None:
+        if peer is None:  # The peer has not responded lately, so what is remembered stays.
             return
         theirs = peer.takeover
         self.memory.peer_is_auto = theirs is not None
-        if theirs is None:
+        if theirs is None:  # The peer runs with manual failover.
             return
         self._peer_paused_until = sent + theirs.paused_ms / 1_000
         self._peer_stopping_until = sent + STOPPING_S if theirs.stopping else NEVER
-        if theirs.is_due:
+        if theirs.is_due:  # The slave cannot connect to this master, and is about to replace it.
             self._peer_due_until = sent + DUE_S
+        # With `_peer_left` set, a master degrades without waiting for the slave's timeout. It is
+        # cleared once the peer responds with a working disk, and is not stopping.
         if theirs.stopping:
             self._peer_left = "slave_stopped"
         elif rules.has_working_disk(peer, LOST_S):
             self._peer_left = None
         if rules.is_working_master(peer, self._settings):
             self._master_seen_at = sent
-            if not self._machine.leads:
+            if not self._machine.leads:  # A slave adopts its master's cooldown after a failover.
                 self.memory.barred_until = sent + min(theirs.barred_ms / 1_000, rules.BARRED_S)
 
     def _note_role_change(self) -> None:
@@ -221,7 +223,8 @@ class Autopilot:
         """Advance the timers, and tell the other parts of the broker what follows from them."""
         machine = self._machine
         if now - self._polled_at > LOST_S and not machine.leads:
-            self._master_seen_at = now  # this process stood still, so it has seen nothing
+            # This slave's own process has stalled, which must not count as the master's silence.
+            self._master_seen_at = now
         self._polled_at = now
         self._slave.poll(now)
         if self._replication.followers.candidates() and now >= self._peer_stopping_until:
@@ -231,10 +234,12 @@ class Autopilot:
         self._retention.check_space()
         self.memory.deleted_ms = self._retention.deleted_ms
         if machine.is_master and self._slave.in_sync_s >= rules.IN_SYNC_S:
-            self.memory.barred_until = NEVER
-        if self._find_rival_epoch(now) <= machine.state.promised:
+            self.memory.barred_until = NEVER  # The slave has kept up, which ends the cooldown (T7).
+        if self._find_rival_epoch(now) <= machine.state.promised:  # No rival epoch is above ours.
             self._not_outranked_at = now
         situation = self.describe_situation(now)
+        # The nameservers' statuses are needed by a slave that may have lost its master, and by a
+        # replica with a proposal.
         is_lost = not situation.leads and (
             situation.peer_refuses
             or situation.master_lost_s > 2 * BEAT_S
@@ -245,7 +250,7 @@ class Autopilot:
         self._replication.acks.expects_degrade = may_degrade
         self._replication.markers.expects_degrade = may_degrade
         self._replication.markers.may_be_replaced = not situation.is_confirmed
-        if self._is_withheld and self.may_announce():
+        if self._is_withheld and self.may_announce():  # A proposal that was held back may go out.
             self._replica.wake()
         return situation
 
@@ -276,7 +281,8 @@ class Autopilot:
         machine = self._machine
         peer = self._survey.peer(now)
         is_renewing = machine.must_renew or machine.unsaved is not None
-        # A replica that has just become the master may have refused a connection a moment before.
+        # A refused connection counts only if it was tried after the master was last seen. An
+        # earlier refusal may be from just before the peer became the master.
         peer_refuses = peer.refused and peer.sent >= self._master_seen_at
         return Situation(
             settings=self._settings,
@@ -330,6 +336,7 @@ class Autopilot:
     # -- actions ----------------------------------------------------------------------------------
 
     async def _carry_out(self, intent: Intent, situation: Situation) -> None:
+        """Take the action. Each but a switchover proposes an epoch above all that were seen."""
         now = self._clock.monotonic()
         if intent.verb == "handover":
             await self._leave_full_disk(situation, now)
@@ -337,7 +344,9 @@ class Autopilot:
         seen = [one.record.epoch for one in situation.nameservers if one.record is not None]
         above = max(epoch.counter for epoch in (self._find_rival_epoch(now), *seen))
         if intent.verb == "renew":
-            above += 1  # a proposal with the rival's own counter would only be repeated
+            # A pending proposal of ours may have the same counter as the rival epoch. `propose`
+            # would return that one again, instead of making a higher one.
+            above += 1
         try:
             await self._replica.propose(
                 EpochRequest(PURPOSES[intent.verb], above), only_in=situation.state
@@ -349,7 +358,8 @@ class Autopilot:
             await trio.sleep(BEAT_S)
             return
         self.note(intent.verb, intent.cause)
-        # An unreachable master is alive, and attaches over a connection of its own in a moment.
+        # After a takeover the old master counts as gone, so that the new one can degrade at once.
+        # One that was only unreachable is alive, and attaches over its own connection in a moment.
         if intent.verb == "takeover" and intent.cause != "master_unreachable":
             self._peer_left = "slave_gone"
         elif intent.cause == "slave_stalled":
@@ -386,7 +396,7 @@ class Autopilot:
             return
         epoch, verb, cause = self.proposed
         self.proposed = None
-        if epoch != self._machine.state.settled.epoch:
+        if epoch != self._machine.state.settled.epoch:  # Another record came into force instead.
             return
         now = self._clock.monotonic()
         cause = cause or rules.name_master_fault(self.describe_situation(now))
@@ -428,7 +438,9 @@ class Autopilot:
     def _awaits_slave(self, now: float) -> bool:
         """Return whether this master cannot hand over now, but probably can in a moment.
 
-        Right after a restore the slave's first ack is missing, and on a busy host its status.
+        That takes a slave that is an in-sync member and has neither stopped nor died, and automatic
+        failover that is on at the peer and not paused. Such a slave may only be late: right after a
+        restore its first ack is missing, and on a busy host its status.
         """
         situation = self.describe_situation(now)
         theirs = None if situation.peer is None else situation.peer.takeover
@@ -501,6 +513,8 @@ class Autopilot:
         intent = rules.choose_action(situation)
         verb = intent.verb
         obstacle = intent.obstacle
+        # A master without an in-sync slave would restore one next. broker/pair/lease.py does that,
+        # so the rules do not name it.
         if self._machine.is_master and len(situation.state.settled.members) == 1:
             after_s = self._replica.settings.restore_after_s
             verb = "restore"

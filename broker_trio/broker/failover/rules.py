@@ -122,7 +122,16 @@ class Intent(NamedTuple):
 
 
 def choose_action(situation: Situation) -> Intent:
-    """Return what this replica would do next: a slave fails over, and a master degrades."""
+    """Return what this replica would do next: a slave fails over, and a master degrades.
+
+    There is always an intent, and in a healthy pair it has an obstacle. The first case decides:
+
+        a slave, also one whose switchover is only proposed          "takeover"
+        a master below an unfinished higher epoch for `LOST_S`       "renew"
+        a replica with a proposal                                    its verb, with an obstacle
+        a master with a disk problem that cannot degrade now         "handover"
+        any other master                                             "degrade"
+    """
     state = situation.state
     proposed = state.proposed
     if not situation.leads or (proposed is not None and proposed.handover):
@@ -278,7 +287,11 @@ def _blames_master(nameserver: MemberStatus, situation: Situation) -> bool:
 
 
 def hears_master(nameserver: MemberStatus, situation: Situation) -> bool | None:
-    """T2: return whether a nameserver hears another master, or None if it has no opinion."""
+    """T2: return whether a nameserver hears another master, or None if it has no opinion.
+
+    It has none if it has lost its records, reports nothing about masters, or has not run long
+    enough to judge a silence.
+    """
     after_ms = situation.settings.after_s * 1_000
     if nameserver.forgot or nameserver.hearing is None or nameserver.hearing.up_ms < after_ms:
         return None
@@ -322,7 +335,14 @@ def _against_repeating(situation: Situation) -> str:
 
 
 def name_master_fault(situation: Situation) -> Cause:
-    """Return why this replica takes over, or would."""
+    """Return why this replica takes over, or would. The cause says what ails the master.
+
+    "master_unreachable"   it takes no new connections, but still works or is blamed by a nameserver
+    "master_dead"          it sends no status, and its host refuses connections
+    "master_silent"        it sends no status, and no refusal comes either
+    "master_disk"          it sends a status, but its disk hangs
+    "master_idle"          it sends a status and its disk works, so only its lease can be at fault
+    """
     if _cannot_connect(situation) and (
         not _has_lost_master(situation)
         or any(_blames_master(one, situation) for one in situation.nameservers)
@@ -442,7 +462,8 @@ def choose_space_policy(situation: Situation) -> SpacePolicy:
     if not situation.peer_is_auto:
         return SpacePolicy.MASTER
     theirs = situation.peer_disk
-    # With `RELIEF_RATIO` of its disk to spare, a slave fetches again what it had to delete.
+    # A switchover may follow if the slave is silent and may return, if its disk is the better one,
+    # or if it has `RELIEF_RATIO` of its disk to spare, and so fetches again what it had to delete.
     may_fetch = theirs is not None and theirs.headroom >= RELIEF_RATIO
     if situation.peer is None or may_fetch or why_other_should_lead(situation.disk, theirs):
         return SpacePolicy.WAITING
@@ -453,7 +474,16 @@ def choose_space_policy(situation: Situation) -> SpacePolicy:
 
 
 def against_announcing(situation: Situation) -> str:
-    """T6: return what forbids sending a proposal now. Its reasons may have ended since."""
+    """T6: return what forbids sending a proposal now. Its reasons may have ended since.
+
+    A proposal to take over is sent only while a failover is still justified. A proposal to stay the
+    master, as after a restart, must not depose a peer that has taken over meanwhile:
+
+        the peer has manual failover   it is sent
+        the peer responds              it is sent unless the peer is a working master
+        the peer is silent             it is sent if a majority of the nameservers responds, and
+                                       none of them hears another master
+    """
     state = situation.state
     peer = situation.peer
     if is_failover(state):
@@ -462,6 +492,8 @@ def against_announcing(situation: Situation) -> str:
         return ""
     if peer is not None and peer.kept is not None:
         theirs = peer.kept
+        # A peer with a proposal of its own counts as the master only if it already was one, in a
+        # later epoch than ours, and is just changing its record.
         is_newer = not is_failover(theirs) and theirs.settled.epoch > state.settled.epoch
         is_master = is_working_master(peer, situation.settings) and (
             theirs.proposed is None or is_newer

@@ -165,11 +165,16 @@ class SendForwarder:
         return PARKED
 
     def _may_queue(self, request: Request, lane: _Lane, now: float) -> bool:
+        """Return whether the request may wait for a master, instead of being refused at once.
+
+        It may not if an earlier one has waited in vain, if this broker is stopping, if the other
+        replica is not known to fail over automatically, or in one of the `STATES_THAT_REFUSE`.
+        """
         if lane.has_timed_out or self._is_closed or not self._memory.peer_is_auto:
             return False
-        # A request is forwarded only once, because its sender can repeat it. But nobody repeats a
-        # transaction's one-way commit or rollback, which may have waited for its half message
-        # until the role changed.
+        # A request that the other replica has forwarded here is refused, and its client repeats it.
+        # But nobody repeats a transaction's one-way commit or rollback, which may have waited here
+        # for its half message until the role changed. So that one may be forwarded again.
         was_forwarded = isinstance(request.session, DistantSession)
         is_oneway_decision = lane is self._reading_lane and request.command.is_oneway
         if was_forwarded and not is_oneway_decision:

@@ -40,15 +40,19 @@ class RoleRouter:
     ) -> Response | Parked | Later:
         """Call the route's handler if the role allows it. Raises `Refused` and `MustForward`."""
         replica = self._role.replica
-        if replica is None:
+        if replica is None:  # A single broker handles everything itself.
             return route.handle(request, header)
         if route.effect == "changes":
+            # A master gets None, and a slave raises `Refused`. But a slave feigns success for a
+            # topic's deletion by Apache's tools, which send it to the master too.
             response = replica.intercept_change(request)
             if response is not None:
                 return response
         elif self._consumers is not None and route.effect == "coordinates":
             if self._consumers.must_queue():
                 return self._consumers.queue_request(request)
+            # This is the master, or a slave that cannot forward and so responds itself. That slave
+            # refuses a lock if its master exists and only is not reached.
             self._consumers.check_local_handling(request)
         elif self._consumers is not None and route.effect == "commits":
             result = route.handle(request, header)

@@ -72,7 +72,20 @@ async def is_irreplaceable_master(
     client: RemotingClient,
     config: BrokerConfig,
 ) -> bool:
-    """Return whether this store acknowledged sends without its slave in the pair's newest epoch."""
+    """Return whether this store acknowledged sends without its slave in the pair's newest epoch.
+
+    `copy` is the content of `pair_copy.cbor`. It must name this store as a master that needs one
+    copy. The store must also be no old disk image, so the others are polled for up to
+    `ACCEPTED_AFTER_S`:
+
+        a nameserver has a newer epoch                            False
+        the other replica has more of this log than this store    False
+        it has no more, and a majority of the nameservers has     True
+        this store's record
+        the time is up                                            False *
+
+        * but True with that majority, if the other replica is silent and was not in sync
+    """
     record = copy.current
     has_acked_alone = 1 in {copy.settled.min, record.min}
     if record.master != copy.store_id or record.epoch != copy.promised or not has_acked_alone:
@@ -88,7 +101,8 @@ async def is_irreplaceable_master(
         try:
             ends = await peer.fetch_log_ends(store.log.max_offset)
         except PeerUnavailableError:
-            # In an asynchronous pair the slave may have more than an old image has.
+            # The other replica is silent. Its log may be ignored only if it was not in sync: the
+            # in-sync slave of an asynchronous pair may have more than an old image has.
             is_longest = is_late and 1 in {len(copy.settled.members), len(record.members)}
         else:
             if ends.shared_epochs > ends.common:

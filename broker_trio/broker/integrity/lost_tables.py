@@ -78,10 +78,18 @@ class LostTables:
     async def _wait_for_copy(
         self, path: str, problem: str, *, has_backup: bool
     ) -> TableCopy | None:
+        """Fetch the table from the other replica, and wait while that is unreachable.
+
+        None means that there is no pair, that the other replica has no usable copy, or that the
+        wait is over. It lasts `ACCEPTED_AFTER_S` for all tables together. Unless the operator
+        accepts damage, it has no limit in these cases, by the table's `TableRepair`:
+
+            `WAITS`               there is no `.bak`, or both replicas were in sync
+            `WAITS_WITHOUT_BAK`   there is no `.bak`
+            `WAITS_BRIEFLY`       never
+        """
         if self._state is None:
             return None
-        # Each table declares whether a start waits without limit: even with a `.bak` (`WAITS`),
-        # only without one, or never (`WAITS_BRIEFLY`).
         repair = TABLES[path].repair
         if has_backup:
             is_needed = repair is TableRepair.WAITS and len(self._state.settled.members) > 1
@@ -100,6 +108,7 @@ class LostTables:
                 await wait_for_peer(self._store.progress, path, f"{problem}, and {error}")
 
     async def _fetch_copy(self, path: str, *, has_backup: bool) -> TableCopy | None:
+        """Return the other replica's table, or None if it has none that fits this log."""
         data = await self._peer.fetch_file(path)
         if data is None:
             return None
@@ -107,9 +116,11 @@ class LostTables:
         own_end = self._store.log.max_offset
         ends = await self._peer.fetch_log_ends(own_end)
         if own_end and not ends.common:
-            return None  # That replica has a new store, whose tables are empty.
+            return None  # The logs share nothing: that replica has a new store, with empty tables.
         if path in NOTHING_DELIVERED and ends.other > ends.common:
-            # Its table may count deliveries that only its log has. As a slave this one gets both.
+            # The table counts deliveries into the log, and the other log has records that this one
+            # lacks. That copy could skip deliveries here, so `.bak` or an empty table is used. If
+            # this replica becomes the slave, it gets the other's log and table anyway.
             empty = TableCopy(NOTHING_DELIVERED[path], "an empty one, so deliveries may repeat")
             return None if has_backup else empty
         return TableCopy(data, "the other replica's copy", ends.common)

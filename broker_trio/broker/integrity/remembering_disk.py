@@ -69,12 +69,14 @@ class RememberingDisk:
                 self._disk.unlink(path + ".tmp")
             self._removed.clear()
             await self._disk.replace(path, *file.pieces, private=file.is_private)
-            if path in self._removed:
+            if path in self._removed:  # The broker deleted the file meanwhile, so it must not stay.
                 if self._disk.exists(path):
                     self._disk.unlink(path)
             elif file.modified_ms:
                 self._disk.set_modified(path, file.modified_ms)
-            if self.files.get(path) is file:  # Another task may have seen the same damage.
+            # Unless a newer save has come, remember the same content as a new version. A second
+            # task that saw the same damage has the old one, so its rewrite returns False.
+            if self.files.get(path) is file:
                 self.files[path] = copy(file)
             return True
 

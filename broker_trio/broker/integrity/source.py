@@ -78,14 +78,19 @@ class RepairSource:
             raise RemoteProtocolError(f"a request for the log [{request.begin}, {request.end})")
 
     async def read_part(self, request: FetchLog) -> LogPart:
-        """Return the response to a valid request."""
+        """Return the requested part of the log, together with the log's range and epochs.
+
+        The part is empty if this log has nothing at `request.begin`, and stops at the end of a
+        segment. `is_gone` says that the segment's file was deleted and will not be restored here.
+        """
         commit_log = self._log
         openings = commit_log.openings  # 0 until the log is open; it rises with each truncation
         if request.differs and openings:
             await self._store.integrity.repair.repair_now(
                 suspect_difference(request.begin, request.end)
             )
-        # Until the log is open its end is unknown, and the receiver finds no record behind it.
+        # During the recovery the log's end is unknown, so all that the segment files hold is
+        # offered. That is harmless: the receiver finds no record behind the true end.
         log_end = commit_log.written_offset if openings else commit_log.segments.capacity_end
         segment = commit_log.segments.find(request.begin)
         chunk = LogChunk(request.begin, b"", [])

@@ -209,6 +209,11 @@ class StartFiles:
         self._damaged_bytes.clear()
 
     def _finish_table(self, file: MetadataFile) -> None:
+        """Report what the start has done to a table and its `.bak`, and schedule a save if needed.
+
+        It is needed if the table was damaged or deleted, if no checksum would reveal damage to it
+        yet, or if its `.bak` is damaged. A `.bak` that cannot be corrected is removed.
+        """
         path = file.path
         if path in self._copies:
             copy = self._copies[path]

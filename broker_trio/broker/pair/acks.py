@@ -192,12 +192,14 @@ class Acks:
         now = self._clock.monotonic()
         refusal = self._role.may_write(now)
         if refusal is not None:
-            if self._forwards_sends:
+            if self._forwards_sends:  # Under automatic failover the send waits for a master.
                 raise MustForward(refusal)
             self.refused_role += refusals
             raise Refused(refusal.code, refusal.remark)
         if self._role.min_copies > 1:
             missing_s = self._followers.missing(self._store.log.max_offset, now)
+            # No slave has been in sync for the whole timeout, so the send would wait in vain. It is
+            # still admitted if its waiting will make automatic failover degrade this master.
             if missing_s >= self._slave_timeout_s and not self.expects_degrade:
                 self.refused_no_slave += refusals
                 raise Refused(
@@ -306,7 +308,7 @@ class Acks:
         store = self._store
         if not role.is_master:
             return
-        if role.min_copies > 1:
+        if role.min_copies > 1:  # What both replicas hold is confirmed, and becomes readable.
             copied_end = min(store.own_end, self._followers.held())
             if self._waiters and self._waiters[0].first_end <= copied_end:
                 self._resolve_up_to(copied_end, OK)
@@ -314,6 +316,8 @@ class Acks:
             if copied_end > store.bound:
                 store.raise_bound(copied_end)  # This dispatches the records, and wakes held pulls.
         elif self._waiters and self._waiters[0].first_end <= store.own_end:
+            # This replica's copy suffices, but only with a valid lease. Without one the slave may
+            # have taken over, so the sends are reported as stored but not safe.
             has_lease = role.may_ack_with_one_copy(self._clock.monotonic())
             self._resolve_up_to(store.own_end, OK if has_lease else AckOutcome.SLAVE_LATE)
         confirm_offset = store.confirm_offset
@@ -344,16 +348,20 @@ class Acks:
         """Adapt to a new epoch record. A replica that no longer leads fails all waiting sends."""
         role = self._role
         store = self._store
+        # A master that needs one copy hides nothing from consumers. Once it needs two or loses its
+        # role, new messages are hidden until they are confirmed.
         if role.is_master and role.min_copies == 1:
             store.raise_bound(NO_BOUND)
         elif store.bound == NO_BOUND:
             store.bound = store.confirm_offset  # Visible messages stay visible.
+        # A replica that begins to lead gives its slave the full timeout to attach, and notes where
+        # the previous master's messages end.
         if role.leads and not self._was_leading:
             self._followers.begin(self._clock.monotonic())
             self._inherited_end = store.log.max_offset
         self._was_leading = role.leads
         if not role.leads:
-            self._commit_end = 0  # A slave's log may be cut.
+            self._commit_end = 0  # Both offsets lose their meaning, since a slave's log may be cut.
             self._inherited_end = 0
             self._resolve_up_to(NO_BOUND, AckOutcome.SLAVE_LATE)
         self.release()

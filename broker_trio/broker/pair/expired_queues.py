@@ -62,7 +62,7 @@ class ExpiredQueues:
 
         Raises `OSError`, and whatever `call` raises.
         """
-        if self._store.log.min_offset == 0:
+        if self._store.log.min_offset == 0:  # A log that is complete shows where every queue ends.
             self.has_ended = True
             return
         if connection is not self._connection:
@@ -124,7 +124,9 @@ class OlderMasterEnds:
         assert losses is not None
         while True:
             self._attached = trio.Event()
-            source = self._slave.source
+            source = self._slave.source  # the master that is being followed, or None
+            # An attach sets `has_unchecked_ends` if the master did not send its queues' offsets.
+            # A complete sweep clears it, unless the slave has changed its connection meanwhile.
             if source is not None and losses.has_unchecked_ends:
                 try:
                     if await self._sweep(source) and source is self._slave.source:

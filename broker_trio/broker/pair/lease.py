@@ -104,7 +104,15 @@ class Lease:
                 await wakes.wait()
 
     async def _make_due_record(self) -> None:
-        """Make the next record if one is due. Raises `Refused` if that must be tried again."""
+        """Make the next record if one is due. Raises `Refused` if that must be tried again.
+
+        One is due for the first of these that applies:
+
+        - This replica was the master before its restart (`must_renew`), and is not fenced.
+        - This store was never in a pair, and is configured as the first master.
+        - A nameserver can never accept this master's current record (see `_check_floor`).
+        - A slave has kept up long enough to be restored.
+        """
         replica = self._replica
         machine = replica.machine
         machine.tick(self._clock.monotonic())
@@ -238,6 +246,7 @@ class Lease:
         """
         replica = self._replica
         now = self._clock.monotonic()
+        # A replica that leads, or that follows a master, is not detached.
         if self._may_contact(peer) or replica.machine.following is not None:
             self._attached_at = now
         if now - self._attached_at < DETACHED_S or replica.machine.is_declared_lost:
@@ -245,7 +254,7 @@ class Lease:
         self._attached_at = now
         naming = bodies.Naming(broker_name=replica.settings.broker_name)
         status = await self._call(peer, RequestCode.PAIR_STATUS, naming, MemberStatus)
-        if status is None or status.kept is None:
+        if status is None or status.kept is None:  # No response came, or none with a pair's state.
             return
         record = status.kept.settled
         if pair.is_declared_lost(replica.store_id, settled=replica.settled, newest=record.epoch):
@@ -272,11 +281,13 @@ class Lease:
         verdict = await self._call(
             target, RequestCode.PAIR_CONFIRM, request, bodies.EpochRecordResponse
         )
-        if verdict is None or machine.current.epoch != record.epoch:
+        if verdict is None or machine.current.epoch != record.epoch:  # No response, or outdated.
             return False
         if verdict.yes:
             self._note_confirmation(target, verdict, record.epoch, sent)
             return False
+        # The target refuses, and names the record that it holds. If that is newer, this replica
+        # tries to accept it. If it is older or missing, the target is sent ours.
         held = verdict.record
         if held is not None and held.epoch > record.epoch:
             await self._accept_higher_record(held)
@@ -303,6 +314,7 @@ class Lease:
     async def _announce(self, target: LeaseTarget, record: EpochRecord) -> bool:
         """Send the epoch record. Return whether the target has accepted it."""
         replica = self._replica
+        # Automatic failover holds a proposal back while it might depose a healthy master (T6).
         if replica.automation is not None and not replica.automation.may_announce():
             return False
         telling = bodies.Telling(broker_name=replica.settings.broker_name, record=record)
@@ -316,6 +328,7 @@ class Lease:
                 for hook in replica.on_taken:
                     hook(target.address)
             return True
+        # The target refuses. It may hold a newer record, or an older one whose floor ours misses.
         if response.record is not None and response.record.epoch > record.epoch:
             await self._accept_higher_record(response.record)
         elif target.is_nameserver and response.record is not None:

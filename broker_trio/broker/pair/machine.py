@@ -173,10 +173,12 @@ class Machine:
     def take(self, record: EpochRecord, *, log_end: int) -> str:
         """Accept an epoch record of another store. Return why it is refused, or "".
 
-        A member accepts a switchover only if that starts exactly at `log_end`, the end of its log.
+        The record's epoch must be above the promised one, and its master must be sure to hold every
+        acknowledged message (`pair.why_not`). A member accepts a switchover (`handover`) only if
+        that starts exactly at `log_end`, the end of its log. Accepting drops any own proposal.
         """
         state = self.state
-        if record.epoch == state.promised:
+        if record.epoch == state.promised:  # It was accepted before.
             return ""
         if record.master == state.store_id:
             return (
@@ -215,9 +217,11 @@ class Machine:
         record = self.following
         state = self.state
         if record is None or record.epoch != state.promised or state.settled.epoch == record.epoch:
-            return False
+            return False  # It follows no master, or an outdated one, or has settled this record.
         if not pair.is_member(state.store_id, record):
-            return False
+            return False  # A slave that is not counted as in sync settles nothing.
+        # If this slave last settled an epoch below the record's `floor`, messages may have been
+        # acknowledged without it. It must first have the log on disk up to where the epoch starts.
         if state.settled.epoch < record.floor and durable_end < record.start:
             return False
         self._change_state(settled=record)
@@ -293,7 +297,13 @@ class Machine:
     # -- rule 3, 12: a proposal comes into force -------------------------------------------------
 
     def tick(self, now: float) -> None:
-        """Settle a proposal or end a pause, if its time has come."""
+        """Settle a proposal or allow writes, if the time has come.
+
+        Both need a replica that leads, has saved its state and has a lease. The first lease of an
+        epoch sets `active_at`, which is later only if an earlier master's lease may still last.
+        From then on a proposal is settled. Once that is saved, writes are allowed until the lease
+        ends, except during the pause for a switchover and while a new record is made (`held`).
+        """
         self._writable_until = NEVER
         self._leased_at = self.leased_at(now)
         if not self.leads or self.unsaved is not None or now >= self.lease_until:
@@ -406,6 +416,11 @@ class Machine:
                 raise refuse("a forced epoch record must name who accepts the loss, and why")
 
     def _check_membership_change(self, request: EpochRequest) -> None:
+        """Raise `Refused` unless this master may degrade or restore now.
+
+        While a proposal is pending, only a request for the same members and copies is allowed, so
+        that a repeated command finishes it.
+        """
         proposed = self.state.proposed
         if not self.leads or self.unsaved is not None:
             raise refuse("it is not the master")
@@ -561,6 +576,8 @@ class Machine:
             return PairState.PROPOSING
         if state.settled.master == state.store_id and state.settled.epoch == state.promised:
             return self._state_as_master(now)
+        # A replica that follows a master is a learner unless the record names it as a member. A
+        # member is catching up until it has settled that record on disk.
         if self.following is not None:
             if not pair.is_member(state.store_id, self.following):
                 return PairState.LEARNER

@@ -129,7 +129,15 @@ class SentMarkers:
         """Wait for marker `number`. Return whether the change has as many copies as a send needs.
 
         False means that only this master is known to have it. `step_downs` is that attribute's
-        value before the change. Raises `Refused` if another master may undo the change.
+        value before the change. Raises `Refused` if another master may undo the change:
+
+            the slave echoes, or this master may write with one copy      True
+            the slave runs a release before 0.10.0, which never echoes    False
+            time is up, and this is surely a master that needs its slave  False
+            time is up otherwise, or this replica has stepped down        `Refused`
+
+        A master is not sure of its role while a new epoch is only proposed, or if automatic
+        failover finds it without a majority of the nameservers (`may_be_replaced`).
         """
         began = self._clock.monotonic()
         while step_downs == self.step_downs:

@@ -323,16 +323,19 @@ class PairReplica:
         """Return a slave that has kept up long enough to become an in-sync member, or "".
 
         This needs a lease from the nameservers. A silent slave is skipped: it would block
-        all sends.
+        all sends. A slave that is a member already qualifies only if the pair has been set from
+        asynchronous to synchronous since.
         """
         machine = self.machine
         record = machine.state.settled
         if not machine.is_master or machine.state.fenced:
             return ""
         if len(record.members) == 2 and now < machine.paused_until:
-            return ""  # A new epoch would end the switchover.
+            return ""  # Writes are paused for a switchover, which a new epoch would end.
         if machine.nameservers_until <= now:
             return ""
+        # A master that needs two copies but is the only member, as in a new pair, confirms no send.
+        # So it restores a slave as soon as that has caught up.
         after_s = 0.0 if record.min == 2 else self.settings.restore_after_s
         silent_s = SILENT_BEATS * machine.timing.heartbeat_s
         for follower in self.followers.candidates():
@@ -525,6 +528,7 @@ class PairReplica:
         machine = self.machine
         settings = self.settings
         now = self._clock.monotonic()
+        # The status names one slave: the other member if it is attached, and else any candidate.
         member = machine.state.settled.other(self.store_id)
         attached = {one.store_id: one for one in self.followers.candidates()}
         slave_id = member if member in attached else self.candidate
