@@ -43,11 +43,17 @@ class LiteBalances:
         self._table = state.table
 
     def count(self, group: str, parent: str, *, is_owed: bool) -> Balance:
+        """Return a group's balance: the index's totals, corrected for each name in work.
+
+        Messages of the parent that the index never saw count as `unknown`. While the index is
+        behind the log, every figure is an estimate.
+        """
         totals = self._index.totals(parent) or ParentTotals(id=0)
-        own = totals.of_group(group)
+        own = totals.of_group(group)  # None if the index has no cursor of this group
         balance = Balance(topic=parent, stored=totals.stored)
         skipped = _add_totals(balance, totals, own or GroupTotals(group), is_owed=is_owed)
-        # Cursors and acks are in the commit log, so what a cursor has passed was observed.
+        # What a cursor has passed without skipping it was acknowledged. That is certain, because
+        # cursors and acks are in the commit log.
         acknowledged = 0 if own is None else own.passed - sum(count_by_cause(own.skipped).values())
         leases = self._table.lite.get((parent, group))
         for queue in leases.queues.values() if leases is not None else ():
@@ -57,6 +63,7 @@ class LiteBalances:
                 passed = self._correct(balance, skipped, queue, is_owed=is_owed)
                 acknowledged += passed - queue.count
             except trio.WouldBlock:
+                # The name's entry is not in the index's cache, so only its leases can be deducted.
                 balance.waiting = max(balance.waiting - queue.count, 0)
                 balance.estimated |= CORRECTED_STATES
         balance.acknowledged = max(acknowledged, 0)
@@ -97,12 +104,14 @@ class LiteBalances:
         """
         part = lite_part_of(queue)
         topic = self._index.find_nowait(part.parent, part.name)
-        if topic is None:
+        if topic is None:  # The name has expired or was deleted, and has no share.
             return 0
         indexed = topic.cursor_of(queue.group)
         delivered = min(max(queue.cursor, topic.origin), topic.end) - max(
             indexed or 0, topic.origin
         )
+        # Take the name's share out. Without a saved cursor, the totals count all its messages as
+        # filtered out, unless it is owed. Otherwise the unread ones count as waiting or deleted.
         if indexed is None and not is_owed:
             balance.filtered -= topic.end - topic.origin
         else:
@@ -110,6 +119,7 @@ class LiteBalances:
             balance.waiting -= topic.end - max(indexed, topic.first)
             if indexed < topic.first:
                 skipped["retention"] -= topic.first - indexed
+        # Put it back in by the cursor in memory, with the skips that the index does not have yet.
         balance.waiting += max(topic.end - max(queue.cursor, topic.first), 0)
         if queue.cursor < topic.first:
             skipped["retention"] += topic.first - max(queue.cursor, topic.origin)

@@ -211,7 +211,11 @@ class LiteCursors:
         return end
 
     async def retire_idle(self) -> None:
-        """Log the cursors of the names without leases, and drop their queues. Raises `Refused`."""
+        """Log the cursors of the names without leases, and drop their queues. Raises `Refused`.
+
+        A queue is dropped only once the index has applied its record. It stays if a pop or a reset
+        has used it during that wait, or if this broker is no longer the master.
+        """
         cursors: dict[QueueLeases, int] = {}
         end = 0
         for (parent, group), leases in list(self._table.lite.items()):
@@ -227,7 +231,7 @@ class LiteCursors:
         await self._state.role.confirmed(end)
         await self._index.catch_up()
         if self._index.applied_offset < end:
-            return  # the next round writes these cursors again
+            return  # The index has not applied them. The next call writes the cursors again.
         for count, (queue, cursor) in enumerate(cursors.items(), 1):
             is_unchanged = not queue.is_dropped and not queue.count and queue.cursor == cursor
             if is_unchanged and self._journal.leads:

@@ -131,13 +131,18 @@ class LiteParents:
                     log.warning("lite.expiry_postponed", topic=parent, reason=str(error))
 
     async def _expire_if_due(self, parent: str) -> None:
+        """Search a parent for lite topics without a recent send, and expire them page by page.
+
+        Nothing happens if its lite topics never expire (None), or if the last search was too
+        recent. The result is logged even after a failure, as a warning if messages were unread.
+        """
         expiration_ms = self._find_expiration_ms(parent)
         if expiration_ms is None or trio.current_time() < self._search_at[parent]:
             return
         interval_s = min(SEARCH_INTERVAL_S_MAX, expiration_ms / 1_000 / SEARCHES_PER_EXPIRATION)
         self._search_at[parent] = trio.current_time() + interval_s
         store = self._store
-        # As for retention, a clock that was set forward makes nothing older.
+        # Use retention's clock, so that setting the system's clock forward expires nothing early.
         sent_before_ms = store.retention.aging.now_ms() - expiration_ms
         counts = self.expired.setdefault(parent, ExpiredCounts())
         before = msgspec.structs.replace(counts)

@@ -165,7 +165,13 @@ class LitePopRequests:
         return name_line(asker.client_id, is_wildcard=is_wildcard_group(config))
 
     def _find_client(self, asker: LiteAsker, config: SubscriptionGroupConfig) -> LiteClient | None:
-        """Return the requesting client, or None if its request must wait. Raises `Refused`."""
+        """Return the requesting client, or None if its request must wait. Raises `Refused`.
+
+        It waits while the lease table is not loaded, while the group is paused, and while the
+        client has no subscription here. The client of a wildcard group needs none, and joins by
+        this request. A client that sets `needs_subscription` is refused until it has sent its
+        complete set of names, so that it resends the set at once, as after a broker's restart.
+        """
         if not self._state.journal.leads:
             return None  # The request is woken when the lease table is loaded.
         client = self._subscriptions.client(asker.group, asker.client_id)
@@ -216,6 +222,11 @@ class LitePopRequests:
         return [one for one in queues if is_wildcard or lite_part_of(one).name in client.names]
 
     def _take(self, client: LiteClient, batch: PopBatch) -> None:
+        """Fill the batch from the client's ready list, name by name, until either is exhausted.
+
+        If a name needs a read from disk or is refused, a batch that has messages is sent as it is.
+        Only an empty one raises. Its `Unfinished` then reads ahead for the following names too.
+        """
         group = self._subscriptions.groups[client.group]
         index = self._state.store.lite
         try:
@@ -234,10 +245,12 @@ class LitePopRequests:
                     arguments = (batch.wish, client.ready, name.parent, unfinished.wait)
                     raise Unfinished(partial(self._read_ahead.read, *arguments)) from None
                 client.ready.discard(name)
+                # If no lease blocks the name, as after its messages became dead letters, it is
+                # listed again for any further ones. Otherwise the end of the lease lists it.
                 if not queue.has_running_lease:
                     self._lists.offer(group, name)
         except (Unfinished, Refused):
             if not batch.deliveries:
                 raise
         finally:
-            batch.wish.cold.clear()
+            batch.wish.cold.clear()  # What was read from disk for this try is not kept for another.

@@ -56,7 +56,8 @@ class ReadAhead:
         await self._index.load(parent, names)
         reads = self._plan(wish.group, parent, names)
         if await self._reader.fetch_units([(one.topic_id, one.offset) for one in reads]):
-            return  # the messages themselves are probably in the page cache
+            return  # The pop lacked an index entry. Its messages are probably in the page cache.
+        # No index entry held the pop up, so it lacked the messages. Read enough for one batch.
         room = wish.count
         size = 0
         for one in reads:
@@ -74,6 +75,12 @@ class ReadAhead:
                 wish.cold.clear()  # a name has expired, and its offsets mean other messages now
 
     def _plan(self, group: str, parent: str, names: list[str]) -> list[NextRead]:
+        """Return where the group's next pop would read in each name.
+
+        That is its first unacknowledged offset. The name's `queue` in memory has it if the group is
+        consuming the name, and else the index. A name is left out if it has expired, is blocked by
+        a message that awaits its ack or retry, or has nothing unread.
+        """
         reads = []
         for name in names:
             topic = self._index.find_nowait(parent, name)

@@ -78,12 +78,13 @@ class ReadyLists:
 
     def offer(self, group: LiteGroup, name: LiteName) -> None:
         """List a name for the group's subscribers, if a pop may find a message there."""
-        if group.shared_ready is not None:
+        if group.shared_ready is not None:  # Only a wildcard group has a shared list.
             lists = [group.shared_ready]
         else:
             lists = [client.ready for client in group.subscribers.get(name.name, ())]
-        if not lists or not self._table.is_logged:
+        if not lists or not self._table.is_logged:  # Nobody subscribes, or this is not the master.
             return
+        # `queue` has the name's cursor and leases, and is None unless the group is consuming it.
         queue = self._cursors.find(name.parent, name.name, group.name)
         try:
             if not self._has_message(group, name, queue):
@@ -91,13 +92,13 @@ class ReadyLists:
             if queue is None and group.shared_ready is None:
                 self._start_counting(group, name)
         except trio.WouldBlock:
-            pass  # the pop loads the name, and tests it then
+            pass  # The name is not in the index's cache. List it untested; the pop tests it.
         for ready in lists:
-            if queue is not None and queue.ready:
+            if queue is not None and queue.ready:  # A redelivery is due.
                 ready.repeats[name] = None
             elif ready is not group.shared_ready or len(ready.fresh) < OFFERED_MAX:
                 ready.fresh[name] = None
-            elif name not in ready.fresh:
+            elif name not in ready.fresh:  # The shared list is full; a search adds it later.
                 self._search_soon(group, name.parent)
             self._state.waiting.wake(group.name, ready.line)
 
@@ -164,6 +165,12 @@ class ReadyLists:
         raise Unfinished(trio.lowlevel.checkpoint)
 
     def _has_room(self, group: LiteGroup, name: LiteName) -> bool:
+        """Return whether the limits allow a pop from this name.
+
+        A redelivery that is due (`queue.ready`) is always allowed, since it has its lease already.
+        A new message needs room for a lease in the group and in the broker. If the group is not
+        consuming the name yet (no `queue`), it also needs room for one more name in memory.
+        """
         queue = self._cursors.find(name.parent, name.name, group.name)
         if queue is not None and queue.ready:
             return True

@@ -50,7 +50,16 @@ class LiteResets:
         self._groups = groups
 
     def apply_option(self, group: LiteGroup, name: str, option: OffsetOption) -> bool:
-        """Apply a start option to a loaded name, and return whether it has set the cursor."""
+        """Apply a start option to a loaded name, and return whether it has set the cursor.
+
+        Nothing happens if the lite topic does not exist yet. Otherwise the option moves the cursor:
+
+            `POLICY_LAST`   nowhere: the group keeps its offset
+            `POLICY_MIN`    to the first message
+            `POLICY_MAX`    to the end
+            `BY_TAIL_N`     back by `value` messages; without a cursor, to the first message
+            `BY_OFFSET`     to `value`; the caller has turned a time into such an offset
+        """
         parent = group.binding.parent
         topic = self._index.find_nowait(parent, name)
         if topic is None or (option.type == BY_POLICY and option.value == POLICY_LAST):

@@ -122,7 +122,12 @@ class SubscriptionRequests:
         )
 
     async def _apply(self, change: LiteSubscriptionChange, session: Session) -> bool:
-        """Apply one change of subscriptions, and return whether it has set a cursor."""
+        """Apply one change of subscriptions, and return whether it has set a cursor.
+
+        `COMPLETE_REMOVE` forgets the client, and `COMPLETE_ADD` replaces its set. Only the partial
+        changes can move a cursor: by a start option, or because the group is set to begin a name
+        again when it loses or changes its subscriber.
+        """
         client = self._subscriptions.client(change.group, change.client_id)
         if change.action == COMPLETE_REMOVE:
             if client is not None and self._group_of(client).binding.parent == change.topic:
@@ -131,10 +136,11 @@ class SubscriptionRequests:
         self._check(change)
         names = list(dict.fromkeys(change.lite_topic_set))
         starts = await self._find_starts(change, names)
+        # A known client's complete set mostly repeats its names, so only the new ones are loaded.
         is_repeated = change.action == COMPLETE_ADD and client is not None
         known = client.names if client is not None and is_repeated else {}
         await self._state.store.lite.load(change.topic, [one for one in names if one not in known])
-        config = self._check(change)
+        config = self._check(change)  # The group or the role may have changed during the wait.
         client = self._members.join(config, change.client_id, session)
         self._watermarks.note_consumer(change.group, change.topic)
         if change.action == PARTIAL_ADD:

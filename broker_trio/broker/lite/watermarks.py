@@ -69,7 +69,7 @@ class LiteWatermarks:
     async def follow(self, group: str, parent: str, *, is_owed: bool) -> None:
         """Bring a group's offsets up to date. Raises `Refused` and `OSError`."""
         store = self._store
-        if f"{parent}@{group}" not in self._offsets.table:
+        if f"{parent}@{group}" not in self._offsets.table:  # The group has no offsets to move.
             self._rewinds.pop((parent, group), None)
             return
         await store.lite.catch_up()
@@ -79,6 +79,8 @@ class LiteWatermarks:
         queues = store.queues.queues_of(parent)
         balance = self._balances.count(group, parent, is_owed=is_owed)
         is_applied = store.lite.applied_offset >= store.dispatched_to()
+        # If the index has every message and shows for certain that nothing is unfinished, the
+        # offsets jump to the queues' ends. Otherwise they move message by message.
         if is_applied and not balance.lag and not balance.estimated:
             self._rewinds.pop((parent, group), None)
             for queue in queues:
@@ -91,6 +93,11 @@ class LiteWatermarks:
                     break
 
     async def _rewind(self, group: str, parent: str) -> None:
+        """Move the queue offsets back to the first unfinished message of each name that was noted.
+
+        A name is passed over if it has expired, if the group has no cursor there, or if nothing
+        waits. If too many were noted, some are missing, so all queues go back to their beginning.
+        """
         names = list(self._rewinds.pop((parent, group), ()))
         if len(names) >= REWINDS_MAX:
             for queue in self._store.queues.queues_of(parent):
