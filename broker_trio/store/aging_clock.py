@@ -74,6 +74,8 @@ class AgingClock:
             self._earlier.popleft()
         if not self._earlier:
             return wall_ms
+        # Earlier settings of the clock still apply, and the first is the one furthest behind. Use
+        # the time that it would show now, unless the wall clock has been set back even further.
         return min(wall_ms, monotonic_ms + self._earlier[0].offset_ms)
 
     def _monotonic_ms(self) -> int:
@@ -82,6 +84,7 @@ class AgingClock:
     def _keep(self, reading: EarlierReading) -> None:
         while self._earlier and self._earlier[-1].offset_ms >= reading.offset_ms:
             self._earlier.pop()
-        if len(self._earlier) == READINGS_MAX:  # the last one then counts for longer
+        # If there is no room for another reading, the last one applies until the new one's end.
+        if len(self._earlier) == READINGS_MAX:
             reading = reading._replace(offset_ms=self._earlier.pop().offset_ms)
         self._earlier.append(reading)

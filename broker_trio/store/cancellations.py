@@ -65,6 +65,7 @@ class Cancellations:
     async def catch_up(self) -> None:
         """Read the new visible cancellations. Without one it does not wait. Raises `OSError`."""
         while True:
+            # If the log was cut, or has got older segments back, read all cancellations again.
             if self._is_stale():
                 self._opening = self._log.openings
                 self._read_end = 0
@@ -83,6 +84,7 @@ class Cancellations:
                 topic = message.stored_body.decode("utf-8", "replace")
                 self._positions[topic] = self.newest = message.physical_offset
             self._read_end = max(begin + 1, got.next_begin_offset)
+            # Forget the cancellations that retention has deleted: all that they cover is gone too.
             if self._positions and min(self._positions.values()) < self._log.min_offset:
                 kept = self.topics_after(self._log.min_offset)
                 self._positions = {topic: self._positions[topic] for topic in kept}

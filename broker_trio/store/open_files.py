@@ -159,10 +159,12 @@ class OpenFiles:
         try:
             if not await self._flush_together(written):
                 waiting = deque(written)
+                # Flush one file at a time, with pauses, until the flush becomes urgent. Then flush
+                # the rest in parallel.
                 while len(waiting) > 1 and await pause():
                     await self._flush(waiting.popleft())
                 await self._flush_all(list(waiting))
-                for directory in directories:
+                for directory in directories:  # One that was removed meanwhile needs no sync.
                     if directory in self._directories or self.disk.exists(directory):
                         await pause()
                         await self.disk.sync_directory(directory)

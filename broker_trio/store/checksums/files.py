@@ -130,6 +130,11 @@ class LogChecksums:
             self._write_at(*self._locate(page.begin), encode_page(page))
 
     def _write_at(self, path: str, position: int, data: bytes) -> None:
+        """Write to a file of checksums, creating it if needed. Empty `data` only creates it.
+
+        Checksums may be missing, so two errors are only logged. After an I/O error the file is
+        deleted. On a full disk the write is dropped, with one warning until a write succeeds again.
+        """
         try:
             try:
                 file = self._files.open_to_write(path)

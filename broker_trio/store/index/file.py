@@ -290,6 +290,9 @@ class IndexFile:
         chunk = self._chunks and self._chunks[first >> CHUNK_SHIFT]
         size = min(CHUNK, self._slots - first) * SLOT.size
         position = HEADER_BYTES + first * SLOT.size
+        # `old` is the chunk as the file has it. It is empty if the chunk was never written: then
+        # the whole chunk is written without a read. It is None if the chunk is not in the page
+        # cache: then the slots are written one by one, however many they are.
         try:
             old = b"" if chunk and chunk.is_new else file.read_at_nowait(position, size)
         except trio.WouldBlock:

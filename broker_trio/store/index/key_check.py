@@ -63,6 +63,7 @@ def compare_keys(entries: list[Entry], runs: list[ItemRun], files: Sequence[Inde
     rows = rows_of(entries)
     if len(runs) == 1 and are_items_of(rows, runs[0].items, runs[0].file.header.begin_ms):
         return
+    # The items differ from the rows, or lie in several files. Compare them one by one.
     times = {(key_hash, at): stored_ms for key_hash, at, stored_ms in ROW.iter_unpack(rows)}
     missing = dict(times)
     for file, first_number, items in runs:
@@ -70,8 +71,11 @@ def compare_keys(entries: list[Entry], runs: list[ItemRun], files: Sequence[Inde
             key_hash, position, seconds, _ = item
             stored_ms = times.get((key_hash, position))
             if stored_ms is None:
+                # No record has this key. That is right only if the item's record was lost.
                 is_right = is_placeholder(_find_entry(entries, position))
             else:
+                # The key is right, so check its time. In a file's first item, Apache's broker may
+                # store a time that it computed from the previous file.
                 is_right = number == 1 or seconds == seconds_between(
                     file.header.begin_ms, stored_ms
                 )
@@ -79,7 +83,7 @@ def compare_keys(entries: list[Entry], runs: list[ItemRun], files: Sequence[Inde
                 raise IndexDamagedError(file.path, f"item {number} does not match the commit log")
             missing.pop((key_hash, position), None)
     by_position = {entry.physical_offset: entry for entry in entries}
-    for key_hash, position in missing:
+    for key_hash, position in missing:  # Of the keys without an item, only TAGS are excused.
         entry = by_position[position]
         tags = find_property(entry.properties, b"TAGS")
         if tags is None or key_hash != topic_key_hash(entry.topic, TAGS_KEY + tags):

@@ -103,18 +103,27 @@ class IndexStart:
     def _compare_with_journal(self, log_begin: int) -> None:
         """Raise for differences that neither a crash, retention nor Apache's broker explains."""
         known = self._journal.list_headers()
+        # If there is no file, or the journal is missing or does not list some file, the two cannot
+        # be compared. `_restore` handles those states.
         if not self._files or any(file.name not in known for file in self._files):
             return
+        # If a file before the oldest one is gone while the log still has some of its records, it
+        # was not retention that deleted it.
         for name, header in known.items():
             if name < self._files[0].name and header.end_physical >= log_begin:
                 raise IndexDamagedError(f"{INDEX_DIRECTORY}/{name}", DELETED)
         for file in self._files:
-            # Apache's broker indexes the last record again, even if it appends nothing to the log.
+            # A file with more items than the journal counts is not damaged: Apache's broker may
+            # have run. It indexes the last record again, even if it appends nothing to the log.
             has_grown = file.header.item_count > known[file.name].item_count
             if not has_grown and not has_known_header(self._journal, file):
                 raise IndexDamagedError(file.path, "the header is not the one that was written")
 
     def _restore(self, *, clean: bool, marks_hold: bool) -> tuple[int, IndexJournal]:
+        """Handle the four cases of the module's table, in that order. Returns as `recover` does.
+
+        Only in the first case is the journal still valid. The others return a blank one.
+        """
         journal = self._journal
         files = self._files
         if (
@@ -128,14 +137,15 @@ class IndexStart:
                 if files:
                     files[-1].load_slots()
                 return journal.physical_end, journal
+            # Somebody has deleted a file that is not the oldest. The later ones must go too.
             log.warning("index.files_missing", first=missing)
             self.repaired.append(RebuildCause(f"{INDEX_DIRECTORY}/{missing}", DELETED))
             while files and files[-1].name > missing:
                 self._drop_newest()
             begin = self._step_back()
-        elif clean:
+        elif clean:  # The journal does not fit, but a clean stop has left the files consistent.
             begin = self._take_over()
-        else:
+        else:  # The journal does not fit, and a crash may have broken the newest file's chains.
             log.warning("index.journal_void", files=len(files))
             if files:
                 self._drop_newest()

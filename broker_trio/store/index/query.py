@@ -68,7 +68,7 @@ async def _follow(
         if item.key_hash == key_hash and window.holds(item, stored_ms):
             found.add(item.physical_offset)
         if stored_ms + 999 < window.begin_ms:
-            break
+            break  # This item is older than the query, and so is the rest of the chain.
         number = item.previous
         steps -= 1
         if steps % STEPS_AT_ONCE == 0:

@@ -127,6 +127,8 @@ def rows_of(entries: Sequence[Entry]) -> bytes:
             if tags_hash != NO_TAGS:
                 rows.append(pack(tags_hash, position, stored_ms))
         elif sys_flag & ROLLBACK != ROLLBACK:
+            # The record is unlike the remembered one. Hash each of its keys in full, and remember
+            # it for the next records if it has just one.
             keys = keys_of(properties)
             found = [topic_key_hash(topic, key) for key in keys]
             tags = find_property(properties, b"TAGS")

@@ -73,6 +73,13 @@ class Backfill:
                 self._disk.unlink(FETCH_PATH)
 
     async def _fetch_next(self, peer: PeerStore) -> bool:
+        """Fetch the segment before the log's first one, and return whether it has joined the log.
+
+        It is not wanted if an operator has freed it (`freed_to`), if the other replica has deleted
+        it too, or if it has expired. It is left to a later poll if the two logs are not known to
+        agree up to its end (`common_end`), if there is no room for it, or if the log's beginning
+        has moved during the copy.
+        """
         segments = self._log.segments
         span = range(segments.min_offset - segments.segment_bytes, segments.min_offset)
         if span.stop <= max(self._complete_from, self._retention.freed_to):
@@ -95,6 +102,7 @@ class Backfill:
         if not self._retention.has_room_for(len(span)):
             return False
         pages = await self._copy_segment(peer, span)
+        # Save the segment's offset before it joins, so that `_extend_derived` runs after a crash.
         self._findings.state.backfilled_base = span.start
         if not await self._findings.save() or segments.min_offset != span.stop:
             return False

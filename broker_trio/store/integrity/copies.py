@@ -112,7 +112,15 @@ class SegmentCopy:
         return data, check_record(data, 0, position)
 
     async def grade(self, position: int) -> GradedRecord:
-        """Grade what begins here. A damaged record has an `info` if only its body is wrong."""
+        """Grade the record or filler that begins here.
+
+        * A record that fails its own checks is DAMAGED. It has an `info` if only its body is wrong.
+        * A filler with a bad sector, or that this copy has only in part, is DOUBTED, and is
+          returned with fresh padding.
+        * A record in a bad sector is DAMAGED if the damage may be its own, and else DOUBTED.
+        * A placeholder that is not damaged is NAMED or UNNAMED.
+        * Anything else is VERIFIED if its checksums date from the append, and else VALID.
+        """
         data, found = await self._parse(position)
         if isinstance(found, Damage):
             head = check_record(data, 0, position, verify_crc=False)
@@ -130,6 +138,8 @@ class SegmentCopy:
         if is_placeholder(found):
             grade = Grade.NAMED if found.queue_offset >= 0 else Grade.UNNAMED
         elif grade is Grade.VALID and is_torn(found, data, 0):
+            # The record has zeros in its properties, and no checksum from the append vouches for
+            # them. If the next record is broken too, the zeros are taken for damage that hit both.
             is_last = position + found.size >= self.end
             if not is_last and await self._is_broken(position + found.size):
                 return GradedRecord(Grade.DAMAGED)
@@ -147,6 +157,7 @@ class SegmentCopy:
         return bad, grade
 
     async def _is_to_blame(self, record: RecordInfo, data: bytes, sector: int) -> bool:
+        """Return whether the damage in a bad sector may lie in `record`, which looks valid."""
         begin = record.physical_offset
         end = begin + record.size
         chunk = await self.chunk_at(sector)
@@ -154,9 +165,13 @@ class SegmentCopy:
         if wrong_at is not None:
             return begin <= wrong_at < end
         if is_placeholder(record) or has_foreign_sums(chunk):
-            return False  # A crash has come between a placeholder and its checksums.
-        if is_torn(record, data, 0):
+            # The checksum is wrong, not the bytes: a repair crashed after it wrote the placeholder
+            # and before it renewed the checksums, or these belong to another log.
+            return False
+        if is_torn(record, data, 0):  # A part of its properties is zeroed.
             return True
+        # If the record ends in this sector, its properties lack their closing separator, and no
+        # record or filler follows, then the damage has probably begun inside the record.
         if end < min(sector + SECTOR_BYTES, self.end):
             follows_head = await self.read(end + MAGIC_AT, len(MAGIC_PREFIX)) in {
                 MAGIC_PREFIX,
@@ -164,6 +179,7 @@ class SegmentCopy:
             }
             if record.properties and not record.properties.endswith(b"\x02") and not follows_head:
                 return True
+        # The record shows no sign of damage. It is cleared only if another one in the sector does.
         return not await self._has_broken_record(sector)
 
     async def _is_broken(self, position: int) -> bool:

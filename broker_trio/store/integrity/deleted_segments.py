@@ -79,9 +79,12 @@ class DeletedSegments:
 
         The file is read, because a repair or an operator may have filled it meanwhile.
         """
+        # It is no hole if none was made for this segment, or if somebody has replaced the file.
         if segment.base not in self._findings.state.deleted_bases or segment.is_orphaned:
             return False
         checksums = self._log.checksums
+        # Test both ends, because the hole may be filled only in part. A real segment never begins
+        # with zeros. It may end with them, so there they count only if they fail their checksums.
         for begin in (segment.base, checksums.page_of(segment.end - 1)):
             chunk = await read_chunk(segment, checksums, begin, min(begin + PAGE_SPAN, segment.end))
             is_blank = not chunk.data.strip(b"\0") and not chunk.unreadable_bytes
@@ -91,6 +94,9 @@ class DeletedSegments:
 
     async def drop_through(self, last: Segment, peer: PeerStore | None) -> None:
         """Drop the oldest segments up to this one, as far as they are gone on both replicas.
+
+        Nothing is dropped unless `last` itself is gone. The dropping stops at the first segment
+        that is not gone, that a start after a crash would read, or that the other replica has.
 
         Raises `PeerUnavailableError`, except for segments that an operator has given up.
         """

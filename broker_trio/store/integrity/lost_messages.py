@@ -74,6 +74,10 @@ def plan_placeholders(
     """Return adjacent placeholders from `begin` to about `stop`, in a gap that ends at `end`.
 
     What they leave of the gap is either nothing, or long enough for another placeholder.
+
+    Each `known` message gets a named placeholder, and any bytes before it an unnamed one. A message
+    is ignored if it is too small for its topic's name, overlaps the previous one or the gap's end,
+    or would leave a sliver on either side that no placeholder fits.
     """
     planned = []
     position = begin
@@ -88,6 +92,8 @@ def plan_placeholders(
             position = record.position + record.size
     if end - stop < PLACEHOLDER_BYTES_MIN:
         stop = end
+    # The bytes after the last known message get an unnamed placeholder if they end the gap, or if
+    # no message was usable. Otherwise the next call plans them, together with the later messages.
     if position < stop and (stop == end or not planned):
         planned.append(LostRecord(position, stop - position))
     return planned

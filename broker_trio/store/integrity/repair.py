@@ -151,11 +151,16 @@ class LogRepair:
         return self.accept_damage and suspect.is_awaited and has_waited
 
     async def _postpone(self, suspect: SuspectRange, error: PeerUnavailableError | OSError) -> None:
+        """Schedule the next attempt after a failed step, and report the damage the first time."""
         now = trio.current_time()
         suspect.failing_since = min(suspect.failing_since, now)
         suspect.retry_at = now + RETRY_S
+        # If this disk is the obstacle and `accept_damage` applies, the next attempt may give up the
+        # bytes, however many of them are unreadable.
         suspect.gives_up |= isinstance(error, OSError) and self.is_accepted(suspect)
         if isinstance(error, PeerUnsupportedError):
+            # The other replica's release serves no repairs, so none will come soon. Readers stop
+            # waiting and get the bytes as they are, unless those are zeros for a missing file.
             suspect.retry_at = now + UNSUPPORTED_RETRY_S
             if not self._suspects.lacks_file(suspect.begin, suspect.end):
                 suspect.is_skipped = True
@@ -166,7 +171,7 @@ class LogRepair:
         obstacle = str(error)
         if isinstance(error, OSError):
             obstacle = f"the disk refuses its repair ({error.strerror})"
-        if suspect.finding is not None:
+        if suspect.finding is not None:  # An earlier attempt has reported the damage already.
             suspect.finding = replace(suspect.finding, obstacle=obstacle)
             return
         suspect.finding = await self._describe(suspect, obstacle)
@@ -205,15 +210,22 @@ class LogRepair:
     async def _repair_step(
         self, suspect: SuspectRange, peer: PeerStore | None, why_lost: str
     ) -> range:
-        """Repair the next part of `suspect`, advance its `begin`, and return the handled range."""
+        """Repair the next part of `suspect`, advance its `begin`, and return the handled range.
+
+        `peer` is None on a single broker, and when the bytes may be given up without the other
+        replica. `why_lost` is the reason that the report of a loss will give.
+        """
         if suspect.begin >= suspect.end:
             return range(0)  # Another task has finished it.
         segment = self._log.segments.find(suspect.begin)
+        # Once the log is open, the segment's file may have been deleted, truncated or replaced.
+        # Before that (`openings` is 0), recovery handles missing files itself.
         if segment is not None and self._log.openings:
             await self._drop_or_restore_file(segment, is_giving_up=peer is None)
         self._log.sum_to(self._log.written_offset)
         checksums = self._log.checksums
         if segment is None or segment.dropped or suspect.begin >= checksums.summed_end:
+            # The log does not have these bytes any more: they were deleted, or cut off.
             suspect.begin = suspect.end
             return range(0)
         patcher = SegmentPatcher(self._disk, self._log, segment)
@@ -263,10 +275,14 @@ class LogRepair:
         stored = await self._read_device(segment, span.start, span.stop)
         cached_data, _ = await segment.read(stored.begin, len(stored.data))
         cached = stored._replace(data=cached_data, unreadable_bytes=0)
+        # If the device's bytes are good, the damage may be in the page cache alone. Writing the
+        # device's bytes again repairs that.
         damaged = stored if stored.find_damage() else cached
         if not damaged.find_damage():
+            # Both match the checksums. That settles it, unless the checksums prove nothing or the
+            # replicas are known to differ here.
             return stored.has_original_sums() and not suspect.compares
-        if not stored.is_covered():
+        if not stored.is_covered():  # Some checksums are missing, so copies cannot be verified.
             return False
         repaired = _take_good_sectors(stored, cached.data)
         if repaired.find_bad() and peer is not None:
@@ -274,6 +290,8 @@ class LogRepair:
             repaired = _take_good_sectors(repaired, theirs.chunk.data)
         still_bad = repaired.find_bad()
         fixed = sorted(set(damaged.find_bad()) - set(still_bad))
+        # If some sectors have no good copy, the fixed ones are still written before the salvage.
+        # After a read error they are not: the write would put zeros over the unreadable bytes.
         if still_bad and (not fixed or stored.unreadable_bytes):
             return False
         changed = range(fixed[0], min(fixed[-1] + SECTOR_BYTES, stored.end)) if fixed else span

@@ -98,6 +98,16 @@ class Salvage:
         return range(self._begin, self._position)
 
     async def _judge_next(self) -> None:
+        """Keep, replace or give up the record at `_position`, and move past it.
+
+        The other replica's copy is fetched if ours is damaged or lies in a bad sector, or if the
+        replicas differ here (`compares`) and no checksum from the append vouches for ours. Then:
+
+        * if neither copy is usable, everything up to the next good record is given up;
+        * if ours is the best and its sectors are good, it stays. It is still written again if this
+          salvage has met read errors, because a write replaces a bad sector of the device;
+        * otherwise the better copy is written, and its sectors get new checksums.
+        """
         position = self._position
         own = await self._own.grade(position)
         best = own
@@ -129,8 +139,10 @@ class Salvage:
         known = []
         skipped = PLACEHOLDER_BYTES_MIN
         if head is not None:
-            skipped = head.size  # Its body may have anything, also what looks like a record.
-            if not head.sys_flag & HIDDEN:
+            # Only the record's body is wrong, so its header gives its size and names its message.
+            # The search skips that body, which may contain bytes that look like a record.
+            skipped = head.size
+            if not head.sys_flag & HIDDEN:  # A prepared or rolled-back record is in no queue.
                 known = [
                     LostRecord(
                         self._position, head.size, head.topic, head.queue_id, head.queue_offset
@@ -139,6 +151,8 @@ class Salvage:
         gap_end = await self._find_good(self._position + skipped)
         if self._own.unreadable_bytes > UNREADABLE_BYTES_MAX and not self._suspect.gives_up:
             raise OSError(errno.EIO, f"{self._own.unreadable_bytes} bytes cannot be read")
+        # Placeholders take the previous record's store time. If the walk has met none, they take
+        # that of the damaged record, or else of the next one, or else the time of the file.
         if not self._stored_ms:
             following = head or (await self._own.grade(gap_end)).info
             self._stored_ms = (
@@ -146,6 +160,7 @@ class Salvage:
             )
         while self._position < gap_end:
             if gap_end == self._segment.end and await self._is_filler(self._position):
+                # Only the segment's filler was damaged here, so this is a repair and no loss.
                 await self._put(pad_filler(gap_end - self._position), is_copied=True)
             else:
                 await self._fill_step(known, gap_end)
@@ -179,11 +194,18 @@ class Salvage:
         return chunk.is_covered() and (not bad or (follows_loss and bad == [sector]))
 
     async def _fill_step(self, known: list[LostRecord], gap_end: int) -> None:
+        """Report the next part of a gap as lost, durably, and then put placeholders there.
+
+        The consume queues name the lost messages. If they name none, `known` is used: the message
+        from the damaged record's own header, if that was readable.
+        """
         begin = self._position
         stop = min(begin + NAMED_BYTES_AT_ONCE, gap_end)
         found = await self._find_messages(begin, stop) or known
         ends_in_filler = False
         if gap_end == self._segment.end:
+            # The gap includes the segment's filler, so the placeholders must leave room for one. If
+            # the old filler evidently began right after the last lost message, they end there.
             gap_end -= FILLER_BYTES
             found_end = max((one.position + one.size for one in found), default=0)
             if begin < found_end <= gap_end and await self._is_filler(found_end, follows_loss=True):

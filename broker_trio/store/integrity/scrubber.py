@@ -101,6 +101,13 @@ class Scrubber:
                 await self._run_pass(progress, ScrubPace(request.bytes_per_s))
 
     async def _wait_until_due(self) -> None:
+        """Return when a pass should run without a request, which is in three cases.
+
+        * A pass is unfinished (`running`), because a restart or a partial pass interrupted it.
+        * An extra pass was asked for (`is_pass_due`), as after damage, and no known damage is still
+          waiting for its repair.
+        * `scrub_interval_s` has passed since the last full pass began. 0 turns this case off.
+        """
         state = self._findings.state
         interval_s = self._config.scrub_interval_s
         while True:

@@ -26,7 +26,10 @@ TRUNCATED: Final = "the file was truncated"
 
 
 def is_file_whole(disk: Disk, segment: Segment) -> bool:
-    """Return False if somebody else has deleted, replaced or truncated the segment's file."""
+    """Return False if somebody else has deleted, replaced or truncated the segment's file.
+
+    If the log itself has dropped the segment, its missing file is no damage, and this is True.
+    """
     if segment.is_orphaned:
         return False
     try:
@@ -53,9 +56,14 @@ async def make_hole(disk: Disk, commit_log: CommitLog, missing: range) -> None:
 
 
 def _inherit_age(disk: Disk, commit_log: CommitLog, position: int) -> None:
-    """Let a new file expire with the segment after it, instead of keeping that one too."""
+    """Give a restored file the modification time of the next segment's, if the log reaches there.
+
+    Retention deletes files by that time, oldest first, and stops at the first young one. A file
+    that looked new would keep all later ones from expiring.
+    """
     segments = commit_log.segments
     following = position - position % segments.segment_bytes + segments.segment_bytes
+    # `summed_end` is the end of the bytes that have checksums, at or just before the log's end.
     if following < commit_log.checksums.summed_end and disk.exists(segments.path_of(following)):
         modified_ms = disk.stat(segments.path_of(following)).modified_ms
         disk.set_modified(segments.path_of(position), modified_ms)
@@ -66,21 +74,35 @@ async def restore_file(
 ) -> None:
     """Restore a segment's file that was deleted, truncated or replaced while the log is open.
 
+    1. The open file was replaced, and the segment is complete and flushed. An operator may have put
+       a better copy there, so the log switches to the new file, and lists all of it to be checked.
+       If that file is too short, case 2 follows.
+    2. The file was truncated, or it was deleted while this process did not have it open. The
+       missing bytes are gone from this replica, and become a hole.
+    3. The open file was deleted, or replaced before the segment was complete and flushed. It still
+       has all bytes, so it is copied back to its path, over any replacement. Both are reported as
+       the repair of a deleted file.
+
     Raises `OSError` and `LogChangedError`.
     """
     exists = disk.exists(segment.path)
     if exists and segment.is_orphaned and segment.end <= commit_log.flushed_offset:
-        segment.created(disk.open(segment.path))  # A person may have put a better copy there.
+        # Case 1. `created` makes the segment use the given file, so it is not orphaned afterwards.
+        segment.created(disk.open(segment.path))
         commit_log.suspects.add(SuspectRange(segment.base, segment.end, "the file was replaced"))
         if is_file_whole(disk, segment):
             return
     if not segment.is_orphaned and (exists or not segment.is_open):
+        # Case 2.
         begin = segment.base + (disk.stat(segment.path).size if exists else 0)
-        findings.state.is_pass_due = True  # A scrub finds the hole again after a restart.
+        # A restart forgets the list of damage, so ask for a scrub, which finds the hole again.
+        findings.state.is_pass_due = True
         if not exists:
+            # deleted_segments.py drops the oldest such segments if the other replica lacks them.
             findings.state.deleted_bases.append(segment.base)
         await make_hole(disk, commit_log, range(begin, min(segment.end, commit_log.written_offset)))
         return
+    # Case 3.
     copy = disk.open(COPY_PATH, create=True)
     try:
         await _copy_open_file(disk, commit_log, segment, copy)
@@ -90,7 +112,7 @@ async def restore_file(
     segment.created(copy)
     # Fsync before the rename, or a crash could leave a file that only looks complete.
     await SegmentPatcher(disk, commit_log, segment).flush()
-    if not segment.dropped:
+    if not segment.dropped:  # Retention or a cut may have removed it during the fsync.
         disk.rename(COPY_PATH, segment.path)
         _inherit_age(disk, commit_log, segment.base)
         await sync_renamed(disk)
@@ -109,6 +131,7 @@ async def sync_renamed(disk: Disk) -> None:
 
 async def _copy_open_file(disk: Disk, commit_log: CommitLog, segment: Segment, copy: File) -> None:
     """Copy the segment's open file to `copy`, including what is appended meanwhile."""
+    # The patcher writes nothing here. It only raises if the log is cut or the segment is dropped.
     patcher = SegmentPatcher(disk, commit_log, segment)
     copy.truncate(0)
     copy.truncate(segment.end - segment.base)
@@ -117,7 +140,8 @@ async def _copy_open_file(disk: Disk, commit_log: CommitLog, segment: Segment, c
         while position < (end := min(segment.end, commit_log.written_offset)):
             size = min(COPY_BYTES, end - position)
             if position >= commit_log.checksums.recent_begin:
-                # No await here, so that the copy catches up with the appends.
+                # From here on the log is also in memory. It is copied without an await, so that
+                # the copy catches up with the appends.
                 data = commit_log.read_nowait(position, size)
             else:
                 data, _ = await segment.read(position, size)

@@ -56,6 +56,11 @@ class RecordWalk:
         return entries
 
     def _check_rest(self) -> None:
+        """Judge the bytes after the last complete record, and set `flaw` if they are damage.
+
+        They are no damage if they are a filler that reaches the segment's end, which ends the walk,
+        or the beginning of a record of plausible size that the next chunk continues.
+        """
         found = check_record(self._rest, 0, self.position)
         left = self._end - self.position
         if isinstance(found, Blank):
@@ -120,10 +125,13 @@ class SegmentScrub:
         return True
 
     async def _verify(self, chunk: LogChunk) -> SuspectRange | None:
+        """Check a chunk's checksums and then its records. Return the first damage, or None."""
         if damage := chunk.find_damage():
             return SuspectRange(damage.start, damage.stop, chunk.problem)
         if self._leaves_damage:
-            return None  # It is not known where the next record begins.
+            # Earlier damage in this segment could not be repaired. It is unknown where the records
+            # after it begin, so only their checksums are verified.
+            return None
         walk = self._walk
         entries = walk.feed(chunk)
         if walk.flaw is None and not chunk.is_covered():
@@ -142,6 +150,8 @@ class SegmentScrub:
         self._failed_at = suspect.begin
         suspects = self._log.suspects
         is_worth_trying = self._attempts <= ATTEMPTS_MAX and not self._leaves_damage
+        # If a reader or a start has already listed a range with this damage, such as a whole
+        # missing file, repair that range. If that fails and it covers `suspect`, list nothing more.
         for listed in list(suspects.table.values()):
             if listed.begin <= suspect.begin < listed.end and not listed.compares:
                 if is_worth_trying and await self._repair.repair_now(listed):
@@ -151,6 +161,8 @@ class SegmentScrub:
                     return False
         if is_worth_trying and await self._repair.repair_now(suspect):
             return True
+        # The repair has failed, or was not tried because earlier ones did not help. Leave the range
+        # to the task of `LogRepair`, which keeps trying.
         suspects.add(suspect)
         self._leaves_damage = True
         return False

@@ -123,7 +123,10 @@ class LiteFollower:
             self._work.unpark()
 
     def _add_waiting(self, entries: list[Entry], end: int) -> None:
+        """Queue the events among these records, and note that the log is read up to `end`."""
         for entry in entries:
+            # A placeholder stands in for lost records, which may have been lite messages. From then
+            # on a group's offset may rightly lie beyond the last message that the index knows.
             if entry.queue_id < 0 and is_placeholder(entry):
                 self.table.state.has_read_placeholder = True
             if QUEUE_NAME not in entry.properties and entry.topic != LITE_EVENTS_TOPIC:
@@ -140,9 +143,14 @@ class LiteFollower:
             self._last_read = entries[-1]
 
     def apply_waiting(self) -> None:
-        """Apply events until one needs a load, or the table a commit, or a slice is done."""
+        """Apply the waiting events in log order, as far as that is possible without an await.
+
+        It stops at an event with a name that is not in memory, and after `rows_per_slice` names, so
+        that other tasks can run. It applies none while the unsaved changes are at their limit.
+        """
         table = self.table
         waiting = self._waiting
+        # If the store's list of deleted topics has changed, a parent may be among them.
         if self._deletions is not self._queues.deletions:
             self._deletions = self._queues.deletions
             table.delete_dead_parents()
@@ -154,7 +162,7 @@ class LiteFollower:
             self._last_applied = entry
             self.applied_offset = entry.physical_offset + entry.size
             self._hooks.on_applied(entry, event)
-        if not waiting:
+        if not waiting:  # The records that were read after the last event count as applied too.
             self._last_applied = self._last_read
             self.applied_offset = self._read_offset
         self._commit_if_large()
@@ -286,6 +294,8 @@ class LiteFollower:
         begun_before = self._commits_begun
         async with self._committing:
             is_idle = not self.table.is_changed and self.saved_offset == self.applied_offset
+            # There is nothing to do if nothing has changed, or if another task began and finished a
+            # commit while this one waited for the lock: that commit has this call's changes.
             if is_idle or self._last_saved > begun_before:
                 return True
             had_failed = self.table.has_commit_failed

@@ -32,7 +32,13 @@ class LiteGap(NamedTuple):
 async def explain_unit(
     follower: LiteFollower, log: CommitLog, key: LiteKey, topic: LiteTopic, units: list[LiteUnit]
 ) -> LiteGap | None:
-    """Explain why the first unit leads to no sound record. Return None if it is worth a new try."""
+    """Explain why the first unit leads to no valid record.
+
+    * Retention has deleted the record: a gap of all deleted units, without `damaged_at`.
+    * The record was declared lost, or its body is still wrong after a repair: a gap of one message.
+    * The record was repaired or deleted meanwhile: None, and the caller reads again.
+    * The unit points outside its lite topic, or not at its message: the index is damaged.
+    """
     unit = units[0]
     if unit.offset < topic.first:
         return None  # Retention has deleted it meanwhile, and the first offset has moved on.
@@ -44,6 +50,7 @@ async def explain_unit(
     damaged = LiteGap(range(unit.offset, unit.offset + 1), damaged_at=unit.position)
     if await is_lost(log, unit.position):
         return damaged
+    # Report the record as damaged, and wait until the log has repaired it or declared it lost.
     await log.suspects.wait(unit.position, unit.position + 1, "a bad record")
     if await is_lost(log, unit.position):
         return damaged
@@ -67,7 +74,12 @@ async def explain_hole(
     """Search the log between the neighbours of offsets that have no unit.
 
     An intact index has such holes where records were lost, and where Apache's broker has used up
-    an offset for a dead letter.
+    an offset for a dead letter. So there are three outcomes:
+
+    * The log has a message with one of these offsets: the index is damaged.
+    * It has damage there, or a placeholder (a stand-in for lost records) that may be for the parent
+      topic, `key[0]`: a gap with `damaged_at`, which the reader counts as damaged messages.
+    * It has neither: a gap without `damaged_at`, which the reader just skips.
     """
     if not hole:
         raise follower.file.report_damage(f"the units of {key[1]!r} are out of order")

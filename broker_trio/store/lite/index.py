@@ -273,19 +273,24 @@ class LiteIndex:
             await database.aclose()
 
     async def _open_follower(self, file: LiteFile) -> LiteFollower:
+        """Make a follower for the file, at the commit-log offset from which it must read."""
         await file.create_tables()
         state = await file.read_state()
         dispatched_offset = self._dispatcher.dispatched_offset
         if state is None or (state.anchor is None and not state.parents):
+            # The file is new, or no record was ever applied to it. Build the index from scratch.
             state = LiteState()
             begin = await self._find_begin()
             state.read_from = self._log.min_offset
         else:
+            # Undo the commits whose records were cut from the log, and continue after the `anchor`,
+            # the last applied record. If no commit is left, the file is deleted and built again.
             state = await rewind_to_log(file, state, self._log, dispatched_offset)
             if state is None or state.anchor is None:
                 raise file.report_outdated("the commit log was cut below all its commits")
             begin = state.anchor.end
         if begin < self._log.min_offset:
+            # Retention has deleted records that the index has not read. `read_from` records that.
             begin = state.read_from = self._log.min_offset
         log.info("lite.opened", begin=begin, behind_bytes=self._log.max_offset - begin)
         return LiteFollower(

@@ -51,6 +51,7 @@ async def _read_records(
 ) -> ScannedChunk:
     data = await commit_log.read(begin, min(chunk_bytes, end - begin))
     size = int.from_bytes(data[:MAGIC_AT], "big")
+    # If the first record is larger than the chunk, read all of it.
     if data.startswith(MAGIC_PREFIX, MAGIC_AT) and len(data) < size <= RECORD_BYTES_MAX:
         data = await commit_log.read(begin, min(size, end - begin))
     entries = read_entries(data, begin, False)
@@ -61,13 +62,15 @@ async def _read_records(
         if isinstance(found, RecordInfo):
             entries.append(Entry(*found))
             at += found.size
-        elif isinstance(found, Blank):
+        elif isinstance(found, Blank):  # The padding at a segment's end: go on in the next one.
             segment_bytes = commit_log.segments.segment_bytes
             segment_end = (begin // segment_bytes + 1) * segment_bytes
             return ScannedChunk(entries, min(segment_end, end), damaged_at)
         elif at and found.flaw in {Flaw.SHORT, Flaw.CUT}:
-            break  # the next chunk begins with this record
+            break  # The chunk ends inside this record, so the next chunk begins with it.
         else:
+            # These bytes are damaged. Go on at the next magic number, which may begin a record. If
+            # there is none, go on just before the chunk's end, where a head may be split.
             damaged_at = begin + at if damaged_at is None else damaged_at
             magic_at = data.find(MAGIC_PREFIX, at + MAGIC_AT + 1)
             at = magic_at - MAGIC_AT if magic_at >= 0 else max(len(data) - HEAD_BYTES, at + 1)

@@ -27,10 +27,12 @@ async def rewind_to_log(
 ) -> LiteState | None:
     """Take commits back from `state` on until one fits; None if none does. Raises `OSError`."""
     if state.anchor is not None and state.anchor.position < commit_log.min_offset:
-        return state
+        return state  # Retention has deleted the anchor, so there is nothing to compare.
     oldest = await file.read_oldest_state()
     if oldest is not None and oldest.anchor is not None and oldest.anchor.end > dispatched_offset:
-        return None  # to undo them all first would take as long as it took to make them
+        # Even the oldest commit lies beyond the dispatched log, so none can fit. Give up at once:
+        # undoing them all would take as long as it took to make them.
+        return None
     older: LiteState | None = state
     while older is not None and older.anchor is not None:
         anchor = older.anchor

@@ -192,6 +192,7 @@ class LiteReader:
         while low < high:
             middle = (low + high) // 2
             got = await self.get(parent, name, middle, count_max=1)
+            # If the message in the middle is deleted or lost, judge by the next one that exists.
             while not got.count and middle < got.next_begin_offset < high:
                 got = await self.get(parent, name, got.next_begin_offset, count_max=1)
             if got.count and _read_store_time(got) < timestamp_ms:

@@ -40,11 +40,14 @@ async def sweep_regularly(follower: LiteFollower, log: CommitLog, limits: LiteLi
     while True:
         await trio.sleep(SWEEP_INTERVAL_S)
         log_min = log.min_offset
+        # If retention has deleted more of the log since the last trim, and the index has got past
+        # that part, move the first offsets. They are found in the file, so it is committed first.
         if state.trimmed_to < log_min <= follower.applied_offset and await follower.commit():
             await _trim_names(follower, log_min, limits)
-        if follower.table.has_commit_failed:
+        if follower.table.has_commit_failed:  # The disk is full, and the steps below write to it.
             continue
         try:
+            # If the log begins earlier than the index does, deleted segments have come back.
             if log.min_offset < follower.complete_from <= follower.applied_offset:
                 await _extend_back(follower, log)
             await _delete_void_rows(follower, log, limits.rows_per_slice * SLICES_PER_DELETE)

@@ -179,6 +179,16 @@ class LiteTable:
             self._delete_parent(event.parent, entry.physical_offset)
 
     def _add_message(self, entry: Entry, message: LiteMessage) -> None:
+        """Add a message to its lite topic, creating that and its parent if they are new.
+
+        A message is ignored if its parent was deleted after it was stored. Normally its offset is
+        the lite topic's `end`, or later. With a lite topic that has offsets 0 to 9:
+
+        * Offset 7 replaces messages 7 to 9. The master has lost those to damage, has built its
+          index from what was left, and so uses their offsets again.
+        * Offset 0, or any up to the first that this index saw (`origin`), begins a new lite topic
+          of that name. The master did not have the old one any more, so it expires here too.
+        """
         key = message.key
         offset = message.offset
         position = entry.physical_offset
@@ -189,10 +199,9 @@ class LiteTable:
             parent = self.state.parents[entry.topic] = ParentTotals(position)
         topic = self.get(key)
         if topic is not None and topic.origin < offset < topic.end:
-            # The master has built its index after the last messages of this name were lost.
             topic.move_end(offset)
             parent.reused.setdefault(topic.name, []).append(ReusedOffset(offset, position))
-        elif topic is not None and offset < topic.end:  # the master had no such name any more
+        elif topic is not None and offset < topic.end:
             self._expire(key)
             topic = None
         if topic is None:

@@ -54,7 +54,11 @@ class UnappliedRecords:
                 self.created.pop(key, None)
 
     def remove(self, position: int, event: LiteEvent) -> None:
-        """Forget a record that the index has applied. It need not have been added here."""
+        """Forget a record that the index has applied. It need not have been added here.
+
+        If the entry of its name or parent has another position, it stays: it is that of a later
+        record, which the index still lacks.
+        """
         if isinstance(event, LiteMessage):
             self.message_count = max(self.message_count - 1, 0)
             self.created.pop(event.key, None)

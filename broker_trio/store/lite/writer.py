@@ -85,6 +85,12 @@ class LiteWriter:
         return appended
 
     def _find_next_offset(self, key: LiteKey) -> int:
+        """Return the lite offset for a new message. Raises as `append` does.
+
+        If the lite topic has appended messages that the index has not applied yet (`unapplied`),
+        it follows the newest of them. Otherwise it is the lite topic's end in the index. If neither
+        knows the name, the message creates it at offset 0, unless the broker has its limit of them.
+        """
         index = self._index
         if not index.is_started:
             remark = "this broker has no lite topics: no topic has message.type=LITE"

@@ -207,11 +207,15 @@ class CommitLog:
 
     def _roll_segment(self, size: int) -> None:
         """End the active segment with a filler, and continue in the next one."""
+        # No segment is active in a log without files, or one that was opened at the end of its last
+        # file. The next segment may exist already, from `prepare_next`.
         begin = self.max_offset if self._active is None else self._active.end
         target = self.segments.find(begin) or self._create_segment(begin)
         reserved_end = self._reserve_space(target, begin, begin + size)
         active = self._active
+        # The filler is written unless the segment is full, as after a former master's own filler.
         if active is not None and begin > self.max_offset:
+            # Right after an opening, no space is reserved for the filler yet.
             if self._reserved_end < self.max_offset + FILLER_BYTES:
                 self._reserved_end = self._reserve_space(
                     active, self._reserved_end, self.max_offset
@@ -219,7 +223,8 @@ class CommitLog:
             self.stage((filler(begin - self.max_offset),), FILLER_BYTES)
             self.write_out()
             try:
-                self.checksums.append((bytes(begin - self.max_offset),))  # The rest stays a hole.
+                # The rest of the file is never written. It reads as zeros, which need checksums.
+                self.checksums.append((bytes(begin - self.max_offset),))
             except OSError as error:
                 raise self.fail(error) from error
         self._active = target
@@ -401,7 +406,7 @@ class CommitLog:
         if segment is None:
             return b""
         at = physical_offset - self.checksums.recent_begin
-        if at >= 0:
+        if at >= 0:  # The newest bytes are kept in memory as they were appended, and need no check.
             return bytes(memoryview(self.checksums.recent)[at : at + size])
         end = physical_offset + size
         self.sum_to(end)
@@ -409,20 +414,26 @@ class CommitLog:
         span = widen_to_sectors(pages, physical_offset, end)
         try:
             data = segment.file.read_at_nowait(span.start - segment.base, len(span))
-        except FileNotFoundError:
+        except FileNotFoundError:  # Somebody has deleted the file. `read` waits for its repair.
             raise trio.WouldBlock from None
-        # A backlog is read record by record, and nearly every record passes this cheap check.
+        # Nearly always the bytes lie in one page of checksums from the append, and match them. This
+        # check is cheap, which matters because a backlog is read record by record.
         if len(data) == len(span) and pages[0].proves(span.start, data):
             return data[physical_offset - span.start : end - span.start]
         chunk = LogChunk(span.start, data, pages)
         if len(data) < len(span) or chunk.find_damage() or self._find_hole(chunk):
             raise trio.WouldBlock
+        # No damage is visible. But if checksums are missing, or were computed later from the disk,
+        # the caller must check the CRCs of the bodies itself.
         if end > self.unproven_end and not chunk.has_original_sums():
             self.unproven_end = end
         return chunk.slice(physical_offset, end)
 
     async def read(self, physical_offset: int, size: int) -> bytes:
         """Read as `read_nowait` does, but wait for the device, and for the repair of damage.
+
+        After a repair it reads again. If none will come, because no task repairs or the other
+        replica's release cannot help, it returns the damaged bytes.
 
         Raises `OSError`, and `Refused` if a request has waited too long for a repair.
         """

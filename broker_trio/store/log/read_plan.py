@@ -118,7 +118,12 @@ def plan_reads(
     codes: frozenset[int] | None,
     log_min: int,
 ) -> ReadPlan | None:
-    """The plan for consecutive units from queue offset `begin` on; 5 µs for 32 of them."""
+    """The plan for consecutive units from queue offset `begin` on; 5 µs for 32 of them.
+
+    `codes` are the hashes of the subscribed tags, or None for all. `log_min` is the log's first
+    offset. The result is also None if there are no units, or if a taken one has an impossible size
+    or stands for a lost message (`LOST_CODE`).
+    """
     runs: list[RecordRun] = []
     sizes: list[int] = []
     filtered: dict[int, int] = {}

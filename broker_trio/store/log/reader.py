@@ -160,6 +160,8 @@ class StoreReader:
         plan = plan_reads(units, offset, limits, codes, self._log.min_offset)
         if plan is None:
             raise trio.WouldBlock
+        # If a filtered tags code may be a damaged form of a wanted one, check one such unit against
+        # its record. `units_nowait` raises `WouldBlock` if they differ.
         for code in self._list_doubted_codes(topic, plan, codes):
             queue.units_nowait(plan.filtered[code], 1)
             self._note_real_code(topic, code)
@@ -233,7 +235,7 @@ class StoreReader:
         if first >= checksums.recent_begin and first >= self._log.min_offset:
             # The end of the log is in memory, so the distance between its records costs nothing.
             data = join_records(checksums.recent, checksums.recent_begin, units)
-        elif 0 < span <= limits.size:
+        elif 0 < span <= limits.size:  # The records lie close together, so one read brings all.
             data = join_records(self._log.read_nowait(first, span), first, units)
         else:
             data = self._read_far_apart(units, limits)
@@ -281,7 +283,16 @@ class StoreReader:
         codes: frozenset[int] | None = None,
         sieve: Sieve | None = None,
     ) -> GetResult:
-        """Read one message at a time, checking each unit and record and waiting for repairs."""
+        """Read one message at a time, checking each unit and record and waiting for repairs.
+
+        * An expired message, or a unit that only pads its file, is skipped. The result then ends
+          before the next live message, so that all its skipped offsets have the same cause.
+        * A message that the filter rejects is skipped.
+        * A message that is lost, or that no repair has restored, is skipped and counted as damaged.
+        * Any other message is returned.
+
+        If all offsets that it passed were expired or damaged, the status is MESSAGE_WAS_REMOVING.
+        """
         result = self._result(queue, begin)
         is_filtered = codes is not None or sieve is not None
         count = max(limits.records, CAREFUL_UNITS_MIN) if is_filtered else limits.records
@@ -293,11 +304,11 @@ class StoreReader:
             if unit.physical_offset < self._log.min_offset or unit.size == PRE_BLANK_SIZE:
                 expired_count += 1
             elif expired_count:
-                break  # One result has one cause for all that it has skipped.
+                break
             elif is_wanted(unit.tags_code, codes):
                 found = await self._read_message(queue, offset, unit)
                 if found is None and unit.physical_offset < self._log.min_offset:
-                    break
+                    break  # It has expired during the read, which is no damage.
                 if found is None:
                     result.damaged += 1
                     self._note_damaged(queue, unit.physical_offset)
@@ -431,6 +442,8 @@ class StoreReader:
             return None
         data = await self._read(physical_offset, size)
         info = check_record(data, 0, physical_offset)
+        # Invalid bytes may only mean that the offset is wrong. If a queue refers to them, they are
+        # a damaged record: wait for its repair, and read it again.
         if (
             isinstance(info, Damage)
             and await self._is_queued(data, physical_offset)
@@ -512,6 +525,8 @@ class StoreReader:
         wanted = key.encode("utf-8", "replace")
         below = self.visible_end()
         total = 0
+        # The index knows only hashes, so some of its offsets are those of other keys. If too few
+        # records are left, the next round asks for older ones.
         for _ in range(QUERY_ROUNDS_MAX):
             missing = count_max - len(found)
             offsets = await self._index.query(topic, key, missing, begin_ms, end_ms, below=below)

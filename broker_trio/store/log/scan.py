@@ -130,6 +130,12 @@ class _Walk:
     def _judge_non_record(
         self, found: Blank | Damage, segment: Segment, position: int, seen: int
     ) -> Damage | None:
+        """Judge the `seen` bytes after a chunk's last record. Return the damage that ends the scan.
+
+        The result is None, and the scan goes on, in two cases. A filler (`Blank`) that reaches the
+        segment's end moves it to the next segment. If only the chunk ends inside a record, in its
+        head (SHORT) or later (CUT), the next chunk begins there and is large enough.
+        """
         left = segment.end - position
         if isinstance(found, Blank):
             if found.size != left:

@@ -53,7 +53,11 @@ class Sieve:
         self.has_doubt = False  # A unit does not fit its record, so the result is void.
 
     def reads(self, units: bytes, limits: ReadLimits, log_min: int) -> Iterator[tuple[int, int]]:
-        """Yield the position and size of each read; the caller puts its bytes into `window`."""
+        """Yield the position and size of each read; the caller puts its bytes into `window`.
+
+        If a unit points before the log's first offset, has an impossible size or does not match its
+        record, this sets `has_doubt` and stops. The caller then reads one checked unit at a time.
+        """
         rest = memoryview(units)
         self._room = limits.size
         while rest and self._room > 0 and self.work <= WORK_MAX:
@@ -91,7 +95,7 @@ class Sieve:
             self._selector.matches.args, max(WORK_MAX - self.work, 0) // weight,
             count_max - len(found),
         )  # fmt: skip
-        if not count:
+        if not count:  # `select_records` cannot handle the first record, so test it the slow way.
             count = 1
             work = size + READ_WORK
             record = self.window[:size]
@@ -101,6 +105,7 @@ class Sieve:
         found += selected
         room = self._room - sum(map(len, map(RECORD, selected)))
         self._room = 0 if len(found) == count_max else room
+        # If the matches exceed the response's size, leave the last ones to the next pull.
         while room < 0 and len(found) > 1:
             offset, _, record = found.pop()
             room = room + len(record)

@@ -62,7 +62,11 @@ def all_good(
 
 
 def _ends_well(record: bytes, begin: int, length: int, tail: bytes | None, crc: int | None) -> bool:
-    """Whether checksum of the body, topic and length of the properties are right."""
+    """Whether the body's checksum, the topic and the length of the properties are right.
+
+    The body has `length` bytes from `begin` on. `tail` is the topic field that must follow it, or
+    None if the record's magic is unknown. With `crc` None the body is not checked.
+    """
     if tail is None or length < 0:
         return False
     end = begin + length

@@ -101,6 +101,8 @@ def select_records(
         end = at + size
         if at < 0 or end > len(window) or size <= HEAD_SIZES[-1] or work > work_max:
             break
+        # Find the properties. They follow the head, whose size depends on the two IPv6 flags, the
+        # body, the topic, and their own length of two bytes, whose low byte is checked below.
         begin = at + HEAD_SIZES[window[at + _FLAG_AT] >> 4 & 3]
         begin += _LENGTH.unpack_from(window, begin - 4)[0] + name_size + 2
         if begin >= end or window[begin - 1] != (end - begin) & 0xFF:

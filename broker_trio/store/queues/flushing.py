@@ -102,6 +102,12 @@ class QueueFlusher:
             table.is_changed |= not finished and marks
 
     def _are_marks_due(self) -> bool:
+        """Return whether this flush should write the marks too.
+
+        * If queues were added or removed (`is_changed`), or the deletions have changed: yes.
+        * If there are units to flush: only if the marks are late, by flushes or by bytes of log.
+        * If the store is idle and the marks lag: if they are late, or cheap (`FEW_TOPICS`).
+        """
         if self._table.is_changed or self._table.deletions is not self._saved_deletions:
             return True
         unmarked_bytes = self._table.dispatched_offset - self.marked_to

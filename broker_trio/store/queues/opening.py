@@ -135,19 +135,27 @@ class QueueStart:
     def _recover_one(
         self, queue: ConsumeQueue, mark: QueueMark | None, trust: Trust, check: UnitCheck
     ) -> bool:
-        """Recover a queue that has files; whether units of records before `durable` are lost."""
+        """Recover a queue that has files; whether units of records before `durable` are lost.
+
+        `mark` is None if the marks do not list the queue, or cannot be trusted.
+        """
         lost = queue in self._damaged
+        # After a clean stop, take the ends from a mark that fits the files. Else search the files.
         adopt = trust.clean and self.marks.physical_end == trust.durable and not lost
         if not (adopt and mark is not None and queue.adopt(*mark)):
             lost |= self._find_end(queue, mark or QueueMark(0, 0, 0), trust, check)
         first_lives = queue.first_unit == queue.min_offset < queue.max_offset
         begin = 0 if mark is None else mark.min_offset
+        # If the queue began before its oldest file, and that file's first unit has not expired,
+        # earlier files may be lost. Empty the queue, so that all of it is dispatched again.
         if first_lives and begin < queue.first_unit and not trust.is_foreign:
-            queue.begin_at(begin)  # units before the first one may be lost, too
+            queue.begin_at(begin)
             lost = True
         if mark is None:
             return lost
-        # Files of a deleted topic come back after a crash if their removal was not durable.
+        # If the mark says that the queue is empty and the files have nothing newer, they belong to
+        # a deleted topic, and are back because their removal was not durable. Such a queue, like
+        # one without any unit, begins empty at its mark.
         is_deleted = not mark.physical_end and queue.max_offset <= mark.max_offset
         if is_deleted or not queue.physical_end:
             queue.begin_at(mark.min_offset)
@@ -203,6 +211,12 @@ class QueueStart:
             self._expected[queue] = mark
 
     def _restore_deleted(self, topic: str, next_offsets: dict[int, int]) -> None:
+        """Restore a topic that the marks call deleted, with its next offset by queue id.
+
+        If a queue has a message at or after its next offset, or is not among those that were
+        deleted, the topic was created again. It stays, without the messages from before the
+        deletion. Otherwise any files that are left are removed, and only the next offsets are kept.
+        """
         table = self._table
         alive = {}
         for queue_id, offset in next_offsets.items():

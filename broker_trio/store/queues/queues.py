@@ -242,7 +242,16 @@ class ConsumeQueues:
         return self.delay_levels.timed(entries)
 
     def _put_unusual(self, entry: Entry) -> bool:
-        """Put a record that does not simply continue its queue; return whether it got a unit."""
+        """Put a record that does not simply continue its queue; return whether it got a unit.
+
+        * A placeholder, the stand-in for lost records, gets the unit of the message that it names.
+          One that names none gets no unit, and is remembered to explain later holes.
+        * The first record of an unknown queue creates that queue.
+        * A new message under an offset that was used makes its queue begin again.
+        * A record that skips offsets leaves a hole. If remembered placeholders explain it, it is
+          filled with units for lost messages. Else `ConsumeQueue.put` handles it.
+        * A record that the queue has already is ignored.
+        """
         table = self._table
         entry = name_lost_message(entry) or entry
         if is_placeholder(entry):
@@ -262,16 +271,20 @@ class ConsumeQueues:
         if queue.put(offset, position, size, code):
             self._buffers.dirty[queue] = None
             return True
+        # The record is ignored. If `assigned` has moved the queue's next offset back to just after
+        # it, undo that, or the next message would get an offset that was used.
         if self._next.topics.get(topic, {}).get(queue_id) == offset + 1:
-            self._next.topics[topic][queue_id] = queue.max_offset  # `assigned` has set it back.
+            self._next.topics[topic][queue_id] = queue.max_offset
         return False
 
     def _is_renumbered(self, queue: ConsumeQueue, offset: int, position: int) -> bool:
         """Whether the record at `position` is a new message under an offset that was used."""
         if offset >= queue.max_offset or position < queue.physical_end:
-            return False
+            return False  # The offset is unused, or the record is only being dispatched again.
         if offset == 0 and queue.physical_end:
             return True  # Its topic was created again.
+        # An empty queue may only have kept its offset from a deletion or from `continue_at`. A
+        # record overrules that offset, unless it was stored before its topic was deleted.
         deleted_at = self._table.deletions.topics.get(queue.topic, 0)
         if queue.topic in self._table.deleted:
             deleted_at = max(deleted_at, self._table.deleted[queue.topic].log_end)

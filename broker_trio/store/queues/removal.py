@@ -113,12 +113,16 @@ class QueueRemoval:
         self._table.min_physical = max(self._table.min_physical, min_physical)
         self._unnamed.log_min = self._table.min_physical
         self.expired_files += dropped
+        # A deleted topic may still have its files, as on a slave that has only hidden its messages
+        # (`hide_deleted`). If those have all expired and there is no new one, remove the files
+        # before the deletion is forgotten below. Else a start would restore the topic from them.
         for topic, end in self._table.deletions.topics.items():
             is_hidden = topic in self._table.topics and topic not in self._table.deleted
             is_over = end <= min_physical and is_hidden and self._table.is_deleted(topic)
             if is_over and not self._next.awaits_dispatch(topic):
-                self._drop_topic(topic, end)  # else a start would restore it from its files
-        # Offsets that outlived their deletion would look like a living topic's to a later slave.
+                self._drop_topic(topic, end)
+        # Forget the deletions whose records have all expired, and then those topics' next offsets.
+        # If the offsets stayed, a slave that joins later would take them for a living topic's.
         self._table.set_deletions(
             self._table.deletions.expired(min_physical, kept_topics=self._masters_deletions)
         )

@@ -44,7 +44,12 @@ async def adopt_queues(
 
 
 async def _delay_levels(queues: ConsumeQueues, segments: Segments) -> tuple[int, ...]:
-    """The present levels, corrected for each one in which the log has a message."""
+    """Return the delay of each level in seconds, as Apache's broker used it where that is known.
+
+    Each level is a queue of `SCHEDULE_TOPIC`, whose units have the due time as their `tags_code`.
+    A level keeps its present delay if the record of its newest unit is missing, or if the two
+    times do not differ by a plausible number of whole seconds.
+    """
     seconds = list(queues.delay_levels.seconds)
     for queue in queues.queues_of(SCHEDULE_TOPIC):
         unit = queue.last_in_files() if queue.queue_id < DELAY_LEVELS_MAX else None
@@ -56,6 +61,7 @@ async def _delay_levels(queues: ConsumeQueues, segments: Segments) -> tuple[int,
             continue
         delay_s, rest = divmod(unit.tags_code - record.store_timestamp_ms, 1_000)
         if not rest and 0 <= delay_s <= DELAY_LEVEL_S_MAX:
+            # If Apache's broker had more levels, add them, with the delay of the last one so far.
             seconds += seconds[-1:] * (queue.queue_id + 1 - len(seconds))
             seconds[queue.queue_id] = delay_s
     return tuple(seconds)

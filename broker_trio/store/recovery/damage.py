@@ -87,7 +87,13 @@ class StartRepair:
         return False
 
     async def open_checksums(self, marks: Watermarks | None, *, is_foreign: bool) -> None:
-        """Remove the checksums that the watermarks do not vouch for, and find missing files."""
+        """Remove the checksums that the watermarks do not vouch for, and find missing files.
+
+        If the watermarks were written with checksums, those up to the flushed end stay. If there
+        are no valid watermarks (`marks` is None), or a release without checksums wrote them, all
+        checksums go, and a scrub of the whole log becomes due. `is_foreign` says that Apache's
+        broker ran last.
+        """
         durable_end = 0 if marks is None else marks.log_flushed
         has_checksums = marks is not None and marks.has_checksums
         expected = self._checksums.list_segments()
@@ -95,7 +101,8 @@ class StartRepair:
             self._checksums.cut(durable_end if has_checksums else 0)
         self._checksums.open_at(durable_end)
         self._integrity.findings.state.is_pass_due |= not has_checksums and bool(self._segments.all)
-        # Without watermarks the list is still that of this store, unless Apache's broker has run.
+        # Each file of checksums names a segment that should exist. That list is void if Apache's
+        # broker or a release without checksums ran last: they delete segments without updating it.
         if is_foreign or not (has_checksums or marks is None):
             expected = []
         await self._find_missing_files(marks, expected)
@@ -117,11 +124,18 @@ class StartRepair:
             position = end
 
     async def _find_missing_files(self, marks: Watermarks | None, expected: list[int]) -> None:
+        """Handle the files that are missing from the part of the log that was flushed.
+
+        `expected` has the first offsets of the segments that should exist, and may be empty. If the
+        oldest of them are gone, a pair makes holes for them, since the other replica may have them.
+        A single broker reports them, and goes on without them.
+        """
         segments = self._segments
         end = segments.min_offset if marks is None else marks.log_flushed
         begin = min(segments.min_offset, end) if segments.all else end
         if marks is not None and marks.anchor is not None and segments.all:
-            begin = min(begin, marks.anchor.physical_offset)  # Retention never deletes that record.
+            # The newest flushed record (the anchor) must exist too: retention never deletes it.
+            begin = min(begin, marks.anchor.physical_offset)
         if expected and self._repair.peer is not None:
             begin = min(begin, expected[0])
         if begin < end:
@@ -216,8 +230,14 @@ class StartRepair:
         await self._insist(SuspectRange(position, position + 1, problem))
 
     async def _insist(self, suspect: SuspectRange) -> None:
+        """Repeat the repair of a damaged range until it succeeds; the start waits meanwhile.
+
+        Without `accept_damage`, a failure raises `StoreCorrupt` if waiting cannot help: there is no
+        other replica, or its release serves no repairs (`is_skipped`).
+        """
         self.has_repaired = True
         suspect.is_awaited = True
+        # If these bytes are listed already, as those of a deleted file are, report that cause.
         for listed in self._log.suspects.table.values():
             if listed.begin < suspect.end and suspect.begin < listed.end:
                 suspect.problem = listed.problem
@@ -241,12 +261,14 @@ class StartRepair:
         """Continue the log with the other replica's records of the same epochs, if it has any.
 
         `lost` describes the messages that are known to be missing. If it is not empty, the start
-        waits until the other replica responds. Returns whether the log has grown.
+        waits until the other replica responds, unless that one's release serves no repairs, or
+        `accept_damage` has ended the wait. Returns whether the log has grown.
         """
         peer = self._repair.peer
         if peer is None:
             return False
         path = self._segments.path_of(end)
+        # This range is never repaired. It only lets `is_accepted` time the wait.
         waiting = SuspectRange(end, end, lost, is_awaited=True, failing_since=trio.current_time())
         position = end
         while position < end + TAIL_BYTES_MAX:

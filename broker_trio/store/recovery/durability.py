@@ -209,7 +209,7 @@ class DerivedFlush:
         """Write the watermarks if they moved; False if there is no space. Raises `StoreFailed`."""
         async with self._turn:
             if self._rest is not None:
-                return False
+                return False  # The disk was full at the start, and the recovery is not complete.
             newest = self._log.newest_flushed
             now = (self._log.flushed_offset, self._queues_durable, self._indexed_durable)
             old = self._marks
@@ -220,7 +220,7 @@ class DerivedFlush:
                 newest_ms, min(self._queues_ms, index_ms or self._queues_ms), index_ms
             )
             self._log.sum_to(self._log.written_offset)
-            if same:  # An idle log needs no copy in memory.
+            if same:  # The log is idle, so free the copy of its newest bytes that is in memory.
                 self._log.checksums.catch_up(keep_bytes=0)
             if same and saved == self._saved and not closing:
                 return True

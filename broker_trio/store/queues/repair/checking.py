@@ -83,10 +83,13 @@ class UnitChecker:
         """Return whether `data` is the unit of this offset. If not, the log may be to blame."""
         unit = decode_unit(data)
         if unit is None or not RECORD_SIZE_MIN <= unit.size <= RECORD_BYTES_MAX:
+            # It describes no record. That is right only for padding before a queue's first unit.
             return is_pre_blank(data)
         position, size, code = unit
         if position + size <= self._log.min_offset:
             return (yield from self._check_expired(offset, unit))
+        # If the record's file is missing and awaits its repair, no record can confirm the unit. For
+        # a search it is enough that the unit is in order with the one before.
         if self._is_search and self._log.suspects.lacks_file(position, position + size):
             return (yield from self._check_order(offset, unit))
         queue = self._queue

@@ -59,6 +59,12 @@ class UnitRebuild:
         return bytes(self._units[at : at + len(self.changed) * UNIT_BYTES])
 
     def run(self, offset: int) -> ReadSteps[None]:
+        """Find a right unit on each side of `offset`, and scan the log between their records.
+
+        Without a right unit before it, the scan begins at the log's beginning. Without one after
+        it, the scan ends with the queue's last record. If the one after it is a *pre-blank*, which
+        only pads the file before the queue's first message, there is nothing to scan.
+        """
         queue = self._queue
         stored = range(queue.first_unit, queue.written_offset)
         end = queue.physical_end
@@ -101,13 +107,16 @@ class UnitRebuild:
         read = LogRead(position, min(SCANNED_AT_ONCE, end - position), wants_repair=True)
         data = yield from _read_whole_record(read)
         found = check_record(data, 0, position, verify_crc=False)
+        # At the first invalid bytes since the queue's last record, report them to the log's repair
+        # (a read with a `problem` does that, if it can wait), and read them again.
         if isinstance(found, Damage) and self._flaw_at < 0 and not segment.dropped:
             problem = f"a bad record ({found.flaw.value})"
             data = yield from _read_whole_record(read._replace(problem=problem))
             found = check_record(data, 0, position, verify_crc=False)
         if isinstance(found, Blank) or segment.dropped:
-            return segment.end
+            return segment.end  # The rest of the segment is padding, or it has expired meanwhile.
         if isinstance(found, Damage):
+            # The bytes stay invalid. Go on at the next magic number, which may begin a record.
             self._flaw_at = position
             magic_at = data.find(MAGIC_PREFIX, MAGIC_AT + 1)
             if magic_at < 0:
@@ -149,6 +158,18 @@ class UnitRebuild:
             self.lost.append(lost)
 
     def _choose_unit(self, offset: int, old: Unit, next_position: int) -> bytes:
+        """Return the unit for an offset whose record the scan has not found.
+
+        The first case that applies decides:
+
+        * The offset lies before the queue's first live message: a pre-blank (padding).
+        * An unnamed placeholder lies where the record should be: a unit for a lost message, which
+          points at that placeholder.
+        * The `old` unit points between the records of its neighbours: it stays.
+        * The scan has passed an earlier record of the queue, or invalid bytes: a provisional unit
+          for a lost message. It fails its check, so it is rebuilt again once the log is repaired.
+        * Otherwise the record has expired: a pre-blank.
+        """
         previous = self._previous
         if previous is None and offset < self._queue.min_offset:
             return PRE_BLANK
@@ -157,12 +178,11 @@ class UnitRebuild:
         begin = self._log.min_offset if previous is None else previous.physical_offset
         if begin <= old.physical_offset < old.physical_offset + old.size <= next_position:
             return UNIT.pack(*old)
-        # These two fail their check, so they are rebuilt again once the log is repaired.
         if previous is not None:
             return UNIT.pack(previous.physical_offset, previous.size, LOST_CODE)
         if self._flaw_at >= 0:
             return UNIT.pack(begin, PLACEHOLDER_BYTES_MIN, LOST_CODE)
-        return PRE_BLANK  # Its record has expired.
+        return PRE_BLANK
 
     def _put(self, offset: int, unit: bytes) -> None:
         at = (offset - self._offsets.start) * UNIT_BYTES

@@ -58,13 +58,15 @@ class QueueScrub:
                 await self._pace.spend(len(expected))
 
     async def _compare(self, queue: ConsumeQueue, begin: int, expected: bytes) -> None:
+        """Overwrite the stored units from queue offset `begin` on that differ from `expected`."""
         cuts = queue.cuts
         files = queue.files
         if not files.has(begin):
-            return
-        if problem := files.restore(begin):
+            return  # The store itself has removed that file meanwhile, as retention does.
+        if problem := files.restore(begin):  # Somebody else had deleted or truncated it.
             self._findings.note(describe_rebuild(files, files.offsets_around(begin), problem))
-            # This pass may have compared earlier units of the file before they were lost.
+            # Ask for another pass: this one may have compared the file's earlier units before they
+            # were lost.
             self._findings.state.is_pass_due = True
         stored = await files.read(begin, len(expected) // UNIT_BYTES, from_device=True)
         wrong = find_wrong(queue.topic, begin, stored, expected)
@@ -73,6 +75,7 @@ class QueueScrub:
         part = slice((wrong.start - begin) * UNIT_BYTES, (wrong.stop - begin) * UNIT_BYTES)
         if await self._has_later_message(queue, wrong.start, stored[part], expected[part]):
             return
+        # If the queue or the log was truncated meanwhile, `expected` may be out of date.
         if cuts == queue.cuts and self._openings == self._log.openings and files.has(begin):
             finding = describe_rebuild(files, wrong)
             self._findings.keep(finding.path, finding.position, stored[part])

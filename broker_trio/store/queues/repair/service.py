@@ -113,7 +113,7 @@ class QueueRepair:
             queue.write_out()
             data = await queue.unchecked_units(offset, 1)
             if not data or await self.check(queue, offset, data):
-                return
+                return  # The unit is gone, or an earlier rebuild or repair has made it right.
             rebuild = UnitRebuild(self._log, queue, self._levels)
             await self._run_waiting(queue, rebuild.run(offset))
             if log_begin < self._log.min_offset and await self.check(queue, offset, data):
