@@ -167,6 +167,12 @@ class SimHost:
         raise _error(errno.ETIMEDOUT, f"connect to {address}")
 
     async def _connect(self, ip: str, port: int, address: str) -> SimStream:
+        """Do the TCP handshake.
+
+        If the target has no power, or a firewall drops handshakes, this keeps trying until
+        `connect` times out. The connection is refused if nothing listens on the port, the
+        listener's queue is full, or a fault rejects it.
+        """
         network = self.network
         target_ip = self.ip if ip in {LOOPBACK, ANY} else ip
         there = network.link_to_ports(self.ip, target_ip)

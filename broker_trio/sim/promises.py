@@ -106,10 +106,12 @@ class Cells:
             if what in ENDS:
                 self._ends(name, ENDS[what])
             elif what == "disk emptied":
+                # The broker is down and has no row, so use the one in which it ended as a master.
                 self._note(self._died.get(name, ""), DISK)
             elif what.startswith("clock") and "drift" not in what:
                 self._note(self._cluster.row(name), CLOCK)
             elif what.startswith("cut") and self._is_alone_without(name, hosts):
+                # A single broker's cut from a nameserver counts at once. `poll` counts a pair's.
                 self._note(self._cluster.row(name), NAMESERVERS)
 
     def _is_alone_without(self, name: str, hosts: list[str]) -> bool:

@@ -260,7 +260,9 @@ class SimStream(trio.abc.HalfCloseableStream):
     async def _receive(self, size: int) -> bytes:
         into = self._into
         network = self._network
-        passed = False  # through a checkpoint, which every call goes through
+        # Trio requires a checkpoint in every call. A wait is one, so a call that finds bytes or the
+        # end at once makes its own, and then looks again.
+        passed = False
         while True:
             self._check()
             ended = into.receive()

@@ -93,8 +93,12 @@ class DamagedHosts:
                     self._cluster.begin(node.name)
 
     def _judge_exit(self, host: str) -> None:
+        """Raise `Violation` if the process ended with an exception that is not excused.
+
+        The module docstring lists the two excuses. Each is used up when it applies.
+        """
         node = self._cluster.node(host)
-        if node.crash is None:
+        if node.crash is None:  # It was stopped or killed, and raised nothing.
             return
         errors = list_leaves(node.crash)
         has_write_failed = node.disk.bad_sector_writes > 0 and self._bad_sectors[host] > 0

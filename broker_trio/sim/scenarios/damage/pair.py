@@ -80,6 +80,8 @@ class PairDamageRun:
             rig.hosts.evict_caches()
         if rng.random() < 0.5:
             rig.groups.start(f"early-{number}")
+        # The repair is disturbed in some rounds. An "outage" takes a host down for some seconds. An
+        # "interruption" crashes the damaged broker just after it has begun to change the file.
         disturbance = rng.choice(("none", "outage", "interruption"))
         if disturbance == "interruption" and damages:
             self._interrupt_repair(rng.choice(damages))
@@ -94,6 +96,7 @@ class PairDamageRun:
             node.disk.faults.clear()
         self._forget_repaired()
         host = rng.choice(rig.hosts.names)
+        # A host gets an empty disk only if the other one has no damage left, so a good copy stays.
         if rng.random() < 0.3 and all(damage.host == host for damage in self._unrepaired):
             await rig.replace_disk(host)
             self._unrepaired.clear()

@@ -52,7 +52,7 @@ async def damage_single(
         lost: set[int] = set()
         for _ in range(min(rng.randint(1, DAMAGES_MAX), damages_max)):
             lost |= _damage_all_copies(rig, rng, may_take_end=is_stopped and not is_pair)
-        if MESSAGES - 1 in lost:
+        if MESSAGES - 1 in lost:  # If the log's end is damaged, a start may want `accept_damage`.
             hosts.may_refuse.update(hosts.names)
         if rng.random() < 0.5:
             hosts.evict_caches()
@@ -75,7 +75,8 @@ async def damage_single(
 def _damage_all_copies(rig: DamageRig, rng: Entropy, *, may_take_end: bool) -> set[int]:
     """Apply one damage, and return the numbers of the messages whose records it overlaps.
 
-    Only with `may_take_end` may it reach the log's last record.
+    Damage to the log is applied to all replicas, and only with `may_take_end` may it reach the last
+    record. Damage to a consume queue or the index hits one replica, and loses no message.
     """
     node = rng.choice(rig.hosts.nodes)
     paths = [
@@ -91,10 +92,12 @@ def _damage_all_copies(rig: DamageRig, rng: Entropy, *, may_take_end: bool) -> s
         offsets = find_offsets(damage)
         if may_take_end or offsets.stop <= rig.written.records[-1].offset:
             break
-    # `ROT` is damage in place. Any other kind leaves a segment missing or short.
+    # `ROT` is damage in place. Any other kind leaves a segment missing or short, and a single
+    # broker may then refuse to start, because an operator may still have the file. Only if its
+    # oldest segment is deleted must it go on by itself.
     is_oldest_deleted = damage.kind is DamageKind.DELETE and offsets.start == 0
     if not rig.cluster.has_pairs and damage.kind not in ROT and not is_oldest_deleted:
-        rig.hosts.may_refuse.add(damage.host)  # an operator may still have the missing file
+        rig.hosts.may_refuse.add(damage.host)
     for host in rig.hosts.names:
         rig.hosts.damage(damage._replace(host=host))
     return {record.number for record in rig.written.find_overlapping(offsets)}

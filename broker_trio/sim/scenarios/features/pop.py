@@ -132,14 +132,20 @@ class SimPopper:
             await self._work(popped)
 
     async def _work(self, popped: list[PoppedMessage]) -> None:
-        """Drop, refuse or acknowledge each message. An ordered group stops at a failure."""
+        """Drop, refuse or acknowledge each message, at random until the faults are over.
+
+        A dropped message gets no response, so its lease runs out. A refused one has its lease
+        shortened. The shared group always refuses a `POISON` message. The ordered group stops at
+        its first failure, and drops or refuses the rest of the batch too.
+        """
         book = self._book
         for index, one in enumerate(popped):
             chance = 1.0 if self.is_diligent else self._rng.random()
             if book.is_ordered:
                 await trio.sleep(self._rng.choice((0.0, 0.2)))
             elif one.attempt >= ATTEMPTS[SHARED]:
-                book.fate(one).until_s = inf  # it comes no more
+                # This is its last attempt, so the book must not expect it again.
+                book.fate(one).until_s = inf
             if chance < 0.1:
                 if book.is_ordered:
                     return
@@ -245,6 +251,7 @@ async def _check_complete(cluster: SimCluster, books: dict[str, PopBook], owed: 
         ends = {(group, queue.queue_id, queue.max_offset) for group in books for queue in queues}
         for table in tables():
             cursors = {(one.group, one.queue_id, one.cursor) for one in table.queues()}
+            # A replica is not done while it has a lease, or a group has not popped a queue's end.
             if table.count or not ends <= cursors:
                 return False
         return True

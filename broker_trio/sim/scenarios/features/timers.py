@@ -84,9 +84,10 @@ class TimerBook:
             receipt = await self._client.send(TOPIC, body, at=at)
             if receipt.complete:
                 self.owed[body] = receipt
-            if len(self.due_ms) < 3 * CALM_STEPS:
+            if len(self.due_ms) < 3 * CALM_STEPS:  # The first steps also fill segments.
                 await self._client.send("filling", bytes(6_000))
         if len(self.owed) > 1 and rng.random() < 0.3:
+            # Recall one of the six newest owed timers. The oldest is spared, so one stays owed.
             body = rng.choice(list(self.owed)[1:][-6:])
             with suppress(ClientError):
                 await self._recaller.recall(self.owed.pop(body).recall_handle or "")

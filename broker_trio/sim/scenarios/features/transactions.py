@@ -68,7 +68,13 @@ class SimTransaction:
     acked: set[int] = field(default_factory=set)
 
     def flaw(self, deliveries: int) -> str:
-        """Return the violation if the message was delivered `deliveries` times in all, or ""."""
+        """Return the violation if the message was delivered `deliveries` times in all, or "".
+
+        `deliveries_max` is 2 if the half message was sent twice and a response is missing: one copy
+        may then arrive after the decision, as a transaction of its own. An acknowledged rollback
+        rules out one delivery. The message must be delivered if a commit was acknowledged, or if
+        its half message was and no rollback was ever sent, since a check then ends in a commit.
+        """
         if deliveries > self.deliveries_max:
             return "delivered twice"
         if deliveries and COMMIT not in self.tried:
@@ -172,6 +178,8 @@ async def _settle(mq: Client, producer: FickleProducer) -> list[str]:
                         if one.given_up:
                             await mq.admin.transactions.resume(one)
                     await trio.sleep(0.5)
+                    # If nothing is undecided, and no half message was under way before the list
+                    # was made, all is settled: read what was delivered.
                     if not listed.transactions and not is_sending:
                         puller, queue, keys = (
                             mq.pull("g"),

@@ -90,6 +90,7 @@ class MixedChecks:
                 if config.consume_enable == group.is_paused:
                     change = "pause" if group.is_paused else "end of the pause"
                     raise Violation(CONFIRMED, f"{broker} has lost the {change} of {group.name}")
+                # If the group's offsets were deleted and nothing has made new ones, none may exist.
                 if group.is_forgotten and parts.offsets.queues(group.name, TOPIC):
                     raise Violation(CONFIRMED, f"{broker} has deleted offsets of {group.name}")
 
@@ -222,11 +223,12 @@ class MixedChecks:
                     lowest_lag = report.figures["lag"]
                     moved_s = trio.current_time()
             if not difference:
+                # If the group has members, matching figures show that it has committed everything.
                 if self._members.of_group[group.name]:
                     group.note_caught_up()
                 return
             if self.wrong_figure is not None:
-                return
+                return  # Only the run's first wrong figure is reported, so waiting gains nothing.
             if trio.current_time() > max(moved_s, group.may_wait_until_s) + REPORT_S:
                 text = f"{group.name} ({group.kind}): {difference}"
                 self.wrong_figure = WrongFigure(REPORTED, text)

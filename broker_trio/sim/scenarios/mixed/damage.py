@@ -27,7 +27,7 @@ async def damage_replica(cluster: MixedCluster, step: MixedStep, node: Node, oth
     rng = cluster.world.rng(f"damage/{step.choice}")
     if step.verb is StepVerb.DAMAGE_STOPPED:
         await node.stop()
-    # After a deletion for space, only one replica may have a segment.
+    # Spare the segments that the other replica has deleted for space: they could not be repaired.
     only_here = set(node.disk.list_files(LOG_FILES)) - set(other.disk.list_files(LOG_FILES))
     paths = [path for path in node.disk.list_files() if path not in only_here]
     damage = draw_damage(rng, node, paths)
@@ -39,7 +39,9 @@ async def damage_replica(cluster: MixedCluster, step: MixedStep, node: Node, oth
             await trio.sleep(2 * SCRUB_S)
             node.disk.evict()  # the page cache may hide the damage
             if not node.running:
-                if not node.disk.bad_sector_writes:  # only a failed write may stop the broker
+                # The broker has exited. That is allowed only if one of its writes has met a bad
+                # sector, and it is then started again.
+                if not node.disk.bad_sector_writes:
                     raise Violation(REPAIRED, f"the broker ended after {damage}") from node.crash
                 node.disk.bad_sector_writes = 0
                 cluster.begin(node.name)

@@ -273,7 +273,7 @@ class StepDrawer:
                 earlier.verb for earlier in steps[-LONG_STEPS_APART:]
             ):
                 continue
-            if step.verb is StepVerb.RESTORE:
+            if step.verb is StepVerb.RESTORE:  # A restore needs a backup from a few steps before.
                 backup = MixedStep(StepVerb.BACK_UP, broker=step.broker)
                 steps.insert(rng.randint(max(len(steps) - 6, 1), len(steps)), backup)
             steps += self._surround(step)
@@ -284,19 +284,24 @@ class StepDrawer:
     def _surround(self, step: MixedStep) -> list[MixedStep]:
         """Return a step with those that prepare it, and those that show its effect."""
         if step.verb in (StepVerb.SEND_BACK, StepVerb.DISMISS):
-            return [MixedStep(StepVerb.WAIT, seconds=3), step]  # for the last attempts
-        if step.verb is StepVerb.RESTORE:  # more messages come than were consumed and lost
+            # Let failing messages use up their attempts first, so that there are dead letters.
+            return [MixedStep(StepVerb.WAIT, seconds=3), step]
+        if step.verb is StepVerb.RESTORE:
+            # Send four messages that the backup lacks. Then send more than that after the restore,
+            # so that the queues grow past offsets that consumers had reached before.
             lost = MixedStep(StepVerb.SEND, messages=4, tag=self._rng.choice(TAGS))
             return [lost, MixedStep(StepVerb.AWAIT_SENDS), step, self._draw_send(counts=(16,))]
         if step.verb in CHANGES_OF_ROUTES:
             return [step, self._draw_send(counts=(8,))]
-        if step.verb is StepVerb.RETENTION:
+        if step.verb is StepVerb.RETENTION:  # Fill segments first, so that some can expire.
             return [MixedStep(StepVerb.OTHER_TRAFFIC), step]
         if step.verb is StepVerb.CLONE and GROUPS[1] not in self._last_join:
+            # A clone copies offsets between two groups, and the second does not exist yet.
             return [self._draw_join(GROUPS[1]), self._draw_send(), step]
-        if step.verb in HOLDS:
+        if step.verb in HOLDS:  # The step ends a server, and keeps it down.
             return self._draw_outage(step)
         if step.verb is StepVerb.SEND and self._rng.random() < AT_ONCE_CHANCE:
+            # Time the next step by this send: it follows a delivery, or the end of the sends.
             event = self._rng.choice((StepVerb.AWAIT_DELIVERY, StepVerb.AWAIT_SENDS))
             return [step, MixedStep(event, is_at_once=True)]
         return [step]

@@ -269,6 +269,12 @@ class MixedFaults:
         self._end_fault()
 
     def _excuse_groups(self, step: MixedStep | None = None) -> None:
+        """Let every group stand still for a while, and get its unfinished messages again.
+
+        A fault of the producer's link excuses no group. If the master of a default pair is killed
+        or shut down, its slave takes over, so ordered groups get only the short `FAILOVER_S`.
+        `step` is None for the block of `disturbing`.
+        """
         if step is not None and step.target is StepTarget.PRODUCER:
             return
         self._model.note_faults(is_under_fault=True)
@@ -305,14 +311,21 @@ class MixedFaults:
             network.reject(host, master)
         elif step.verb is StepVerb.CUT_TO_MASTER:
             network.cut_one_way(host, master)
-        else:
+        else:  # CUT_FROM_MASTER and LOSE_RESPONSES
             network.cut_one_way(master, host)
         await trio.sleep(step.seconds)
         if step.verb is StepVerb.LOSE_RESPONSES:
-            network.reset(host, master)  # or the responses would only be late
+            # A cut only holds the responses back. The reset drops them before the link is healed.
+            network.reset(host, master)
         network.heal(host, master)
 
     async def _end_process(self, step: MixedStep, node: Node) -> None:
+        """End a server's process in the step's way, keep it down, and start it again.
+
+        A process that still runs after the clean stop or the disk fault is killed. A held server
+        stays down until it is released, any other for the step's `seconds`. With POWER_TWICE it
+        loses power once more during its recovery.
+        """
         released = self._held.get(node.name)
         if step.verb in (StepVerb.SHUT_DOWN, StepVerb.STOP_AND_HOLD):
             await self._stop_cleanly(node)

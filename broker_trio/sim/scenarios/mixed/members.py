@@ -88,7 +88,8 @@ class MixedMember:
     def note_joined(self) -> None:
         """Record that the member has joined: from now on, its group is owed new messages.
 
-        A broadcasting member chooses its start in each queue once it reaches that queue's broker.
+        That does not hold for a broadcasting member that joins during a fault: it chooses its start
+        in each queue only once it reaches that queue's broker, and may skip messages until then.
         """
         if self.has_joined or self.node.stopping.is_set():
             return
@@ -96,6 +97,8 @@ class MixedMember:
         patience_s = LOCK_S if self.group.kind is ConsumerKind.ORDERED else BEGIN_S
         has_timed_out = trio.current_time() >= self._since_s + patience_s
         is_new = not self.group.has_started and not self.group.kind.is_lite
+        # If a new group's client stopped waiting for its first offsets during a fault, no broker
+        # may have them. Should it end too soon, `ask_to_end` lets the group start anew.
         self.may_hold_start = is_new and has_timed_out and self.group.is_under_fault
         if self.group.kind is not ConsumerKind.BROADCAST or not self.group.is_under_fault:
             self._model.start(self.group)
@@ -232,8 +235,12 @@ class MixedMembers:
             if member.node.running:
                 await self._kill(member)
         group.note_no_member()
-        if members and group.may_wait_until_s > trio.current_time():  # a handler may be cut short
+        # If the group was allowed to stand still, as during a slow handler, the stop may have cut a
+        # handler short. That counts as a crash.
+        if members and group.may_wait_until_s > trio.current_time():
             group.interrupt(PAUSE_S[group.kind])
+        # If only the members knew the offsets, those are gone now. That is so in a broadcasting
+        # group, and for a while after the topic was recreated (`has_lost_offsets`).
         if group.kind is ConsumerKind.BROADCAST or group.has_lost_offsets:
             group.forget_start()
 

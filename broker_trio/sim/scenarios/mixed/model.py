@@ -203,7 +203,12 @@ class DeliveryModel:
         self.deleted_with_topic = 0
 
     def deliver(self, group: ModelGroup, name: str, *, member_since_s: float) -> Handling:
-        """Note a delivery, and return what the handler does with it."""
+        """Note a delivery, and return what the handler does with it.
+
+        That is the message's own `handling`, except that the handler succeeds for a dead letter
+        that was sent back (`cured`), in a broadcasting group, and on a repeat of a message that is
+        slow or fails once. `member_since_s` is when the receiving process started.
+        """
         message = self.messages.get(name)
         if message is None or not message.may_arrive:
             self._note_violation(ACCOUNTED, f"{group.name} got {name}, which was not committed")
@@ -228,6 +233,15 @@ class DeliveryModel:
     def _judge_delivery(
         self, group: ModelGroup, message: ModelMessage, member_since_s: float
     ) -> None:
+        """Note a delivery that should not have happened. There are four kinds.
+
+        Two are violations at once: no present or earlier filter of the group selects the message,
+        or the group is paused and cannot have fetched it before.
+
+        The other two are only collected, because checks.py excuses a message that is stored twice.
+        `unskipped`: a reset had skipped it before this member started. `repeated`: it was handled
+        and settled, and was not sent back as a dead letter.
+        """
         name = message.name
         if not {EVERY_TAG, message.tag} & {group.tag, *group.filters_until_s}:
             self._note_violation(ACCOUNTED, f"{group.name} got {name}, which its filter rejects")
@@ -242,7 +256,8 @@ class DeliveryModel:
         """Record which earlier messages of its lite topic this delivery has overtaken.
 
         Not done once there is a second broker: it takes over some lite topics while the first still
-        has their older messages.
+        has their older messages. Nor for a dead letter that was sent back (`cured`), which is out
+        of order anyway. `follows` has the messages that were acknowledged before this one was sent.
         """
         if self.before_new_broker is not None or message.name in group.cured:
             return
@@ -253,7 +268,12 @@ class DeliveryModel:
                 group.overtaken[earlier] = message.name
 
     def _note_order(self, group: ModelGroup, name: str) -> None:
-        """Note a violation if a message succeeds after a later one of its lite topic came."""
+        """Note a violation if a message succeeds after a later one of its lite topic came.
+
+        The message is excused if the group had a reason to go on without it: it was deleted or
+        expired, a reset may have skipped it, it was a dead letter, or it may have been lost. So is
+        one that disturbances may have made a dead letter, and that a reset then brought back.
+        """
         later = group.overtaken.pop(name, None)
         message = self.messages[name]
         is_gone = message.is_deleted or message.has_expired

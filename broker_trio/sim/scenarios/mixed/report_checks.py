@@ -100,7 +100,9 @@ class ExpectedReport:
         """Return the first figure that differs as a sentence, or else nothing."""
         margin = self._count_doubtful()
         estimated = set(report.estimates)
-        if self._model.was_topic_recreated:  # No copy says which of the two topics it is from.
+        # After the topic was deleted and created again, these three may be estimates without any
+        # disturbance: a retry or dead letter does not say which of the two topics it is from.
+        if self._model.was_topic_recreated:
             estimated -= {"retrying", "dead", "done"}
         if estimated and not margin:
             return f"the product only estimates {sorted(estimated)}, without a disturbance"

@@ -255,8 +255,8 @@ class MixedRun:
         """Add a member. If it has another kind or filter, stop the group's old members first."""
         group = self._model.groups.get(step.group)
         if group is not None and group.kind.is_lite != step.kind.is_lite:
-            return  # lite and plain consumers have no offsets in common
-        if step.kind is ConsumerKind.LITE_WILDCARD:
+            return  # No group changes between lite and plain: they have no offsets in common.
+        if step.kind is ConsumerKind.LITE_WILDCARD:  # It reads all lite topics, so has no filter.
             step = step._replace(tag=EVERY_TAG)
         if group is None:
             group = self._model.add_group(step.group, step.kind, step.tag)
@@ -264,6 +264,8 @@ class MixedRun:
         if (group.kind, group.tag) != (step.kind, step.tag):
             await self._members.stop(group)
         if group.tag != step.tag:
+            # After a recent disturbance, a broker may still hold a request of an old member. The
+            # old filter may then apply for `HELD_S` more.
             is_settled = group.may_wait_until_s < trio.current_time()
             group.change_filter(step.tag, 0.0 if is_settled else HELD_S)
         if group.kind != step.kind:

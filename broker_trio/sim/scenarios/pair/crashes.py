@@ -55,6 +55,7 @@ async def _round(run: PairRun, *, power: bool) -> None:
     await trio.sleep(rng.choice((0.0, 0.5, 2.0, 9.0)))
     for name in rng.sample(pair.broker_names, 2):
         if power and chance(rng, 0.3) and not pair.node(name).running:
+            # Cut its power again during its recovery, within its next 40 disk operations.
             pair.node(name).disk.faults.power_off_at(rng.randint(1, 40))
         await run.up(name)
     await trio.sleep(rng.choice((0.1, 1.0, 4.0)))

@@ -123,12 +123,15 @@ async def pair_other_disk(world: World, *, plant: Plant = sound) -> PassedRun:
                 pair.fault("emptied", victim)
                 pair.node(victim).disk.put_in(None)
             else:
+                # Let the victim run and catch up first, so that the image of its disk becomes old.
                 pair.fault("old", victim)
                 await run.up(victim)
                 await _healthy(run)
                 await trio.sleep(rng.choice((0.5, 3.0)))
                 if pair.master_name() != keeper:
-                    continue  # the victim may have the only complete log: keep its disk
+                    # The other broker is not the master any more, so the victim may have the only
+                    # complete log. It keeps its disk.
+                    continue
                 await pair.end(victim, power=True)
                 pair.node(victim).disk.put_in(image)
                 pair.node(victim).disk.restart()  # switch the disk on, to delete the file

@@ -137,7 +137,7 @@ class GrpcChannel:
         if isinstance(event, events.DataReceived):
             self.h2.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
         call = self._calls.get(getattr(event, "stream_id", 0))
-        if call is None:
+        if call is None:  # The event is about the connection, or about a call that has ended.
             return
         if isinstance(event, events.DataReceived):
             call.received += event.data
@@ -147,7 +147,7 @@ class GrpcChannel:
                 del call.received[:size]
         elif isinstance(event, events.TrailersReceived):
             call.trailers = dict(event.headers)
-            self.cancel(call)
+            self.cancel(call)  # Trailers end the call. This closes its request too, if still open.
         elif isinstance(event, events.StreamReset):
             self._break(call, CallBroken(f"reset: {event.error_code!r}"))
         call.news.set()

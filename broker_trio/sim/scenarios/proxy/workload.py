@@ -197,12 +197,15 @@ class GrpcConsumer:
             await trio.sleep(0.5)
 
     async def _consume(self, queue: Proto) -> None:
+        """Keep receiving and handling messages. `queue` is None for a simple consumer."""
         request = requests.receive(
             self._group, self._topic, poll_s=POLL_S, invisible_s=INVISIBLE_S, queue=queue, count=2
         )
         is_late = False
         for number in count():
-            if not is_late:  # only then the official clients keep the id
+            # After a timeout the official clients repeat the attempt id, so that the broker can
+            # repeat its lost response. Every other receive has a new id.
+            if not is_late:
                 request.attempt_id = f"{self._caller.name}/{queue and queue.id}/{number}"
             if queue and self.misbehaves and self._rng.random() < FAILS / 2:
                 await self._caller.abandon("ReceiveMessage", request)
@@ -222,6 +225,11 @@ class GrpcConsumer:
                 await trio.sleep(0.5)
 
     async def _handle(self, message: Proto) -> None:
+        """Acknowledge a message, or now and then fail at it, unless the group is the ordered one.
+
+        A simple consumer that fails lets the lease run out. A push consumer asks for a retry in a
+        second. The ack or that request is repeated until it succeeds or its handle is refused.
+        """
         fate = self._history.books[self._group].fate(_as_popped(message))
         await trio.sleep(self._rng.choice((0.0, 0.0, 0.3)))
         where = self._group, self._topic, message.system_properties.receipt_handle

@@ -61,7 +61,7 @@ class BrokerOperator:
         await self._desk.insist(
             partial(self._permit, RequestCode.WIPE_WRITE_PERM_OF_BROKER, broker)
         )
-        if not await self._drains(broker):
+        if not await self._drains(broker):  # It still holds something, so it stays in service.
             await self._desk.insist(
                 partial(self._permit, RequestCode.ADD_WRITE_PERM_OF_BROKER, broker)
             )
@@ -73,11 +73,15 @@ class BrokerOperator:
         lite_groups = sum(group.kind.is_lite for group in self._model.groups.values())
         for group in self._model.groups.values():
             group.interrupt(PAUSE_S[group.kind])
-            if group.kind is ConsumerKind.BROADCAST:  # no broker knows what its members have read
+            # Two kinds of group may lose unread messages, because the holdings cannot count them.
+            # A broadcasting group keeps its offsets in its members, and not at the broker.
+            if group.kind is ConsumerKind.BROADCAST:
                 group.forgive(names)
+            # A group that subscribes to lite topics by name may not have done so at this broker.
+            # If another lite group has read them, the broker takes them for consumed.
             has_subscribed = group.knows_new_broker and self._desk.members.of_group[group.name]
             if group.kind.names_lite_topics and lite_groups > 1 and not has_subscribed:
-                group.forgive(names)  # no broker knows that it wants what another group has read
+                group.forgive(names)
         cluster.in_service.remove(broker)
         for host in reversed(hosts):
             await cluster.stop(host)

@@ -56,7 +56,7 @@ class OperatorDesk:
         A retry that raises an error in `done_if` counts as a success. For example, `NoSuchGroup`
         shows that the failed attempt did delete the group.
         """
-        deadline = None
+        deadline = None  # None during the first attempt, whose error always leads to a retry.
         while True:
             try:
                 await self.require_masters()

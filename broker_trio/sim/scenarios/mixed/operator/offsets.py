@@ -94,6 +94,8 @@ class OffsetOperator:
         self._allow_rewind(group)
         group.interrupt(PAUSE_S[group.kind])
         group.is_forgotten = False
+        # If the source may lack an offset in some queue, the clone may leave that queue as it is.
+        # Then the group cannot be required to get any message again.
         if source.has_all_offsets:
             group.owe(again)
         try:
@@ -106,6 +108,8 @@ class OffsetOperator:
         else:
             self._model.confirm(began_s=began_s, on_loss=forgive)
         self._allow_rewind(group)
+        # Even a failed clone may have moved offsets forward, past all but what the source has not
+        # touched yet.
         self._model.allow_skips(group, spared={one.name for one in source.list_untouched_debts()})
 
     async def forget(self, group: ModelGroup) -> None:
