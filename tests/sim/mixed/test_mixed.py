@@ -21,11 +21,12 @@ from broker_trio.broker.produce.congestion import Congestion
 from broker_trio.broker.tables import live_settings
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.live_settings import LiveSettings
+from broker_trio.cli.sim import command
 from broker_trio.cli.sim.command import sim
 from broker_trio.cli.sim.many import run_once, sums
 from broker_trio.client.admin import dead_letters
 from broker_trio.sim.checkers.verdict import Violation, WrongFigure
-from broker_trio.sim.scenarios.mixed import draw, group, model, run
+from broker_trio.sim.scenarios.mixed import group, model, run
 from broker_trio.sim.scenarios.mixed.draw import FEATURES, StepDrawer, draw_plan
 from broker_trio.sim.scenarios.mixed.group import AFTERMATH_S, SETTLE_S
 from broker_trio.sim.scenarios.mixed.shrink import shrink_plan
@@ -337,7 +338,7 @@ def test_wrong_figures_are_counted_apart_from_failures_of_delivery(monkeypatch):
 
 @pytest.mark.slow
 def test_a_failing_seed_ends_with_its_shrunk_steps(monkeypatch):
-    for module in (draw, run):
+    for module in (command, run):
         monkeypatch.setattr(module, "draw_plan", lambda _seed: read_plan(POPPING))
     dead_letters_are_not_counted(monkeypatch)
     result = CliRunner().invoke(sim, ["mixed", "--seed", "0"])

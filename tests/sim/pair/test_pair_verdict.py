@@ -53,7 +53,9 @@ def lose_routes(pair):
 
 
 CAUSES = {
-    cut_towards_slave: "pair/2 on b1 is running, but does not replicate from pair/1 (b0:10912: ",
+    cut_towards_slave: (
+        "pair/2 on 10.0.0.5 is running, but does not replicate from pair/1 (b0:10912: "
+    ),
     cut_towards_master: "requests of pair/1 to it fail (b1:10911",
     fill_disk: "no room for sends",
     hang_disk: "its disk hangs",
