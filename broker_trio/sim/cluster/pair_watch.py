@@ -3,21 +3,23 @@
 A *pair* is a master and its slave. Each scenario of a pair runs `PairWatch.run` in the background,
 and a replica also calls `poll` when its state changes. A poll raises `Violation` unless:
 
-    I1    the copy of a store that is no member confirms no message (failover rule 6)
+    I1    a replica that is no member does not count towards an acknowledgement (rule 6)
     I7    under one master, a group's offset moves back only if a client commits a lower one
-    I7    no group's offset is beyond the end of its queue (failover rule 16)
+    I7    no group's offset is beyond the end of its queue (rule 16)
     I8    a settled member's log is a prefix of its master's
-    I9    at most one replica may acknowledge alone, and not once another's later epoch is in force
+    I9    at most one replica may acknowledge alone, and it stops when another's later epoch begins
     I9    two replicas never settle different records of one epoch
     I10   each in-sync replica holds the log up to the confirm offset
 
 An *epoch record* names the master of one epoch, the *members* (the stores that count as in sync),
-and `min`, the copies that an acknowledgement needs. A replica has *settled* the record that is in
-force for it. The *confirm offset* is the end of the log that consumers may see.
+and `min`, the copies that an acknowledgement needs. An epoch is a counter with its master's store
+id, and a higher counter is later. A future master proposes a record, and *settles* it, which puts
+it in force, once the other replica or most nameservers have accepted it. The *confirm offset* is
+the end of the log that consumers may see. The rules are in docs/internals/failover-rules.md.
 
 The watch also keeps every epoch record that came into force, for the checkers at the run's end.
 
-A check only reads attributes. docs/internals/promises-proved.md lists the invariants by number.
+No check changes a broker's state. docs/internals/promises-proved.md lists the invariants by number.
 
 A store is identified by its *store id*, which an emptied disk loses. A replica's `machine` is its
 failover state machine, and `machine.kept` the state that it has saved to disk. `may_write` returns

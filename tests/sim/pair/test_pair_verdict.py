@@ -146,11 +146,11 @@ FROM_NAMESERVERS = [("b0", "ns0"), ("b0", "ns1"), ("b0", "ns2")]
 @pytest.mark.parametrize(
     ("cuts", "seen"),
     [
-        ([], "its slave pair/2 on b1 sees it, and 3 of 3 nameservers see it"),
+        ([], "its slave pair/2 on 10.0.0.5 sees it, and 3 of 3 nameservers see it"),
         ([(HOST, "b1")], "3 of 3 nameservers see it"),
         ([("b0", "b1")], "3 of 3 nameservers see it"),
-        (FROM_NAMESERVERS, "its slave pair/2 on b1 sees it"),
-        ([(HOST, "ns0"), (HOST, "ns1"), (HOST, "ns2")], "its slave pair/2 on b1 sees it"),
+        (FROM_NAMESERVERS, "its slave pair/2 on 10.0.0.5 sees it"),
+        ([(HOST, "ns0"), (HOST, "ns1"), (HOST, "ns2")], "its slave pair/2 on 10.0.0.5 sees it"),
     ],
 )
 def test_master_that_others_see_is_not_to_be_replaced(cuts, seen, takeover):
