@@ -1,6 +1,6 @@
 """Checks the invariants of a simulated pair many times a second, from inside both brokers.
 
-A *pair* is a master and its slave. Each scenario of a pair runs `PairWatch.run` in the background,
+A *pair* is a master and its slave. Most scenarios of a pair run `PairWatch.run` in the background,
 and a replica also calls `poll` when its state changes. A poll raises `Violation` unless:
 
     I1    a replica that is no member does not count towards an acknowledgement (rule 6)
@@ -19,7 +19,7 @@ the end of the log that consumers may see. The rules are in docs/internals/failo
 
 The watch also keeps every epoch record that came into force, for the checkers at the run's end.
 
-No check changes a broker's state. docs/internals/promises-proved.md lists the invariants by number.
+docs/internals/promises-proved.md lists the invariants by number.
 
 A store is identified by its *store id*, which an emptied disk loses. A replica's `machine` is its
 failover state machine, and `machine.kept` the state that it has saved to disk. `may_write` returns
