@@ -62,13 +62,13 @@ BROKERS = (
         dashboard="bt-ha",
         panel="Writable replicas",
         meaning="Prometheus sees no ready master of this broker, and neither its slave nor a nameserver is in contact with one. Automatic failover takes seconds, so if it is on, something prevents it. With manual failover, the pair waits for you. The alert ignores a broker that is closed to producers (drained).",
-        affected="Topics that exist only on this broker take no sends; other topics have less capacity. Consumers can still read from the slave.",
+        affected="Topics that exist only on this broker take no sends; other topics have less capacity. Consumers can still read from the slave, except with POP or gRPC.",
         steps=[
             "`broker-trio pair status broker-a` shows which replicas respond, and ends with a verdict. Outside the cluster, add `-n` with a nameserver's address and port to each command. If a name is not resolved, or the output has “the master is unreachable from here”, repair DNS or the network, and do not promote.",
             "Any lines under *automatic failover: on* name what prevents a failover. If an operator has paused it, resume it as [TakeoverOff](TakeoverOff.md) describes.",
             "If the master's host is up, `broker-trio doctor --host` there shows whether the broker is starting, or why it has exited. If the master will be back soon, wait: it resumes its role, and waiting loses no messages. If neither replica runs, follow that command's advice on both hosts, and stop here.",
             "Otherwise take only one of steps 4 to 7, according to the verdict. If it says `wait`, bring back the servers that it names. A master that ran without its slave has the only copy of the latest messages.",
-            f"If it says `promote`, run `broker-trio promote broker-a/2 --one-copy --dry-run` with the replica that it names. Read what could be lost, and repeat without `--dry-run`. `--one-copy` lets the new master accept sends without a slave. Alternatively, run `{PLAY}failover -e pair=broker-a`. Both refuse if acknowledged messages may be missing.",
+            f"If it says `promote`, run `broker-trio promote broker-a/2 --one-copy --dry-run` with the replica that it names. Read what could be lost, and repeat without `--dry-run`. `--one-copy` lets the new master accept sends without a slave. Alternatively, run `{PLAY}failover -e pair=broker-a`. Both refuse a slave that was not in sync, but an asynchronous pair loses what its slave lacks.",
             "If it says `finish` (an action was interrupted), `rejoin` (a replica is barred from being the master) or `adopt` (nameservers have forgotten the master), run the command that it shows, and return to step 1.",
             "If it says `loss`, no store is sure to be complete. Mount any missing volume first. If the verdict stays, accept the loss with the command that it shows. If both stores are empty, restore a backup instead.",
         ],
@@ -227,7 +227,7 @@ BROKERS = (
         meaning="Prometheus reaches the host's node exporter, but has mostly failed to reach the broker for two minutes. The alert fires even if the pair has failed over.",
         affected="If the broker does not run, its pair has one copy and survives no further failure.",
         steps=[
-            "`broker-trio doctor --host` on its host shows the last exit and its cause, such as DNS, a missing volume or lack of memory. If the broker is ready there, only the monitor cannot reach it.",
+            "`broker-trio doctor --host` on its host shows the last exit and its cause. If the broker is ready there, only the monitor cannot reach it.",
             PAIR,
         ],
         remedy=f"Fix that cause, and systemd starts the broker. After a manual stop or a disk failure (exit code 74), start it with `{PLAY}rejoin -e pair=broker-a`.",
@@ -335,7 +335,7 @@ BROKERS = (
         dashboard="bt-broker",
         panel="Disk shortages",
         meaning="The disk is fuller than `store.disk_used_ratio_force`, and `store.when_disk_full` is `refuse`, as `broker-trio init` sets it. The alert names one group at a time. [DiskRefusing](DiskRefusing.md) pages once a send is refused.",
-        affected="Sends to all topics of this broker fail. No message is lost before its retention has passed. On a slave, sends stop only when its disk has no room for replication.",
+        affected="Sends to all topics of this broker fail. Messages that a group waits for stay until their retention ends. On a slave, sends stop only when its disk has no room for replication.",
         steps=[
             "`broker-trio group why billing` says why the group does not consume. Sends resume seconds after it has consumed the oldest segment.",
             "To gain time without a loss, delete other files on the disk, enlarge it, or raise its limits: `broker-trio cluster config broker-a --set disk_used_ratio_force=93% --set disk_used_ratio_refuse=96%`.",
@@ -539,7 +539,7 @@ BROKERS = (
         dashboard="bt-hosts",
         panel="Dropped series",
         meaning="There are too many combinations of topics and consumer groups for `http.series_max`.",
-        affected="Histograms by topic are left out first, then the other series that only dashboards use, and the lag of groups last. Within a metric, the newest topics and groups are left out.",
+        affected="Histograms by topic are left out first, then other series that only dashboards use, and last those of alerts. Within a metric, the newest topics and groups are left out.",
         steps=[
             "Check `broker-trio topic list` and `broker-trio group list` for a client that generates names."
         ],

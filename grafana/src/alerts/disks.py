@@ -20,7 +20,7 @@ FAST_FORECAST_MINUTES = 15
 FORECAST_BELOW_RATIO = 0.25
 """With more room than this, a steep slope is only a burst."""
 STORE_USAGE = "Check the usage with `df -h /var/lib/broker-trio` on the host."
-AT_THE_LIMIT = "Above `store.disk_used_ratio_force` (85% by default), the broker deletes its oldest messages, even unread ones, unless its slave takes over. If `store.when_disk_full` is `refuse`, as `broker-trio init` sets it, it refuses sends instead, and the alert UnreadFillsDisk names the group."
+AT_THE_LIMIT = "Above `store.disk_used_ratio_force` (85% by default), the broker deletes its oldest messages, even unread ones, unless its slave takes over. If `store.when_disk_full` is `refuse`, as `broker-trio init` sets it, it refuses sends rather than delete what a group waits for, and UnreadFillsDisk names the group."
 
 AVAILABLE = f"node_filesystem_avail_bytes{{{ON_DISKS}}}"
 FREE = f"{AVAILABLE} / node_filesystem_size_bytes"
@@ -122,7 +122,7 @@ STORE_DISKS = (
         description="At the rate of the last two minutes, sends will be refused or unread messages deleted within 15 minutes.",
         dashboard="bt-broker",
         panel="Disk headroom",
-        meaning="A flood of messages or another process fills the master's disk, which is within 25 percentage points of its limit. The rate has held for two minutes. The load test `capacity` does not count.",
+        meaning="A flood of messages or another process fills the master's disk, which is within 25 percentage points of its limit. The load test `capacity` does not count.",
         affected=AT_THE_LIMIT,
         steps=[
             STORE_USAGE,
@@ -155,7 +155,7 @@ HOST_DISKS = (
             "`df -hl` on the host shows the usage. Find the largest directories below that mount point with du.",
             f"If they are Prometheus' samples, lower `prometheus_retention_size` in the inventory and run `{PLAY}monitoring`.",
         ],
-        remedy="Delete other files, such as old logs and package caches, or enlarge the disk. Never delete files of a store yourself.",
+        remedy="Delete other files, or enlarge the disk. Never delete files of a store yourself.",
         history="Its forecast needs half an hour.",
         checked_at=["7m", "33m", "7m"],
         fires=[space_case("8x60"), space_case("24-0.05x160")],

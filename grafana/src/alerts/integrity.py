@@ -66,7 +66,8 @@ INTEGRITY = (
         affected="Groups that had not consumed these messages skip them, which raises [MessagesSkipped](MessagesSkipped.md).",
         steps=[
             f"{LAST} lists them by topic, queue and offset.",
-            "Keep your backups, which may have them, and the directory `damaged/` of the store, which has the damaged bytes.",
+            "Keep your backups, and the store's directory `damaged/`, which has the damaged bytes.",
+            "The command “topic replay” resends them from a backup: set `--taken-before` to before the loss, and `--since`, or expired messages return too.",
             "Look for more damage with `broker-trio verify broker-a`.",
         ],
         remedy="Have the producers send the listed messages again.",

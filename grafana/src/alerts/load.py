@@ -39,7 +39,7 @@ LOAD = (
         dashboard="bt-broker",
         panel="Saturation",
         meaning="For minutes, clients have asked for as much as this broker can handle, or more. The limit is its one core, its disk or its slave.",
-        affected="The heaviest clients are slowed. Their sends may time out yet be stored, so retries make duplicates. Light clients are served first.",
+        affected="The heaviest clients are slowed. Their sends may time out yet be stored, so retries make duplicates.",
         steps=[
             "`broker-trio doctor` names the five heaviest clients and topics. The panels *Heaviest clients* and *Heaviest topics* show since when.",
             "Ask the owner of the heaviest client whether its sends time out. If not, a batch job may simply run to its end.",

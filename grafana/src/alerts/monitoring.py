@@ -32,8 +32,8 @@ MONITORING = (
         description="Prometheus cannot scrape its node exporter.",
         dashboard="bt-hosts",
         panel="Hosts",
-        meaning="The host is off or unreachable from the monitor, or its node exporter has stopped. This alert inhibits `TargetMissing`, `NameserverDown` and `ProxyDown` for the same host. If a replica ran there, you get the alert about its pair first, and this one only if the host is still down when that ends.",
-        affected="With automatic failover, a master on this host was replaced within seconds, and its pair runs degraded, with one copy. With manual failover, sends to the pair fail until you promote the slave or degrade the pair, and another alert pages.",
+        meaning="The host is off or unreachable from the monitor, or its node exporter has stopped. If a replica ran there, you get the alert about its pair first, and this one only if the host is still down when that ends.",
+        affected="With automatic failover, a master on this host was normally replaced within seconds, and its pair has one copy. With manual failover, sends to the pair fail until you promote the slave or degrade the pair, and another alert pages.",
         steps=[
             f"{PAIR} Run it for each pair with a replica on this host. If the pair has failed over or runs degraded, clients are served and only the host needs repair.",
             "Use `ping -c 3 HOST` and the host's console to tell whether it is off or unreachable. If its name is not resolved, repair DNS and restart nothing.",
@@ -203,7 +203,7 @@ MONITORING = (
         meaning="Another ruleset flushed the table. The unit that restores it within seconds is not running, or the kernel refuses it.",
         affected="The cluster's ports are open. Without accounts and TLS, anyone who can reach the host can read, send and delete messages.",
         steps=[
-            f"`systemctl status broker-trio-firewall` on the host shows the cause. Restart that unit or run `{PLAY}hosts`. Both load the table and change no other rule.",
+            f"`systemctl status broker-trio-firewall` on the host shows the cause. Restart that unit or run `{PLAY}hosts`. Both load the table and change no other rule. For a host without a broker or nameserver, use `site` instead of `hosts`.",
             "Check `broker-trio client list` for unknown clients.",
         ],
         remedy="If this host needs no firewall, set `base_firewall: false` in the inventory and run the playbook `broker_trio.cluster.hosts`.",

@@ -24,7 +24,7 @@ POP = (
         description="The group is near pop.group_leases_max at broker {{ $labels.node_id }}, or that broker is near pop.leases_max and this group has the most leases.",
         dashboard="bt-lag",
         panel="Lease limits",
-        meaning="Each popped message has a lease until it is acknowledged or becomes a dead letter. Leases pile up when handlers keep failing.",
+        meaning="Each popped message has a lease until it is acknowledged or becomes a dead letter. Leases pile up when handlers keep failing. The broker's limit counts all groups, but the alert names only the largest.",
         affected="None yet. At its limit the group gets only redeliveries, and at the broker's limit all popped groups do.",
         steps=[
             WHY,

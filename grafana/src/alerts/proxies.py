@@ -76,7 +76,7 @@ PROXIES = (
         examples={"value": "40%", "instance": "10.0.0.5:8083"},
         dashboard="bt-proxies",
         panel="Failed calls",
-        meaning="The proxy reaches no master in time, or brokers refuse its requests. Mistakes of clients, such as an unknown topic or a missing permission, do not count.",
+        meaning="The proxy reaches no master in time, or brokers refuse its requests. Mistakes of clients do not count.",
         affected="The gRPC clients of this proxy. They retry, also at other proxies.",
         steps=[
             "The panel *Failed calls* shows the method and the status code. 50400 means that no master responded in time.",
@@ -99,7 +99,7 @@ PROXIES = (
         examples={"value": "98%", "instance": "10.0.0.5:8083"},
         dashboard="bt-proxies",
         panel="Busiest worker",
-        meaning="A worker is a process that can use one core, and for minutes one has used nearly all of it. Further calls queue up.",
+        meaning="A worker is a process that can use one core, and for minutes one has used nearly all of it.",
         affected="The gRPC clients that are connected to this worker. Their calls take longer, and those of the heaviest clients may time out.",
         steps=[
             "The panel *CPU* shows each worker, and *Call latency* whether calls have become slower.",

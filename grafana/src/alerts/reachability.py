@@ -28,14 +28,14 @@ REACHABILITY = (
         examples={"value": "1"},
         dashboard="bt-ha",
         panel="Unreachable master",
-        meaning="The master's outgoing connections work, but for 15 s most nameservers have been unable to connect to it, which they could before. No automatic failover has replaced it, and the verdict below says why.",
+        meaning="The master's outgoing connections work, but for 15 s most nameservers have been unable to connect to it, which they could before. No automatic failover has replaced it.",
         affected="Clients probably cannot connect either, so sends and reads fail on this pair. Open connections may still work.",
         steps=[
             f"{PAIR} It names the address and the nameservers' error.",
             "On the master's host, `broker-trio doctor --host` checks its address, and `nft list ruleset` shows its firewall. Check security groups too.",
         ],
         remedy="Open the broker's ports to the cluster and its clients, or repair the host's address or DNS record. Nothing needs a restart. Read the verdict before you try anything else. If it says `blocked`, the slave can still reach the master, and so does not take over. If it says `wait`, no replica can take over: the slave is unreachable too, or the master runs without it (degraded) and has the only copy of its latest messages. Do not promote the slave then.",
-        if_that_fails="Read the verdict again. If it says `promote`, the slave can take over safely, but failover is manual or paused: run the command that it shows. If you have closed the port to the nameservers on purpose, restart them one at a time, so that they forget that they could connect.",
+        if_that_fails="Read the verdict again. If it says `promote`, failover is manual or paused: run the command that it shows. An asynchronous pair then loses what its slave lacks. If you have closed the port to the nameservers on purpose, restart them one at a time, so that they forget that they could connect.",
         checked_at="2m",
         fires=[
             {
