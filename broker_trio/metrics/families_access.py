@@ -10,7 +10,7 @@ ACCESS_FAMILIES: Final = table(
         "Access checks: ok, anonymous, refused, or gap (allowed only because auth is permissive).",
         "result"),
     counter("brokertrio_auth_failures_total",
-        "Failed access checks, even if permissive: account, signature, permission or plaintext.",
+        "Failed access checks, even if permissive: account, signature, right or plaintext.",
         "cause"),
     counter("brokertrio_auth_old_secret_total",
         "Requests signed with an account's previous secret.", "user"),

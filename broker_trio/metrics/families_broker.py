@@ -128,7 +128,8 @@ BROKER_FAMILIES: Final = table(
     gauge("brokertrio_store_filesystem_size_bytes", "Size of the file system.", "area"),
     gauge("brokertrio_store_filesystem_avail_bytes", "Free bytes of the file system.", "area"),
     gauge("brokertrio_store_disk_limit_ratio",
-        "Disk usage above which unread messages are deleted (store.disk_used_ratio_force)."),
+        "Disk usage above which unread messages are deleted or, with when_disk_full = refuse, "
+        "sends are refused (store.disk_used_ratio_force)."),
     gauge("brokertrio_commitlog_offset_bytes",
         "Commit log offsets: min, max, flushed and confirmed.", "end"),
     gauge("brokertrio_store_recovery_seconds", "Duration of store recovery at startup."),

@@ -9,16 +9,16 @@ from grafana.src.upstream import DIFFERENCES
 
 HEAD = """# Metrics
 
-Brokers and nameservers expose these metrics at `/metrics` on their HTTP port, which is the remoting port + 2: 10913 for a broker, 9878 for a nameserver.
+Each process exposes its own metrics at `/metrics`, by default on port 10913 (broker), 9878 (nameserver), 8083 (proxy) or 9882 (canary). A worker needs `--http`. Drills and hosts use the node exporter.
 `python -m grafana.src` generates this page from `broker_trio/metrics/catalogue.py`.
 
-- Every `rocketmq_*` and `brokertrio_*` series has the labels `cluster`, `node_type` (`broker` or `nameserver`) and `node_id`. The tables list the other labels.
-- `node_id` is the broker name, which both replicas of a pair share. Use `instance` or `brokertrio_broker_info` to tell them apart.
+- Except for drills, hosts and workers, `rocketmq_*` and `brokertrio_*` series have the labels `cluster`, `node_type` (`broker`, `nameserver`, `proxy` or `canary`) and `node_id`. The tables list the others.
+- A broker's `node_id` is its name, which both replicas share. Use `instance` or `brokertrio_broker_info` to tell them apart.
 - `rocketmq_*` metrics have the names and units (milliseconds) of RocketMQ 5. `brokertrio_*` metrics use base units.
 - RocketMQ's metrics for tiered storage, RocksDB and the controller do not exist here.
-- A missing gauge means unknown, not 0. An example is the replication lag of a slave that is not connected.
+- Unless its row says otherwise, a missing gauge means unknown, not 0.
 - Consumer lag comes from committed offsets, so it keeps growing after the last consumer disconnects.
-- A process exposes at most {limit:,} series. Beyond that it drops the newest and counts them in `brokertrio_metrics_dropped_series_total`. Series of deleted topics and groups disappear at once.
+- Beyond {limit:,} series (`http.series_max`), a server first drops series of topics and groups that no alert reads, and counts them in `brokertrio_metrics_dropped_series_total`. Most series of deleted topics and groups disappear at once.
 - Nameservers with equal route tables have the same `brokertrio_ns_route_fingerprint`. The recording rule `cluster:brokertrio_ns_route_tables:count` counts the different tables in a cluster.
 """
 
@@ -79,5 +79,5 @@ def row(family: Family) -> str:
     )
     text = family.help
     if family.kind is MetricKind.HISTOGRAM:
-        text += " Buckets: " + ", ".join(f"{bound:g}" for bound in family.buckets) + "."
+        text += " Buckets: " + ", ".join(f"{bound:.10g}" for bound in family.buckets) + "."
     return f"| `{family.name}` | {family.kind} | {labels or '–'} | {text} |\n"
