@@ -1,10 +1,14 @@
 """Makes the consume queues durable: first their units, then the marks, then the deletions.
 
-*Units* are the entries of a queue, *marks* the saved ends of all queues, and *deletions* say which
-records belong to deleted topics.
+*Units* are the entries of a queue, one for each record of the commit log. They are buffered in
+memory when the record is *dispatched*. The *marks* (marks.py) are a checkpoint of the ends of all
+queues, for the next start. The *deletions* give, for each deleted topic, the commit-log offset
+before which its records no longer count.
 
-A flush writes once for each queue with new units, and fsyncs only the files that were written. The
-marks (marks.py) list all queues, so most flushes leave them out.
+store/recovery/durability.py calls `QueueFlusher.flush` regularly and at a clean stop. Changes such
+as a topic's deletion or a truncation of the log flush too. A flush writes once for each queue with
+new units, and fsyncs only the files that were written. The marks list all queues, so most flushes
+leave them out.
 """
 
 from collections.abc import Sequence
@@ -23,10 +27,10 @@ from broker_trio.store.queues.losses import UnnamedLosses
 from broker_trio.store.queues.marks import QUEUE_MARKS_PATH, QueueMarks, encode_marks
 from broker_trio.store.queues.table import QueueTable
 
-HURRIED_SLICES: Final = 16
+HURRIED_SLICES: Final = 16  # slices that are written in one go while a topic is being deleted
 MARKS_EVERY: Final = 10
 """Flushes between two writes of the marks; older marks only make the next start slower."""
-UNMARKED_BYTES_MAX: Final = 32 << 20
+UNMARKED_BYTES_MAX: Final = 32 << 20  # of new log, after which the marks are due as well
 # With at most this number of topics the marks are cheap, and are written as soon as the store is
 # idle.
 FEW_TOPICS: Final = 100
@@ -42,10 +46,12 @@ class QueueFlusher:
         self._disk = disk
         self._table = table
         self._buffers = buffers
+        # Ranges of the log that damage has destroyed, and whose messages belonged to queues that
+        # are not known yet. The marks save them, so that a restart does not forget them.
         self._unnamed = unnamed
         self.lock = trio.Lock()
         self.durable_offset = 0  # The units of all records before it are on disk.
-        self.marked_to = 0  # `complete_to` of the marks on disk
+        self.marked_to = 0  # The marks on disk count all records before this log offset.
         self._flushes_since_marks = 0
         self._saved_deletions = table.deletions
         self._encoded_deletions = (Deletions(), b"")
@@ -71,6 +77,7 @@ class QueueFlusher:
     async def flush(self, *, marks: bool = False, pause: Pause = no_pause) -> None:
         """Make all units so far durable; `marks`: write the marks in any case, for a clean stop.
 
+        `pause` is called between two fsyncs and may sleep, so that they do not delay the log's.
         Raises `OSError`. After a cancellation the next call flushes the rest.
         """
         async with self.lock:
@@ -87,6 +94,7 @@ class QueueFlusher:
         table.is_changed = False
         finished = False
         try:
+            # `now` is the marks as of this flush, or None if it writes none.
             end, now = await in_slices(self._write_all(marks=marks, without=without))
             await self._table.files.flush_touched(pause)
             self.durable_offset = max(self.durable_offset, end)
@@ -99,6 +107,7 @@ class QueueFlusher:
             await self.save_deletions(deletions)
             finished = True
         finally:
+            # If a flush with marks has failed or was cancelled, the next one must write them.
             table.is_changed |= not finished and marks
 
     def _are_marks_due(self) -> bool:
@@ -129,7 +138,18 @@ class QueueFlusher:
     def _write_all(
         self, *, marks: bool, without: Sequence[str]
     ) -> Slices[tuple[int, QueueMarks | None]]:
-        """Write the buffers. Return the log offset that the files reach, and the marks, if any."""
+        """Write the buffered units to their files, without an fsync, and collect the marks.
+
+        Return the log offset before which all records have their units in the files, and the marks,
+        or None without `marks`. Other tasks run at each yield, so two things can happen meanwhile:
+
+        * Records are dispatched before the marks are collected in full. Some queues' marks then
+          count these records and others do not. Their units are written too, so that no mark is
+          ahead of its file. `complete_to`, the offset up to which the marks count every record,
+          keeps the earlier value.
+        * A *cut* removes or hides units, as when a slave truncates its log after a failover. The
+          offset and the marks may then cover units that are gone, so the work begins again.
+        """
         while True:
             cuts = self._table.cuts
             end = self._table.dispatched_offset
@@ -140,16 +160,18 @@ class QueueFlusher:
                 now = msgspec.structs.replace(now, unnamed=self._unnamed.spans)
                 if self._table.dispatched_offset != end:
                     end = self._table.dispatched_offset
-                    now = msgspec.structs.replace(now, physical_end=end - 1)  # see `marks.py`
+                    # A start takes the marks as the queues' final ends only if `physical_end` is
+                    # the log's end. No log ends at `end - 1`, so it searches the files instead.
+                    now = msgspec.structs.replace(now, physical_end=end - 1)
                     yield from self._write_dirty()
-            if cuts == self._table.cuts:  # a cut drops buffered units
+            if cuts == self._table.cuts:  # There was no cut meanwhile.
                 return end, now
 
     def _write_dirty(self) -> Slices[None]:
         """Write the buffers in slices, between which other tasks run.
 
-        Slices are longer while a topic is being deleted, because a slave's replication waits for
-        that.
+        Slices are longer while a topic is being deleted. The deletion waits for the flush, and on a
+        slave, replication waits for the deletion.
         """
         for number, _ in enumerate(self._buffers.write_in_slices()):
             if not self._table.being_deleted or number % HURRIED_SLICES == 0:
