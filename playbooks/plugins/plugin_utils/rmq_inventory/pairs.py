@@ -1,14 +1,28 @@
-"""Judges the output of `pair status` for the playbooks backup, restore, switchover and failback.
+"""Makes the decisions of the playbooks backup, restore, switchover and failback, as filters.
 
-The hosts may run an older release. So the playbooks take only the servers' statuses from that
-output, as a `PairView`, and the controller's own broker_trio package judges them. In a view,
-`witnesses` are the nameservers. Each keeps the pair's *epoch record*, which names its master.
+    backup       `backup_sources`       which replica to copy
+    restore      `restore_loss`         whether the backup is damaged, by the output of `verify`
+                 `master_state`         whether the restored replica must be promoted
+                 `has_epoch_record`     the same for a dry run
+    switchover   `switchover_masters`   the old and the new master
+    failback     `failback_plan`        which pairs to switch back
 
-A *pair* is a master broker and its slave, and `broker-trio pair status --json` prints what both and
-the nameservers report. A replica's name, such as broker-a/1, is its `label`. `verdict(view)` gives
-the master and an instruction for the operator (`todo` below), with a `text`, a `command` and
-`is_slave_in_sync`. `instances` are the inventory's brokers, each a dict with its broker `name`, its
-`id` (broker_id), its `replica` name, its `address` and its `host`.
+A *pair* is a master broker and its slave. All but `restore_loss` read the output of
+`broker-trio pair status --json`, which has what both replicas and the nameservers report. The hosts
+may run an older release. So only the servers' statuses are taken from that output, as a `PairView`,
+and the controller's own broker_trio package judges them.
+
+A *store* is a replica's data directory, and is known by a random store id. The nameservers
+(`witnesses` in a view) keep each pair's *epoch record*, which names the master by its store id. The
+*epoch* is a number that grows with each change of the master or of the in-sync replicas.
+
+`verdict(view)` gives three things: the master's name, the pair's problem, and an instruction for
+the operator (`todo` below). That has a `text` and a `command`, and `is_slave_in_sync` says whether
+there is a master with an in-sync slave, so that planned work may go on.
+
+`instances` are the inventory's brokers, each a dict with its broker `name`, its `id` (broker_id),
+its `replica` name, its `address` and its `host`. A replica's name (`label`) ends in its broker_id
+plus one, so broker_id 0 is broker-a/1.
 """
 
 import json
@@ -47,6 +61,8 @@ def view_of(text: str, pair: str, instances: Sequence[Instance] = ()) -> PairVie
         return read_view(text.encode(), hosts)  # msgspec refuses Ansible's own type of string
     except msgspec.DecodeError as error:
         why = f"its output cannot be read: {error}" if text else "it printed nothing"
+        # No replica and no nameserver has a status, `silent` has the reason, and 0 is the number of
+        # nameservers.
         return PairView(pair, {}, {}, {"pair status": why}, 0, hosts=hosts)
 
 
@@ -77,8 +93,8 @@ def backup_sources(
 ) -> dict[str, dict[str, str]]:
     """Choose the replica that backup.yml copies: {broker name: {"replica", "address", "problem"}}.
 
-    Each of `results` has the status of the broker `backup_name`. `brokers` are the hosts of that
-    group, and `wanted` is a replica that the operator has named.
+    Each of `results` has the status of the broker `backup_name`. `brokers` are the hosts of the
+    inventory's group "brokers", and `wanted` is a replica that the operator has named.
     """
     found = {}
     for each in results:
@@ -93,7 +109,7 @@ def backup_sources(
 
 
 def restore_loss(verified: TaskResult) -> dict[str, Any]:
-    """Summarize the check of a backup before a restore, by the result of `verify --dir`.
+    """Say what a restore would lose to damage in the backup, by the result of `verify --dir`.
 
     It returns `is_checked`, `is_damaged`, `lines` for people, and `good_end`, the log offset at
     which the last good record ends. If the command printed no report, the backup counts as
@@ -122,7 +138,8 @@ def master_state(text: str, replica: str) -> str:
     """Say whether a restored replica has become the master, by the output of `pair status`.
 
     The result is "own" if it has. It is "other" if the nameservers' epoch records name another
-    store as the master, so that the replica must be promoted. It is "" while neither is known, and
+    store as the master. After a restore that is a store which was lost, so the restored replica
+    cannot lead until the playbook promotes it. The result is "" while neither is known, and
     tasks/start_restored.yml then polls again.
     """
     view = view_of(text, replica.rpartition("/")[0])
@@ -132,13 +149,18 @@ def master_state(text: str, replica: str) -> str:
     if mine.state in MASTER_STATES:
         return "own"
     masters = {each.record.master for each in view.witnesses.values() if each.record}
+    # `kept_of` gives the state that a replica keeps on disk, which includes its store id.
     return "other" if masters and kept_of(mine).store_id not in masters else ""
 
 
 def switchover_masters(text: str, pair: str, instances: Sequence[Instance] = ()) -> dict[str, str]:
     """Return the old and the new master of a switchover, a planned swap of the roles.
 
-    `from` and `to` are their replica names. `old` and `new` add their hosts, for messages.
+    `text` is the status before the switchover. `from` and `to` are the replica names, and `old` and
+    `new` add their hosts, for messages.
+
+    If no replica reports that it is the master (`last_master`), the result is from /1 to /2. That
+    guess is safe, because `broker-trio switchover` checks the roles itself before it acts.
     """
     view = view_of(text, pair, instances)
     master = view.last_master
@@ -180,5 +202,10 @@ def failback_plan(
 
 
 def has_epoch_record(text: str) -> bool:
-    """Whether any nameserver has an epoch record of this broker name."""
+    """Return whether any nameserver has an epoch record of the pair whose status `text` is.
+
+    A dry run of the restore starts no replica, so `master_state` cannot decide. If there is such a
+    record, tasks/start_restored.yml reports that a real run would promote the restored replica.
+    """
+    # `view_of` needs the pair's name only to label a view of unreadable output.
     return stores.has_epoch_record(view_of(text, ""))
