@@ -203,7 +203,10 @@ PENDING_WORDS: Final = {
 
 
 class PendingCount(msgspec.Struct, frozen=True):
-    """Counts acknowledged messages of one kind that no consumer can see yet.
+    """Counts the stored messages of one kind that a broker may have to deliver later.
+
+    Brokers send it in their responses to COUNT_PENDING and PAIR_STATUS. `PENDING_WORDS` has the
+    kinds.
 
     `since` is the first release that delivers them correctly, or "" if every release does.
     """

@@ -1,11 +1,13 @@
 """Joins all kinds of pending work, for whatever deletes or counts messages.
 
-*Pending work* is the acknowledged messages that no consumer can see yet.
+*Pending work* is the stored messages that the broker may have to deliver later. No consumer can see
+those of the first three kinds below yet. Those of the fourth, the pop journal, were popped and not
+acknowledged, and are delivered again unless an ack comes.
 
     delay levels, retries ─┐                  ┌─▶ retention: keeps their records
     timers ────────────────┼─▶ PendingWork ───┼─▶ the deletion of a topic: cancels them
-    open transactions ─────┘                  ├─▶ COUNT_PENDING: the safety checks of commands
-                                              └─▶ PAIR_STATUS: the plan of a promotion
+    open transactions ─────┤                  ├─▶ COUNT_PENDING: the safety checks of commands
+    popped, without ack ───┘                  └─▶ PAIR_STATUS: the plan of a promotion
 
 A feature that delivers messages later implements `PendingKind`, and assembly.py lists it. Commands
 and playbooks name no kind, so they need no change for a new one.
@@ -34,7 +36,7 @@ log = structlog.get_logger()
 
 
 class PendingKind(Protocol):
-    """Messages that wait in a system topic of the commit log until the broker delivers them."""
+    """One kind of messages that wait for a later delivery, and need records of the commit log."""
 
     kind: str
 
