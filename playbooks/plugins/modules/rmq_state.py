@@ -5,17 +5,21 @@ Rolling restarts call it around each server: with `removable` before they stop i
 `serving` before they go on to the next. The playbooks health and status use it to find servers that
 do not serve. A *pair* is a broker's master and its slave.
 
-Each poll makes an `Inspection` of each server, from its `/readyz` page and the output of the
-installed `broker-trio`. The module fails when nothing has progressed for `patience` seconds. During
-long work it exits from time to time to show the progress, and the action rmq_progress runs it
-again.
+Each poll makes an `Inspection` of each server, from the output of the installed `broker-trio`:
+`pair status` for a replica of a pair, and `cluster nameservers` for a nameserver. Only with
+`expect=serving` does it first read the server's `/readyz` page, and check that a broker is
+registered at the nameservers.
+
+The module fails when nothing has progressed for `patience` seconds. During long work it exits from
+time to time to show the progress, and the action rmq_progress runs it again.
 """
 
 DOCUMENTATION = r"""
 module: rmq_state
 short_description: Wait until a server is ready, or can be stopped safely
 description:
-  - Reads only. Queries the server's C(/readyz), every nameserver and, for a replica, C(pair status).
+  - Reads only. Queries C(pair status) for a replica of a pair, and C(cluster nameservers) for a nameserver.
+  - Only with I(expect=serving), also checks the server's C(/readyz) and a broker's registration at the nameservers.
   - Waits for as long as a recovery or a slave's copy progresses, and shows that progress.
 author: [broker_trio]
 attributes:
