@@ -45,6 +45,8 @@ class DeletionOfTopic(msgspec.Struct, frozen=True, kw_only=True):
 class Deletion(msgspec.Struct, frozen=True, kw_only=True):
     """What a change would delete. The topics with the most unread messages come first.
 
+    A broker sends it to the command line before a change of its settings or a freeing of space.
+
     `messages` and `unread` are totals, also if a broker has shortened the list of `topics`.
     `unread` includes `pending`: the delayed messages, timers and transactions, by kind.
     `new_groups` have never committed an offset, so no broker knows which topics they will read.

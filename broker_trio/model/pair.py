@@ -72,6 +72,7 @@ class Risk(msgspec.Struct, frozen=True):
 class EpochRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The master and the in-sync replicas of one epoch.
 
+    The master makes it, and sends it to the nameservers and the other replicas (PAIR_RECORD).
     `start` is the end of the master's fsynced log when it made the record.
     """
 
@@ -118,7 +119,7 @@ class DurableState(msgspec.Struct, frozen=True, kw_only=True):
     settled: EpochRecord = NO_EPOCH_RECORD
     proposed: EpochRecord | None = None
     promised: Epoch = NO_EPOCH
-    epochs: tuple[EpochStart, ...] = ()
+    epochs: tuple[EpochStart, ...] = ()  # where in its log each epoch begins
     fenced: bool = False  # the replica is forbidden to become the master
     cache: str = ""  # identifies the page cache in which the log was written (rule 9)
 
@@ -232,7 +233,9 @@ class SettingDifference(msgspec.Struct, frozen=True):
 
 
 class Following(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what a slave knows of its Apache master. Times are ages, and -1 means never.
+    """Holds what a slave knows of its Apache master, as a part of its `MemberStatus`.
+
+    Times are ages, and -1 means never.
 
     `still_ms` is how long the master's log had not grown when the master last responded. `heard_ms`
     is the age of the last log bytes or heartbeat from the master. `closed_ms` is how long the
@@ -240,9 +243,9 @@ class Following(msgspec.Struct, frozen=True, kw_only=True):
     messages in the system topics of features that they lack.
     """
 
-    master: str
-    promoted: bool = False
-    following: bool = False
+    master: str  # its address
+    promoted: bool = False  # this slave has replaced it as the master
+    following: bool = False  # this slave is copying its log
     answers: bool = False  # the master responds to requests
     master_end: int = 0  # the end of the master's log, as it last reported
     answered_ms: int = -1  # age of the master's last response
@@ -251,7 +254,7 @@ class Following(msgspec.Struct, frozen=True, kw_only=True):
     unserved: dict[str, int] = {}
     problem: str = ""
     heard_ms: int = -1
-    settings: tuple[SettingDifference, ...] = ()
+    settings: tuple[SettingDifference, ...] = ()  # those in which the two brokers differ
     closed_ms: int = -1
 
 
@@ -308,6 +311,8 @@ LogCount = Annotated[int, msgspec.Meta(ge=-1, le=COUNTER_MAX)]
 class Vitals(msgspec.Struct, frozen=True, kw_only=True):
     """A master's signs of life: the ages of its last lease renewal and disk response.
 
+    A master sends them with each request for its lease, and in its `FailoverStatus`.
+
     Its slave had the log up to `slave_end` (-1 if unknown), and lacks `slave_lacks` later messages.
     """
 
@@ -339,7 +344,10 @@ class HeardMaster(msgspec.Struct, frozen=True):
 
 
 class Hearing(msgspec.Struct, frozen=True):
-    """A nameserver's uptime, and what it has heard from each master of a pair."""
+    """A nameserver's uptime, and what it has heard from each master of a pair.
+
+    It is a part of the nameserver's `MemberStatus`, which a slave reads before it fails over.
+    """
 
     up_ms: int
     owners: dict[StoreId, HeardMaster]
@@ -361,7 +369,10 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ProbeReport(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what a nameserver's probes of both replicas have found."""
+    """Holds the results of a nameserver's *probes*, its attempts to connect to both replicas.
+
+    The nameserver sends it to the master whose lease it confirms, and in its `MemberStatus`.
+    """
 
     master: Reach
     slave: Reach
@@ -379,14 +390,14 @@ class ProbeReport(msgspec.Struct, frozen=True, kw_only=True):
 class AutomaticAction(msgspec.Struct, frozen=True):
     """An action that a replica took by itself. Later releases may add verbs and causes."""
 
-    verb: str
-    cause: str
-    epoch: int
+    verb: str  # an `AutomaticVerb`
+    cause: str  # a key of `CAUSES`
+    epoch: int  # the counter of the epoch that the action made
     time_ms: int
 
 
 class FailoverStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """The state of a replica's automatic failover.
+    """The state of a replica's automatic failover, as a part of its `MemberStatus`.
 
     `would` is the action that the replica would take next, and `obstacle` what prevents it. Only a
     master has `vitals`. `orders` are the latest automatic actions since the process started.
@@ -394,10 +405,10 @@ class FailoverStatus(msgspec.Struct, frozen=True, kw_only=True):
 
     would: str = ""
     obstacle: str = ""
-    peer_is_auto: bool = False
+    peer_is_auto: bool = False  # the other replica has automatic failover too
     goes_on_alone: bool = False  # as the master, it would run degraded if its slave were lost
     vitals: Vitals | None = None
-    disk_ms: AgeMs = 0
+    disk_ms: AgeMs = 0  # how long this replica's disk has not responded
     paused_ms: AgeMs = 0  # time left of an operator's pause of automatic actions
     barred_ms: AgeMs = 0  # time left of the cooldown after the last failover
     stopping: bool = False
@@ -486,33 +497,36 @@ class BalancerStatus(msgspec.Struct, frozen=True):
 class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The response of a replica or a nameserver to PAIR_STATUS: its durable and current state.
 
+    Commands such as `pair status` ask for it, and so do replicas, as at their start and before an
+    automatic failover. It is also the response to a failover action (PAIR_ORDER).
+
     A nameserver sets `record` if it has one for the broker name, and `forgot` if it has no file.
     Offsets are those of the commit log. `lag` is a slave's own, and None without a master. `slaves`
     lists all slaves of a master, whether they count as in sync or not.
     """
 
     broker_name: str
-    witness: bool = False
+    witness: bool = False  # the responder is a nameserver
     forgot: bool = False
     record: EpochRecord | None = None
-    kept: DurableState | None = None
+    kept: DurableState | None = None  # what a replica has on disk
     replica_id: int = 0
-    address: str = ""
-    peer: str = ""
+    address: str = ""  # of this replica
+    peer: str = ""  # the address of the other replica
     witnesses: tuple[str, ...] = ()  # the nameservers that it asks, host:port
-    mode: str = ""
+    mode: str = ""  # its setting replication.mode: "sync" or "async"
     state: PairState = PairState.NONE
-    paused: bool = False
+    paused: bool = False  # it has stopped writing for a switchover
     lease_ms: int = 0  # how long the lease still lasts; 0 = none
     wait_ms: int = 0  # time left until the first write, if the epoch record has `wait`
     log_end: int = 0
-    durable_end: int = 0
-    confirm_offset: int = 0
+    durable_end: int = 0  # the log is fsynced up to here
+    confirm_offset: int = 0  # consumers may read up to here
     lag: ReplicationLag | None = None
     slaves: tuple[ReplicationLag, ...] = ()
     follower: StoreId = ""  # the attached slave, whether it has caught up (`level`) or not
     level: bool = False
-    warning: str = ""
+    warning: str = ""  # about a conflicting higher epoch, or that this store was declared lost
     refusal: str = ""  # why a master refuses sends now
     unanswered: dict[str, str] = {}  # why a master's last request to each address failed
     follow_problem: str = ""  # why a replica's last attempt to follow its peer failed
@@ -525,7 +539,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     probes: ProbeReport | None = None  # set by a nameserver, about the master of `record`
     floating: FloatingStatus | None = None  # set by a replica with replication.floating_address
     balancer: BalancerStatus | None = None  # set by a replica with balancer.address
-    pending: tuple[PendingCount, ...] = ()  # set by a replica
+    pending: tuple[PendingCount, ...] = ()  # a replica's messages for later delivery, by kind
     work: tuple[WorkProgress, ...] = ()  # long tasks, such as its recovery or a slave's copy
 
     @property

@@ -18,11 +18,13 @@ ACTIVITIES: Final = {
 class WorkProgress(msgspec.Struct, frozen=True, kw_only=True):
     """Says how much of the commit log a replica has worked through.
 
+    A replica lists these in its response to PAIR_STATUS, from which commands show the progress.
+
     A recovery has phases, and its figures are those of the current one. `seconds_left` is None
     unless the remainder was seen to shrink.
     """
 
-    kind: str
+    kind: str  # a key of `ACTIVITIES`
     replica_id: int
     done_bytes: int
     total_bytes: int

@@ -18,11 +18,11 @@ DISMISSAL_RUNS_MAX: Final = 1_000  # of one request
 
 
 class DismissRequestHeader(Header, frozen=True, kw_only=True):
-    """DISMISS_DEAD_LETTERS (ours). `selection` tells the timeline how the letters were chosen."""
+    """DISMISS_DEAD_LETTERS (ours), which an admin client sends to a master for an operator."""
 
     group: str
-    queue_id: I32
-    selection: str = ""
+    queue_id: I32  # in the group's dead-letter topic
+    selection: str = ""  # how the letters were chosen, in words for the broker's history of changes
 
 
 class DismissedRuns(msgspec.Struct, frozen=True):
@@ -33,7 +33,7 @@ class DismissedRuns(msgspec.Struct, frozen=True):
 
 
 class DismissResponseHeader(Header, frozen=True, kw_only=True):
-    """The result of a dismissal. `count` of the letters were waiting until this request."""
+    """The master's response. `count` of the letters were waiting until this request."""
 
     count: I64
 

@@ -45,35 +45,38 @@ class ServerEvent(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     kind: str
     text: str
     user: str = ""  # The account that signed the request.
-    by_unproven: str = ""  # The person whom the sender named.
-    peer: str = ""
-    request: str = ""
+    by_unproven: str = ""  # For whom the sender claimed to act. Nothing verifies this name.
+    peer: str = ""  # The sender's address.
+    request: str = ""  # The request code's name.
     outcome: str = ""  # The response code's name, or "unknown" if the sender left first.
-    operation: str = ""
+    operation: str = ""  # An id that all events of one command share.
     resources: tuple[str, ...] = ()  # Whoever may `Get` all of them sees the event.
-    is_for_administrators: bool = False
+    is_for_administrators: bool = False  # The request needed more than a policy can allow.
     changes: tuple[ChangedValue, ...] = ()
-    changes_omitted: int = 0
+    changes_omitted: int = 0  # How many more values changed than `changes` lists.
 
 
 class ListEventsRequestHeader(Header, frozen=True, kw_only=True):
-    """LIST_EVENTS: `after` is the `next_after` of the previous page."""
+    """LIST_EVENTS: a command or the console asks a broker or a nameserver for an `EventPage`.
+
+    `after` is the `next_after` of the previous page.
+    """
 
     since_ms: I64 = 0
     after: I64 = 0
 
 
 class RecordRunRequestHeader(Header, frozen=True, kw_only=True):
-    """RECORD_RUN: `kind` is one of `RUN_KINDS`."""
+    """RECORD_RUN: the command line reports a playbook's or a drill's run to every nameserver."""
 
-    kind: str
+    kind: str  # One of `RUN_KINDS`.
     text: str
-    operator: str = ""
-    operation_id: str | None = None
+    operator: str = ""  # Who ran it. It becomes the event's `by_unproven`.
+    operation_id: str | None = None  # It becomes the event's `operation`.
 
 
 class EventPage(msgspec.Struct, frozen=True, kw_only=True):
-    """Some events of one server, in the order in which they happened."""
+    """Response to LIST_EVENTS: some events of one server, in the order in which they happened."""
 
     server: str
     events: list[ServerEvent]

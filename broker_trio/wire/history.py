@@ -17,7 +17,10 @@ Subject = Literal["cluster", "topic", "group"]
 
 
 class HistoryRequestHeader(Header, frozen=True, kw_only=True):
-    """HISTORY: `kind` is a `Subject`, and `name` that of the topic or group."""
+    """HISTORY, which the console sends to every broker when it draws charts.
+
+    `kind` is a `Subject`, and `name` that of the topic or group.
+    """
 
     kind: str
     name: str = ""
@@ -39,7 +42,7 @@ class MinuteFigures(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class BrokerHistory(msgspec.Struct, frozen=True, rename="camel"):
-    """A broker's figures of the last hour.
+    """Response to HISTORY: a broker's figures of the last hour.
 
     `minutes` begins with the newest, and has None for each that the broker did not record.
     """

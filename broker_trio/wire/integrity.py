@@ -40,8 +40,8 @@ class DamageFinding(msgspec.Struct, frozen=True, kw_only=True):
     outcome: FindingOutcome
     path: str  # relative to the store
     problem: str
-    position: I64 = 0
-    size: I64 = 0
+    position: I64 = 0  # where the damaged bytes begin
+    size: I64 = 0  # their number
     time_ms: I64 = 0
     obstacle: str = ""  # why the damage was not repaired
     messages: tuple[LostRun, ...] = ()  # lost, or lost if the damaged range is given up
@@ -62,18 +62,22 @@ class PassProgress(msgspec.Struct, kw_only=True):
     compared_bytes: I64 = 0  # bytes for which the other replica has the same checksums
     different_bytes: I64 = 0  # bytes in which the replicas differ, with neither known to be right
     compare_problem: str = ""  # why the other replica could not be asked
-    left_damage: bool = False
+    left_damage: bool = False  # the pass has met damage or an error that it could not repair
 
 
 class IntegrityReport(msgspec.Struct, frozen=True, kw_only=True):
-    """The state of one store. Counts are those of its whole life."""
+    """The state of one store. Counts are those of its whole life.
+
+    A broker sends it on request to commands such as `verify` and `pair status`. Fields that end in
+    `_ms` are times since 1970 by the broker's clock.
+    """
 
     now_ms: int
     interval_s: int  # between passes; 0 if they run only on request
     since_ms: int  # when the store first had a scrubber
     verified_ms: int  # the end of the last full pass that left no damage; 0 without one
     running: PassProgress | None
-    last: PassProgress | None
+    last: PassProgress | None  # the pass that ended last
     repaired_count: int  # findings with the outcome `repaired` or `rebuilt`
     repaired_ms: int
     lost_count: int  # lost messages, plus one for each range whose messages are unknown
@@ -92,7 +96,10 @@ class IntegrityReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class VerifyRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks for a pass, which gets the next number and replaces one that runs."""
+    """Asks a broker for a pass, which gets the next number and replaces one that runs.
+
+    The command `verify` sends it, and so does a backup that has met damage in the log.
+    """
 
     bytes_per_s: Annotated[int, msgspec.Meta(ge=BYTES_PER_S_MIN)] = VERIFY_BYTES_PER_S
     from_offset: LogOffset = 0  # Earlier segments are left out.

@@ -15,7 +15,11 @@ TOPICS_NAMED_MAX: Final = 3  # of one group
 
 
 class OverviewRequestHeader(Header, frozen=True, kw_only=True):
-    """OVERVIEW: `kind` is topics, groups or consumers."""
+    """OVERVIEW, which the console sends to the brokers for its lists.
+
+    `kind` is topics, groups or consumers. The response has a `TopicRow`, a `GroupRow` or a
+    `ConsumerRow` for each.
+    """
 
     kind: str
 
@@ -35,11 +39,11 @@ class GroupRow(msgspec.Struct, array_like=True, gc=False):
     name: str
     topics: tuple[str, ...] = ()  # the first ones, without its retry topic
     lag: int = 0
-    out_per_s: float = 0.0
-    members: int = 0
-    disagrees: bool = False
-    dead_waiting: int = 0
-    dead_total: int = 0
+    out_per_s: float = 0.0  # messages delivered to the group
+    members: int = 0  # its connected consumers
+    disagrees: bool = False  # their subscriptions differ
+    dead_waiting: int = 0  # dead letters that no operator has sent back or dismissed
+    dead_total: int = 0  # all of its stored dead letters
     retrying: int = 0  # popped messages that wait for a retry, which are part of the lag
     has_topic: bool = False  # at least one of its topics exists
     is_paused: bool = False  # on at least one broker
@@ -52,7 +56,7 @@ class ConsumerRow(msgspec.Struct, array_like=True, gc=False):
     client_id: str
     address: str
     language: str
-    version: int
+    version: int  # the position of the client's release in RocketMQ's list of versions
 
 
 R = TypeVar("R", TopicRow, GroupRow, ConsumerRow)

@@ -101,14 +101,14 @@ class _Body(msgspec.Struct, frozen=True):
 
 
 class Challenge(_Body, frozen=True):
-    """The master's first message."""
+    """The master's first message on a new connection."""
 
-    version: int
-    nonce: bytes
+    version: int  # of this protocol
+    nonce: bytes  # random bytes that both proofs must cover, so that none can be replayed
 
 
 class Hello(_Body, frozen=True):
-    """A slave's identity, with the proof that it knows the pair's key."""
+    """A slave's response to `Challenge`: its identity, and proof that it knows the pair's key."""
 
     version: int
     cluster: str
@@ -120,14 +120,14 @@ class Hello(_Body, frozen=True):
 
 
 class Welcome(_Body, frozen=True):
-    """The master's proof that it knows the pair's key."""
+    """The master's response to a valid `Hello`: its own proof that it knows the pair's key."""
 
     proof: bytes
     serves_repairs: bool = False  # A release before 0.10.0 would refuse `FetchLog`.
 
 
 class Attach(_Body, frozen=True):
-    """A slave's request to follow, with the state of its log.
+    """A slave's request to follow the master, sent after `Welcome`, with the state of its log.
 
     `promised` is the highest epoch that it has accepted, and `settled` the last that took effect on
     it. `crc` covers its bytes [crc_from, written_end).
@@ -148,8 +148,9 @@ class Attach(_Body, frozen=True):
 
 
 class Attached(_Body, frozen=True):
-    """The offset to go on from: the slave cuts its log at `common` and follows in `epoch`.
+    """The master's response to `Attach`: the slave cuts its log at `common` and follows in `epoch`.
 
+    `common` is the offset up to which both logs agree, and `epochs` is the master's epoch list.
     `record` is the encoded epoch record, which names the master and the in-sync replicas. `begin`
     is the first offset that the master still has, and consumers may read up to `confirm`. `crc`
     covers [crc_from, common) of the master's log.
@@ -164,33 +165,47 @@ class Attached(_Body, frozen=True):
     crc_from: int
     crc: int
     sends_starts: bool = False  # `QueueStarts` come next.
-    sends_markers: bool = False
-    undeleted: dict[str, LogOffset] = {}  # Those of `deleted` whose messages count from here on.
+    sends_markers: bool = False  # The master will send `TableMarker`s.
+    # Topics of `Attach.deleted` whose messages the master still has, each with the log offset from
+    # which the slave must show them again.
+    undeleted: dict[str, LogOffset] = {}
     freed_to: LogOffset = 0  # An operator has freed the log up to here. Not sent by 0.11.0.
 
 
 class TableMarker(_Body, frozen=True):
-    """Sent after changes of tables. The slave echoes it once it has saved all earlier changes."""
+    """Lets the master learn when a change of its tables is on the slave's disk.
 
-    number: LogOffset
+    The master sends it after the change. The slave echoes it once it has saved all earlier changes.
+    """
+
+    number: LogOffset  # It counts the markers, and is no offset.
     log_end: LogOffset  # The changes may depend on the log up to here.
 
 
 class QueueStarts(_Body, frozen=True):
-    """Some of the master's queues, each with the offset that follows its deleted messages."""
+    """Some of the master's queues, each with the offset that follows its deleted messages.
+
+    The master sends them after `Attached` if it has deleted the beginning of its log, because the
+    log has no trace of a queue whose messages have all expired.
+    """
 
     rows: list[QueueStartRow]
-    last: bool
+    last: bool  # No more `QueueStarts` follow.
 
 
 class FetchLog(_Body, frozen=True):
-    """Asks for the checksums of [begin, end) in one segment, and perhaps for these bytes."""
+    """Asks for the checksums of [begin, end) in one segment, and with `wants_data` for its bytes.
+
+    Either replica sends it to the other, to compare their logs or to repair its own.
+    """
 
     begin: LogOffset
     end: LogOffset
     segment_bytes: int
     wants_data: bool
-    differs: bool  # The receiver first takes the records of which the sender has a better copy.
+    # The two logs differ in this range. Before it responds, the receiver repairs the records of
+    # which the sender has a better copy.
+    differs: bool
 
 
 class LogPart(_Body, frozen=True):
@@ -204,12 +219,12 @@ class LogPart(_Body, frozen=True):
     epochs: list[EpochRow]
     log_begin: LogOffset
     log_end: LogOffset
-    modified_ms: LogOffset
+    modified_ms: LogOffset  # When the segment was last written; 0 without one.
     is_gone: bool = False  # The segment's file was deleted. A release before 0.11.0 does not say.
 
 
 class FetchFile(_Body, frozen=True):
-    """Asks for a table by the path of its file."""
+    """Asks the other replica for a table by the path of its file, to repair the sender's own."""
 
     path: str
 
@@ -228,10 +243,10 @@ class Rejection(_Body, frozen=True):
 
 
 class Chunk(NamedTuple):
-    """Bytes of the log from `offset` on; empty for a heartbeat.
+    """Bytes of the log from `offset` on, which the master sends to a slave; empty for a heartbeat.
 
-    `confirm` and `end` are the master's offsets, `sent_ms` is its wall clock, `messages` estimates
-    the number of messages in [offset, end).
+    Consumers may read up to `confirm`, and the master's log ends at `end`. `sent_ms` is its wall
+    clock, and `messages` estimates the number of messages in [offset, end).
     """
 
     epoch: Epoch
@@ -244,7 +259,7 @@ class Chunk(NamedTuple):
 
 
 class Ack(NamedTuple):
-    """The offsets up to which a slave's log is written and fsynced.
+    """A slave's report to its master of the offsets up to which its log is written and fsynced.
 
     `settled`: the slave is an in-sync replica of this epoch, and has all that was acknowledged
     before it. Only then does the ack count towards SEND_OK.
@@ -260,15 +275,18 @@ class Ack(NamedTuple):
 class Metadata(_Body, frozen=True):
     """Changed entries of a table, or a part of the whole table if `full`.
 
+    The master sends its tables to a slave, and then their changes. A slave sends only its consumer
+    offsets and queue locks, when it attaches.
+
     The `last` part of a full table replaces the receiver's table. `log_end`: the end of the
     sender's log when it read the table. `epoch`: the one in which a slave's offsets were committed.
     `locks`: queue locks, in a slave's part of the offsets, since older masters refuse other tables.
     """
 
     table: str
-    put: dict[str, Any]
-    delete: list[str]
-    version: tuple[int, int, int]
+    put: dict[str, Any]  # New and changed entries, by name.
+    delete: list[str]  # The names of deleted entries.
+    version: tuple[int, int, int]  # The table's DataVersion, if it has one.
     full: bool
     last: bool
     log_end: int

@@ -66,20 +66,25 @@ class DeletionLoss(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SettingsQuestion(msgspec.Struct, frozen=True, kw_only=True):
-    """Body of PREVIEW_SETTINGS: preview `changes`, else `file_text`, else the broker's file."""
+    """Body of PREVIEW_SETTINGS, which `cluster config` sends to a broker before it changes it.
 
-    changes: dict[str, str] = {}
-    file_text: str | None = None
+    The broker previews `changes`, else `file_text`, else its own settings file.
+    """
+
+    changes: dict[str, str] = {}  # new values by setting
+    file_text: str | None = None  # the content of a new settings file
 
 
 class SettingChange(msgspec.Struct, frozen=True):
+    """One setting in a `SettingsPreview`, with its old and its new value as text."""
+
     key: str
     before: str
     after: str
 
 
 class SettingsPreview(msgspec.Struct, frozen=True, kw_only=True):
-    """The response to PREVIEW_SETTINGS and RELOAD_SETTINGS.
+    """A broker's response to PREVIEW_SETTINGS, and to RELOAD_SETTINGS, which applies its file.
 
     `needs_restart` has the other keys in which the file differs from that of the broker's start.
     `deletes` is what retention would delete at once, or in its next hour of deletion.
@@ -95,15 +100,16 @@ class SettingsPreview(msgspec.Struct, frozen=True, kw_only=True):
 class RetentionHold(msgspec.Struct, frozen=True):
     """A reason to keep the commit log from `offset` on. `name` is the group or topic, if any."""
 
-    cause: str
+    cause: str  # one of `HoldCause`
     offset: int
-    text: str
+    text: str  # the reason in words, for the operator
     name: str = ""
 
 
 class FreeingPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """The response to PLAN_FREEING and FREE_SPACE. `keeps` has the holds; none while `is_freeing`.
+    """A broker's response to PLAN_FREEING and FREE_SPACE, which `cluster free` sends.
 
+    `keeps` has the holds. It is empty while the broker is still deleting segments (`is_freeing`).
     `deletion` answers a PLAN_FREEING that has a `FreeingRequest`, from 0.12.0 on.
     """
 
@@ -111,7 +117,7 @@ class FreeingPlan(msgspec.Struct, frozen=True, kw_only=True):
     is_freeing: bool
     log_begin: int
     segment_bytes: int
-    used_ratio: float
+    used_ratio: float  # of its disk
     keeps: list[RetentionHold] = []
     deletion: Deletion | None = None
 
@@ -131,14 +137,21 @@ class FreeingPlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FreeingRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """FREE_SPACE: delete the segments that end at or before `up_to`, if nothing keeps them."""
+    """FREE_SPACE: delete the segments that end at or before `up_to`, if nothing keeps them.
+
+    `cluster free` sends it to a replica. With PLAN_FREEING, it only asks what they hold.
+    """
 
     up_to: int
-    ignored: list[str] = []
+    ignored: list[str] = []  # causes of holds that the operator overrides; see `IGNORABLE`
 
 
 class BackupProgress(msgspec.Struct, frozen=True, kw_only=True):
-    """NOTE_BACKUP: the newest backup of this kind has the commit log up to `end`."""
+    """NOTE_BACKUP: the newest backup of this kind has the commit log up to `end`.
+
+    The backup commands send it to the replica that they copy, so that `cluster free` keeps the
+    rest of the log.
+    """
 
     kind: str  # one of `BACKUP_KINDS`
     end: int

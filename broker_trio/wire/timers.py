@@ -69,9 +69,11 @@ class RecallMessageResponseHeader(Header, frozen=True, kw_only=True):
 
 
 class ListTimersRequestHeader(Header, frozen=True, kw_only=True):
-    """LIST_TIMERS: the next pending timers in the order of delivery, behind the one named.
+    """LIST_TIMERS (ours): an admin client asks a broker for up to `count` pending timers.
 
-    With `key`, the pending ones among the newest timers with that message id or key.
+    They come in the order of delivery. `after_due_ms` and `after_offset` name the last timer of the
+    previous page. With `key`, it lists the pending ones among the newest timers with that message
+    id or key.
     """
 
     topic: str | None = None
@@ -88,7 +90,7 @@ class PendingTimer(msgspec.Struct, frozen=True, rename="camel"):
     topic: str
     message_id: str
     due_ms: int
-    born_ms: int
+    born_ms: int  # when its producer sent it
     tag: str
     keys: str
     body_bytes: int

@@ -44,9 +44,9 @@ class AccountRow(NamedTuple):
     concurrent deletion wins over it.
     """
 
-    born_ms: int
-    stamp_ms: int
-    data: bytes
+    born_ms: int  # when the account was created; for an entry or a deletion, equal to `stamp_ms`
+    stamp_ms: int  # when this row was written
+    data: bytes  # the encoded row
     key: RowKey
     value: RowValue
 
@@ -71,6 +71,7 @@ class _StoredEntry(msgspec.Struct):
 class TableExchange(msgspec.Struct, frozen=True):
     """The body of ACCOUNTS, both ways. `buckets` has the sender's digests after its merge.
 
+    Every server sends it to each nameserver that it knows, every few seconds and after a change.
     A response's `entries` are all rows of the buckets in `whole`; a request's are those that the
     last response lacked.
     """

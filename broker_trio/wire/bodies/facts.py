@@ -17,7 +17,7 @@ SATURATED_RATIO: Final = 0.9
 
 
 class NameserverView(msgspec.Struct, frozen=True, rename="camel"):
-    """One nameserver, as a broker reaches it."""
+    """How a broker's registration at one nameserver fares, as a part of its `HostFacts`."""
 
     address: str
     registered: bool = False
@@ -26,13 +26,13 @@ class NameserverView(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class ProxyView(msgspec.Struct, frozen=True, rename="camel"):
-    """One gRPC proxy, as a nameserver last heard of it."""
+    """One gRPC proxy, as a nameserver last heard of it. A part of the nameserver's `HostFacts`."""
 
     name: str
     address: str
     version: str = ""
-    silent_ms: int = 0
-    tls_expiries_s: dict[str, int] = {}
+    silent_ms: int = 0  # the age of its last heartbeat
+    tls_expiries_s: dict[str, int] = {}  # as in `HostFacts`
     http_address: str = ""  # as bound; empty without a listener, and before 0.12.0
 
     @property
@@ -58,29 +58,29 @@ class BrokerLoad(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class HostFacts(msgspec.Struct, frozen=True, rename="camel"):
-    """Response to HOST_FACTS."""
+    """A broker's or a nameserver's response when `doctor` or another command sends HOST_FACTS."""
 
     role: str = ""  # broker | nameserver
     name: str = ""
     version: str = ""
-    wall_ms: int = 0
+    wall_ms: int = 0  # its clock when it responded
     uptime_s: int = 0
     address: str = ""  # the one that it registers or announces
     http_address: str = ""
-    insecure: bool = False
+    insecure: bool = False  # it may listen beyond loopback without accounts and TLS
     open_files: int = -1
     open_files_max: int = -1
     disk_total: int = 0
     disk_free: int = 0
     nowait: bool | None = None  # whether the store's file system supports RWF_NOWAIT
     native: str | None = None  # of a broker: "yes", or why it runs without the C module
-    flush: str = ""
+    flush: str = ""  # of a broker: SYNC_FLUSH or ASYNC_FLUSH
     nameservers: list[NameserverView] = []
     route_fingerprint: int | None = None  # equal in nameservers with equal route tables
     disagreements: dict[str, str] | None = None  # by group: how its members' subscriptions differ
     unknown_topics: dict[str, list[str]] | None = None  # by client: recent requests without a route
-    ignored: list[IgnoredAttribute] = []  # the first attributes without effect
-    ignored_omitted: int = 0
+    ignored: list[IgnoredAttribute] = []  # attributes of topics and groups that have no effect
+    ignored_omitted: int = 0  # how many more there are than `ignored` lists
     proxies: list[ProxyView] = []
     tls_expiries_s: dict[str, int] = {}  # of its certificate, "server", and of the issuer, "ca"
     newest_stored_ms: int = 0  # of a broker: no new message gets an earlier store time

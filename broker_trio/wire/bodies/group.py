@@ -60,7 +60,7 @@ class StartedGroup(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class StartedGroups(msgspec.Struct, frozen=True, rename="camel"):
-    """Response to STARTED_GROUPS (ours)."""
+    """Response to STARTED_GROUPS (ours): a broker tells another which groups read a topic."""
 
     groups: list[StartedGroup] = []
 

@@ -47,8 +47,9 @@ OffsetRun = tuple[int, int]
 class ReturnedRuns(msgspec.Struct, frozen=True):
     """Response to LIST_RETURNED (ours), in ascending order: each run's first offset and end.
 
-    The runs are dead letters that were sent back, or that an operator has *dismissed* as needing no
-    action. A dismissed run may include letters that were sent back, before or since.
+    A master sends it to an admin client that reads the state of a dead-letter queue. The runs are
+    dead letters that an operator has *sent back* to their group for another try, or has *dismissed*
+    as needing no action. A dismissed run may include letters that were sent back, before or since.
     """
 
     begins: list[int] = []
@@ -62,7 +63,8 @@ class ConsumeStats(msgspec.Struct, frozen=True, rename="camel"):
 
     offset_table: dict[MessageQueue, OffsetWrapper] = {}
     consume_tps: float = 0.0
-    balances: list[Balance] | None = None  # ours, since 0.9.0: this broker's share of each topic
+    # ours, since 0.9.0: for each topic, this broker's messages by state, such as waiting or dead
+    balances: list[Balance] | None = None
     is_paused: bool | None = None  # ours, since 0.9.0
     lite_parent: str | None = None  # ours, since 0.9.0: the parent of the group's lite topics
 

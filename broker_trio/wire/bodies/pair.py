@@ -1,14 +1,20 @@
 """Encodes the requests about pairs that replicas, nameservers and the command line exchange.
 
-    26001 PAIR_CONFIRM  master ─▶ nameserver, member    ConfirmRequest ─▶ EpochRecordResponse
-    26002 PAIR_RECORD   master ─▶ nameserver, replica   Telling        ─▶ EpochRecordResponse
-    26003 PAIR_STATUS   anyone ─▶ anyone                Naming         ─▶ MemberStatus
-    26004 PAIR_ORDER    commands ─▶ replica             Action         ─▶ MemberStatus, or an error
-    26005 PAIR_ADOPT    commands ─▶ nameserver          Adoption       ─▶ MemberStatus
+    code                from         to                   request         response
+    26001 PAIR_CONFIRM  master       nameserver, slave    ConfirmRequest  EpochRecordResponse
+    26002 PAIR_RECORD   master       nameserver, replica  Telling         EpochRecordResponse
+    26003 PAIR_STATUS   anyone       nameserver, replica  Naming          MemberStatus or Table
+    26004 PAIR_ORDER    CLI, master  replica              PairAction      MemberStatus
+    26005 PAIR_ADOPT    CLI          nameserver           Adoption        MemberStatus
 
-A *pair* is a master and its slave. An *epoch record* names its master and its in-sync replicas (the
-*members*) for one *epoch*, a number that grows with each such change. PAIR_CONFIRM renews the
-master's lease, PAIR_RECORD announces a new record, and PAIR_ORDER is a failover command.
+A *pair* is a master and its slave, the two *replicas*. A *store id* is the random name of a
+replica's data directory. An *epoch record* names a pair's master and its in-sync replicas. Each
+change of these makes a new record with a higher *epoch*, which is a counter and the master's store
+id. Replicas and nameservers both keep the records.
+
+A master accepts sends only while it has a *lease*, which its in-sync slave or a majority of the
+nameservers renews by confirming its epoch. Despite its name, `MemberStatus` (model/pair.py) is the
+status of a nameserver as well as that of a replica.
 
 Bodies are CBOR maps, whatever the encoding of the frame's header, since only our own servers send
 them. A `malformed` epoch record raises `RemoteProtocolError`.
@@ -51,83 +57,109 @@ ProbedAddress = Annotated[str, msgspec.Meta(max_length=TEXT_CHARS_MAX + len("[]:
 
 
 class ProbeRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks a nameserver to test whether it can connect to the client ports of both replicas."""
+    """Asks a nameserver to test whether it can connect to the client ports of both replicas.
 
-    address: ProbedAddress
-    peer: ProbedAddress
-    misses_slave: bool = False  # the master may soon have to degrade, and needs fresh probes
+    A master adds it to its `ConfirmRequest`. The results show automatic failover which replica is
+    unreachable if the two lose contact.
+    """
+
+    address: ProbedAddress  # host:port of the master
+    peer: ProbedAddress  # host:port of its slave
+    # The slave has fallen silent, so the nameserver probes more often. Before the master goes on
+    # without its slave, it needs to know that it is not the unreachable one itself.
+    misses_slave: bool = False
     is_backlogged: bool = False  # its kernel may drop handshakes, because it accepts too slowly
 
 
 class ConfirmRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks for a lease, which the receiver grants if it holds exactly this epoch."""
+    """Asks for a lease. A master sends it to the nameservers and its slave at each heartbeat.
+
+    The receiver agrees if it holds exactly this epoch.
+    """
 
     broker_name: str
     epoch: Epoch
-    vitals: Vitals = Vitals()  # a master without automatic failover counts as sound while it asks
+    # The master's signs of life, such as the time since its disk last responded. A master without
+    # automatic failover sends the default, in which these times are 0, so it looks healthy.
+    vitals: Vitals = Vitals()
     probe: ProbeRequest | None = None
 
 
 class Telling(msgspec.Struct, frozen=True, kw_only=True):
-    """Announces an epoch record that the sender made."""
+    """Announces an epoch record, which the receiver checks and saves before it responds.
+
+    The replica that made the record, and is or wants to be the master, sends it to the nameservers
+    and replicas that do not have it yet.
+    """
 
     broker_name: str
     record: EpochRecord
 
 
 class EpochRecordResponse(msgspec.Struct, frozen=True, kw_only=True):
-    """Accepts or refuses an epoch, with the reason and the responder's own epoch record.
+    """A nameserver's or a replica's response to a `ConfirmRequest` or a `Telling`."""
 
-    A replica adds its `store_id`.
-    """
-
-    yes: bool
-    why: str = ""
-    record: EpochRecord | None = None
-    store_id: StoreId = ""
-    probes: ProbeReport | None = None  # from a nameserver that confirms
+    yes: bool  # it confirms the epoch, or has accepted the record
+    why: str = ""  # the reason for a refusal, if it gives one
+    record: EpochRecord | None = None  # the responder's own epoch record, if it has one
+    store_id: StoreId = ""  # of the responding replica; "" from a nameserver
+    probes: ProbeReport | None = None  # results for a `ProbeRequest`, from a nameserver that agrees
 
 
 class Naming(msgspec.Struct, frozen=True, kw_only=True):
-    """Asks for the status of a broker name. With `table` a nameserver sends all its records."""
+    """Asks a replica or a nameserver for the status of the pair that it names.
+
+    Commands such as `pair status` send it, and so do replicas, as at their start and before an
+    automatic failover.
+    """
 
     broker_name: str
-    table: bool = False
+    table: bool = False  # A nameserver then responds with a `Table` of all pairs instead.
 
 
 class Table(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds all epoch records of a nameserver."""
+    """All epoch records of a nameserver, sent to the CLI or to a nameserver that lost its own."""
 
-    forgot: bool  # the nameserver has lost its records
-    records: dict[str, EpochRecord] = {}
+    forgot: bool  # the responding nameserver has lost its records too
+    records: dict[str, EpochRecord] = {}  # by broker name
 
 
 class PairAction(msgspec.Struct, frozen=True, kw_only=True):
     """Tells a replica to do one step of a failover command, which `verb` names.
 
-    `restore` counts a slave as in sync again, `handover` is a switchover, and `suspend` pauses
-    automatic failover. `above` is the highest epoch counter that the command has seen.
+    The CLI sends it for an operator. A master sends "handover" to its slave by itself, when it
+    stops or its disk is full. The replica responds with its new status, or refuses with an error.
 
-    For a switchover, `end` is where the paused master's log ends. For a forced epoch record,
-    `unleased` means that the operator declared the other host off, so no lease is needed.
+        promote    become the master, after the old one was lost
+        force      become the master with one copy, even if acknowledged messages are lost
+        degrade    as the master, go on without the slave
+        restore    as the master, count the slave as in sync again
+        pause      as the master, stop writing for at most 10 s: the first step of a switchover
+        handover   as the slave, replace the paused master: the second step
+        resume     as the master, end the pause early
+        fence      never become the master, until "rejoin"
+        rejoin     lift the fence
+        suspend    do no automatic failover for `for_ms`; 0 ends such a suspension
+
+    The first four and "handover" make a new epoch record.
     """
 
     broker_name: str
     verb: Verb
-    above: int = 0
-    follower: StoreId = ""
-    end: int = 0
-    risk: Risk | None = None
-    unleased: bool = False
-    automatic: bool = False  # the master itself asks for this switchover
-    for_space: bool = False  # it asks because of its disk, and not because it stops
-    for_ms: Annotated[int, msgspec.Meta(ge=0, le=SUSPEND_S_MAX * 1_000)] = 0  # of "suspend"
+    above: int = 0  # the highest epoch counter that the sender has seen; a new epoch exceeds it
+    follower: StoreId = ""  # for "restore": the slave; if empty, the master takes an attached one
+    end: int = 0  # for "handover": the end of the paused master's log, which the slave must reach
+    risk: Risk | None = None  # the operator who has accepted a possible loss, and the reason
+    unleased: bool = False  # for "force": the other host was declared off, so write without a lease
+    automatic: bool = False  # for "handover": the sender is the master, and not the CLI
+    for_space: bool = False  # with `automatic`: the master's disk is full; otherwise it is stopping
+    for_ms: Annotated[int, msgspec.Meta(ge=0, le=SUSPEND_S_MAX * 1_000)] = 0
 
 
 class Adoption(msgspec.Struct, frozen=True, kw_only=True):
-    """Gives the known epoch records to a nameserver that lost its file."""
+    """Gives the known epoch records to a nameserver that has none. `pair adopt` sends it."""
 
-    records: dict[str, EpochRecord]
+    records: dict[str, EpochRecord]  # by broker name
 
 
 def encode(value: msgspec.Struct) -> bytes:
@@ -161,7 +193,11 @@ def names_of(value: msgspec.Struct) -> Iterator[str]:
 
 
 def epoch_records_of(value: msgspec.Struct) -> Iterator[EpochRecord]:
-    """Yield the epoch records in a body, except the empty record of a new store."""
+    """Yield the epoch records of a body that `decode` validates.
+
+    Those in `MemberStatus.kept`, a replica's state on disk, are left out. A new store has an empty
+    record there, which would count as malformed.
+    """
     if isinstance(value, Telling):
         yield value.record
     if isinstance(value, Table | Adoption):

@@ -31,7 +31,7 @@ class TopicList(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class KVNamespaces(msgspec.Struct, frozen=True):
-    """All key-value settings of a nameserver (26190)."""
+    """Response to GET_ALL_KV_CONFIG (ours): a nameserver's key-value settings, for a backup."""
 
     namespaces: dict[str, dict[str, str]] = {}
 

@@ -143,7 +143,10 @@ class GetSubscriptionGroupConfigRequestHeader(Header, frozen=True, kw_only=True)
 
 
 class PauseGroupRequestHeader(Header, frozen=True, kw_only=True):
-    """PAUSE_GROUP and RESUME_GROUP (ours)."""
+    """PAUSE_GROUP and RESUME_GROUP (ours), which an admin client sends to every master.
+
+    The consumers of a paused group get no messages, and no errors either.
+    """
 
     group: str
 
@@ -159,7 +162,9 @@ class UpdateGroupForbiddenRequestHeader(Header, frozen=True, kw_only=True):
 class CountPendingRequestHeader(Header, frozen=True, kw_only=True):
     """COUNT_PENDING (ours): count messages that are delivered later, such as timers and retries.
 
-    It counts those of the broker, of a topic, or of the topic's queues before `queue_end`.
+    An admin client sends it to a broker, for `cluster pending` or before a change that may lose
+    such messages. It counts those of the broker, of a topic, or of the topic's queues from
+    `queue_begin` to before `queue_end`.
     """
 
     topic: str | None = None

@@ -75,7 +75,9 @@ class ConsumeMessageDirectlyResultRequestHeader(Header, frozen=True, kw_only=Tru
 class ReportHandlingRequestHeader(Header, frozen=True, kw_only=True):
     """REPORT_HANDLING (ours): a handler starts the message at commit-log `offset`, or has ended.
 
-    `is_alone`: the client handles no other message meanwhile.
+    Our consumer sends it to the broker for a message that was delivered before, so that the broker
+    can find one that crashes its consumers. `is_alone`: the client handles no other message
+    meanwhile.
     """
 
     consumer_group: str
@@ -89,7 +91,8 @@ class ReportHandlingRequestHeader(Header, frozen=True, kw_only=True):
 class ReportHandlingResponseHeader(Header, frozen=True, kw_only=True):
     """The response to a start. `crashes`: how many consumers vanished while they handled it.
 
-    `crashed_alone`: the last of them handled no other message. `retries_max` is the group's.
+    `crashed_alone`: the last of them handled no other message. `is_dead_letter`: the message has
+    been made a dead letter since such a crash. `retries_max` is the group's.
     """
 
     crashes: I32 = 0

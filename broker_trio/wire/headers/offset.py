@@ -25,7 +25,8 @@ class QueryConsumerOffsetRequestHeader(Header, frozen=True, kw_only=True):
 class QueryConsumerOffsetResponseHeader(Header, frozen=True, kw_only=True):
     """Response to QUERY_CONSUMER_OFFSET, code 0 only.
 
-    Ours, for `find_start` only: `is_start`, and `pulled_offset`, how far the group has pulled.
+    Two fields are ours, and are set only for `find_start`. `is_start`: the group has no commit in
+    this queue, and `offset` is where its messages begin. `pulled_offset`: how far it has pulled.
     """
 
     offset: I64
@@ -34,14 +35,21 @@ class QueryConsumerOffsetResponseHeader(Header, frozen=True, kw_only=True):
 
 
 class StartedGroupsRequestHeader(Header, frozen=True, kw_only=True):
-    """STARTED_GROUPS (ours): the groups with offsets in a topic, or only the one that is named."""
+    """STARTED_GROUPS (ours): the groups with offsets in a topic, or only the one that is named.
+
+    A broker asks the topic's other brokers when the topic is new or changed, when it becomes the
+    master, and when a consumer finds no offset at it.
+    """
 
     topic: str
     consumer_group: str | None = None
 
 
 class GroupStartedRequestHeader(Header, frozen=True, kw_only=True):
-    """GROUP_STARTED (ours): a group's start in a topic, and the time since, if that is known."""
+    """GROUP_STARTED (ours): a broker tells a topic's other brokers of a group's first offset in it.
+
+    They then store offsets for the group too. `age_ms` is the time since, if that is known.
+    """
 
     topic: str
     consumer_group: str
@@ -49,14 +57,21 @@ class GroupStartedRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class ListReturnedRequestHeader(Header, frozen=True, kw_only=True):
-    """LIST_RETURNED (ours): a queue's dead letters that were sent back while older ones wait."""
+    """LIST_RETURNED (ours): a queue's dead letters that were sent back while older ones wait.
+
+    An admin client asks the master. An operator *sends back* a dead letter to its group for another
+    try. `topic` is the dead-letter topic.
+    """
 
     topic: str
     queue_id: I32
 
 
 class MarkReturnedRequestHeader(Header, frozen=True, kw_only=True):
-    """MARK_RETURNED (ours): the dead letters from `begin` to before `end` were sent back."""
+    """MARK_RETURNED (ours): the dead letters from `begin` to before `end` were sent back.
+
+    An admin client tells the master when it has sent them back while older ones still wait.
+    """
 
     topic: str
     queue_id: I32
@@ -175,7 +190,10 @@ class CloneGroupOffsetRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class ForgetConsumerOffsetRequestHeader(Header, frozen=True, kw_only=True):
-    """FORGET_CONSUMER_OFFSET, a request that Apache's brokers do not know."""
+    """FORGET_CONSUMER_OFFSET (ours): an admin client has a broker delete a group's offsets.
+
+    Only those in `topic` are deleted.
+    """
 
     group: str
     topic: str

@@ -60,14 +60,14 @@ class QueryDataVersionResponseHeader(Header, frozen=True, kw_only=True):
 
 
 class ProxyHeartbeatRequestHeader(Header, frozen=True, kw_only=True):
-    """PROXY_HEARTBEAT, ours."""
+    """PROXY_HEARTBEAT (ours): a gRPC proxy tells each nameserver every 5 s that it runs."""
 
     name: str
     address: str
     version: str
-    stopping: bool = False
+    stopping: bool = False  # set in its last heartbeat, so that the nameserver drops it at once
     server_expiry_s: I64 | None = None  # of its certificate, in seconds since 1970
-    ca_expiry_s: I64 | None = None
+    ca_expiry_s: I64 | None = None  # the same for its CA
     http_address: str | None = None
 
 
@@ -90,7 +90,8 @@ class GetRouteInfoRequestHeader(Header, frozen=True, kw_only=True):
 
     topic: str
     accept_standard_json_only: bool = False
-    pair_addresses: bool | None = None  # ours: the route as Apache's clients get it
+    # ours: show a pair's shared address in place of its master's own, as for Apache's clients
+    pair_addresses: bool | None = None
     zone_mode: bool = msgspec.field(default=False, name="__ZONE_MODE")
     zone_name: str | None = msgspec.field(default=None, name="__ZONE_NAME")
 

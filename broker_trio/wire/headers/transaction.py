@@ -49,6 +49,8 @@ class ResumeCheckHalfMessageRequestHeader(Header, frozen=True, kw_only=True):
 class DecideGivenUpRequestHeader(Header, frozen=True, kw_only=True):
     """COMMIT_GIVEN_UP and ROLL_BACK_GIVEN_UP (ours): the half message with this offset id.
 
+    An admin client sends it to the master when an operator decides a given-up transaction.
+
     `key` is its UNIQ_KEY. The offset alone is not enough: a log that loses its end reuses offsets.
     """
 
@@ -58,9 +60,9 @@ class DecideGivenUpRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class ListTransactionsRequestHeader(Header, frozen=True, kw_only=True):
-    """LIST_TRANSACTIONS (ours): the undecided transactions of one producer group, or of all."""
+    """LIST_TRANSACTIONS (ours): an admin client asks a master for its undecided transactions."""
 
-    producer_group: str | None = None
+    producer_group: str | None = None  # None for all groups
     before: I64 | None = None  # the `before` of the previous page
 
 
@@ -68,12 +70,12 @@ class UndecidedTransaction(msgspec.Struct, frozen=True, rename="camel"):
     """A transaction without a decision. A broker no longer checks one that it has `given_up`."""
 
     broker_name: str
-    message_id: str
-    offset_message_id: str
+    message_id: str  # the producer's id of the message, its UNIQ_KEY
+    offset_message_id: str  # the broker's address and the half message's commit-log offset
     topic: str
     producer_group: str
     age_ms: int
-    checks: int
+    checks: int  # how often the broker has checked it
     given_up: bool
 
 

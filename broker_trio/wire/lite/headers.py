@@ -93,7 +93,10 @@ class TriggerLiteDispatchRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class ReadLiteTopicRequestHeader(Header, frozen=True, kw_only=True):
-    """READ_LITE_TOPIC (ours): up to `count` messages from a lite offset on."""
+    """READ_LITE_TOPIC (ours): up to `count` messages from a lite offset on, without a lease.
+
+    The command `consume` and the console send it to a broker. `topic` is the parent.
+    """
 
     topic: str
     lite_topic: str
@@ -110,4 +113,4 @@ class ReadLiteTopicResponseHeader(Header, frozen=True, kw_only=True):
     next_offset: I64
     min_offset: I64
     max_offset: I64
-    damaged: I32 = 0
+    damaged: I32 = 0  # messages that were skipped because their records are damaged

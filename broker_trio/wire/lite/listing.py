@@ -21,8 +21,11 @@ LiteOrder = Literal["name", "backlog", "age", "lease"]
 class ListLiteTopicsRequestHeader(Header, frozen=True, kw_only=True):
     """The first `count` lite topics of the parent `topic`, or only the one with this `name`.
 
-    `after`, `contains` and `unread_only` apply to the order by name. `started_only` leaves out the
-    lite topics in which `group` has no offset, and which are therefore no part of its lag.
+    An admin client sends it to a broker, to list lite topics or to count their unread messages.
+
+    Three filters apply to the order by name: `after` is the last name of the previous page,
+    `contains` a part of the name, and `unread_only` asks for a backlog. `started_only` leaves out
+    the lite topics in which `group` has no offset, and which are therefore no part of its lag.
     """
 
     topic: str
@@ -64,12 +67,12 @@ class LiteTopicRow(msgspec.Struct, frozen=True, rename="camel"):
     next_offset: int
     last_send_ms: int
     backlog: int
-    progress: LiteProgress | None = None
-    broker: str = ""
+    progress: LiteProgress | None = None  # of the named group, if there is one
+    broker: str = ""  # its broker name
 
 
 class LiteTopicList(msgspec.Struct, frozen=True, rename="camel"):
-    """The rows, with the count of all of the parent's lite topics at this broker.
+    """A broker's response: the rows, and the count of all its lite topics of this parent.
 
     `groups` are those that consume the parent and that the caller may inspect. `subscriptions`
     counts those of the named group's clients. `unclaimed` counts the messages in lite topics that
@@ -77,7 +80,7 @@ class LiteTopicList(msgspec.Struct, frozen=True, rename="camel"):
     """
 
     count: int = 0
-    expiration_minutes: int = -1
+    expiration_minutes: int = -1  # from a lite topic's last send to its deletion; -1 for never
     groups: list[str] = []
     subscriptions: int = 0
     rows: list[LiteTopicRow] = []

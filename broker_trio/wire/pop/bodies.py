@@ -106,7 +106,7 @@ class RefusedAck(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class BatchAckResult(msgspec.Struct, frozen=True, rename="camel"):
-    """Ours: response to BATCH_ACK_MESSAGE. The body is empty if no entry was refused."""
+    """Ours: a broker's response to BATCH_ACK_MESSAGE. The body is empty if it refused no entry."""
 
     refused: list[RefusedAck] = []
 
@@ -114,16 +114,17 @@ class BatchAckResult(msgspec.Struct, frozen=True, rename="camel"):
 class ListedLease(msgspec.Struct, frozen=True, rename="camel"):
     """A popped message without an ack. It `is_waiting` for a retry, or else in flight."""
 
-    offset: int
-    attempt: int
+    offset: int  # in its queue
+    attempt: int  # the number of its last delivery
     is_waiting: bool = False
     due_in_ms: int = 0  # until a pop may take it again
     holder: str = ""  # the id of the proxy's client that works on it, if any
 
 
 class LeaseList(msgspec.Struct, frozen=True, rename="camel"):
-    """Response to LIST_LEASES (ours). `cursor` is the first offset that was never delivered.
+    """Response to LIST_LEASES (ours): a group's popped messages in one queue that have no ack.
 
+    A broker sends it to an admin client. `cursor` is the first offset that was never delivered.
     `limit` names the setting that keeps the group from getting new messages, if one does.
     """
 
@@ -187,7 +188,8 @@ class ProxyClient(msgspec.Struct, frozen=True, rename="camel"):
 class ProxyClients(msgspec.Struct, frozen=True, rename="camel"):
     """Request of PROXY_CLIENTS (ours), by which a gRPC proxy tells a master its live clients.
 
-    It replaces the same `part` of the list from the same connection.
+    The proxy sends its list at each change and every 5 s, a long one in numbered parts. A request
+    replaces the same `part` of the list from the same connection.
     Each client in `restarted` is a new process, which has none of the messages leased to its id.
     """
 

@@ -108,7 +108,11 @@ class ChangeInvisibleTimeResponseHeader(Header, frozen=True, kw_only=True):
 
 
 class DeadLetterRequestHeader(Header, frozen=True, kw_only=True):
-    """POP_DEAD_LETTER (ours): move a leased message to the group's dead letters."""
+    """POP_DEAD_LETTER (ours): move a leased message to the group's dead letters.
+
+    Our consumer or a gRPC proxy sends it to the broker when it gives up on a message. `cause` says
+    why the message could not be handled.
+    """
 
     consumer_group: str
     topic: str
@@ -120,7 +124,10 @@ class DeadLetterRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class ListLeasesRequestHeader(Header, frozen=True, kw_only=True):
-    """LIST_LEASES (ours): up to `count` leases of a group in a queue, from `offset` on."""
+    """LIST_LEASES (ours): up to `count` leases of a group in a queue, from `offset` on.
+
+    An admin client sends it to a broker, to see what holds a group up or whether a message is done.
+    """
 
     consumer_group: str
     topic: str
