@@ -1,6 +1,6 @@
 ---
 # Replaces a lost master: -e pair=broker-a [-e to=broker-a/2]. Fences it if it is reachable, then promotes the slave, degraded.
-# Refuses if acknowledged messages may be missing, unless -e accept_loss=true -e reason='…'.
+# Refuses if more may be lost than the pair's mode allows, unless -e accept_loss=true -e reason='…'.
 - name: Failover
   hosts: nameservers
   gather_facts: false
@@ -28,7 +28,7 @@
           {{ to ~ ' on ' ~ failover_hosts[to] if to | default('') in failover_hosts
           else to | default('the member that is not its master', true) }} with one copy;
           {{ 'a loss is accepted: ' ~ reason | default('no reason given') if accept_loss | default(false) | bool
-          else 'refused if acknowledged messages may be missing' }}
+          else 'refused if more may be lost than its mode allows' }}
       run_once: true
 
     - name: Find a host that can query the cluster

@@ -549,6 +549,15 @@ def _advise_on_unfinished_command(view: PairView, status: MemberStatus) -> Instr
     return Instruction("finish", text, f"broker-trio {verb} {label(status)}{risk}")
 
 
+def _describe_copy(view: PairView, status: MemberStatus) -> str:
+    """Say how complete the log of a replica is that may be promoted."""
+    kept = kept_of(status)
+    is_asynchronous_slave = kept.settled.min < 2 and kept.settled.master != kept.store_id
+    if is_asynchronous_slave:
+        return f"{view.describe(status)} may lack the last acknowledged messages (asynchronous)"
+    return f"{view.describe(status)} holds everything acknowledged"
+
+
 def _advise_on_promotion(view: PairView) -> Instruction:
     """Name the replica that can be promoted, or the reason why none can."""
     best = successor(view)
@@ -558,12 +567,11 @@ def _advise_on_promotion(view: PairView) -> Instruction:
         # --one-copy.
         alone = len(view.replicas) == 1 and kept_of(best).settled.min == 2
         command = f"broker-trio promote {label(best)}{' --one-copy' if alone else ''}"
-        text = f"{view.describe(best)} holds everything acknowledged"
-        return Instruction("promote", text, command)
+        return Instruction("promote", _describe_copy(view, best), command)
     # The best replica is refused. One that fails only because of its fence just has to rejoin.
     for status in view.replicas.values():
         if [one for one in promote_checks(view, status) if not one.ok] == [not_fenced(status)]:
-            text = f"{view.describe(status)} holds everything acknowledged, and is fenced"
+            text = f"{_describe_copy(view, status)}, and is fenced"
             return Instruction("rejoin", text, f"broker-trio pair rejoin {label(status)}")
     if too_many_forgot(view):
         return _adopt(view)
