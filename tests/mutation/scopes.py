@@ -29,7 +29,7 @@ CONFIRM = (
     *_modules("store/log", "flush"),
 )
 DELETE = (
-    *_modules("broker/admin/retention", "following freeing keeps losses settings"),
+    *_modules("broker/admin/retention", "following freeing holds losses settings"),
     *_modules("client/admin", "guard loss/space"),
     *_modules("store", "aging_clock retention lite/sweep queues/deletions"),
 )

@@ -119,7 +119,7 @@ async def test_policy_cannot_grant_admin_and_admin_cannot_act_as_a_server(world)
         response = await secured.call("ns0", Command(code), signer_of(mighty))
         assert response.remark == "mighty may not do that: it is for administrators only"
     for code in (26_001, 26_002, 26_201):
-        assert "own programs only" in (await secured.call("ns0", Command(code), AS_ADMIN)).remark
+        assert "own servers only" in (await secured.call("ns0", Command(code), AS_ADMIN)).remark
 
 
 @simulated(4)
