@@ -55,7 +55,7 @@ def _address(_ctx: click.Context, _param: click.Parameter, value: Any) -> tuple[
     show_default=True,
     envvar="BROKER_TRIO_WORKERS",
     show_envvar=True,
-    help="Processes to run; one that dies is replaced.",
+    help="Processes to run. If there are several, one that dies is replaced.",
 )
 @click.option(
     "--reload", is_flag=True, help="Restart when a Python file under the current directory changes."

@@ -13,10 +13,11 @@
         AccessRefused            because of the account: NotSignedIn, NotAllowed
       RemoteProtocolError        the response breaks the protocol
       BodyUnreadable             a body cannot be decompressed, or a codec cannot decode it
-      BatchFailed                a part of a batch was stored and the rest was not
+      BatchFailed                some or all messages of a batch have no receipt
       ClientClosed               the client was closed, not yet entered, or made before a fork
 
 `retriable`: the same call may succeed later or at another broker, and repeating it does no harm.
+After `BatchFailed`, repeat only the messages without a receipt.
 `unknown`: the request may have been carried out although no response came.
 """
 

@@ -11,7 +11,7 @@ PAUSED_SINCE: Final = "paused.since"
 
 
 class ExponentialRetryPolicy(msgspec.Struct, frozen=True, rename="camel", gc=False):
-    """Delay before the n-th retry: initial * multiplier^n, at most max. Milliseconds."""
+    """Delay before the n-th retry: initial * multiplier^(n-1), at most max. Milliseconds."""
 
     initial: int = 5_000
     max: int = 7_200_000

@@ -13,7 +13,7 @@ deleted, the oldest first, and however full the disk is, never one
   queues would be unknown, and their offsets would be assigned again;
 * that has the *anchor*: the record by whose checksum the next start recognises the log;
 * that the store's *user*, normally the broker, holds for pending work: delayed messages, retries,
-  timers, open transactions and popped messages without an ack (`user.py`).
+  timers, open transactions and the leases of popped messages (`user.py`).
 
 The first two are checked with the watermarks on disk (the saved offsets up to which each kind of
 file is durable), not with those in memory.

@@ -1,4 +1,4 @@
-"""Knows all acknowledged messages that no consumer can see yet, whatever they wait for.
+"""Knows all acknowledged messages that the broker has yet to deliver, whatever they wait for.
 
 Such *pending work* has several *kinds*, such as delayed messages, timers and open transactions.
 

@@ -1,6 +1,6 @@
 """Reports the messages that wait in the delay levels, retries among them, as pending work.
 
-*Pending work* is the acknowledged messages that no consumer can see yet. Retention must keep them,
+*Pending work* is the messages that a broker will deliver at a later time. Retention must keep them,
 and deleting their topic must cancel them. Both ask through register.py.
 
 A level is a queue with one offset, so all messages from that offset on are pending. Only their

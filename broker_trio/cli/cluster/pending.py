@@ -1,4 +1,4 @@
-"""`broker-trio cluster pending`: counts acknowledged messages that no consumer can see yet.
+"""`broker-trio cluster pending`: counts messages that brokers will deliver later, or again.
 
 The column "needs release" has the oldest broker_trio release that can deliver each kind of message,
 which matters before a rollback.

@@ -5,9 +5,9 @@
     no nameserver answered ───────────────┤
     no broker at all is registered ───────┤
     unknown to n of n nameservers ────────┤   the first cause that applies, from top to bottom
+    no write / read permission ───────────┤
     its broker is not registered ─────────┤
-    no master among its brokers ──────────┤   (to write)
-    no write / read permission ───────────┘
+    no master among its brokers ──────────┘   (to write)
 
 Commands call `ask_why` after a `NoRoute`, to print a cause and the next command. It asks the
 nameservers, and `explain` decides on the cause. Nameservers do not share their routes, so two may

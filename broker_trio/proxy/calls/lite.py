@@ -51,7 +51,7 @@ class LiteCalls:
         """Change the client's set, here and at the masters.
 
         COMPLETE_ADD replaces the set, and COMPLETE_REMOVE drops it. The two partial actions add or
-        remove only the lite topics named. An addition may say where the group starts to read them.
+        remove only the lite topics named. PARTIAL_ADD may say where the group starts to read them.
         """
         context = self._context
         deadline = deadline_of(call)

@@ -1,4 +1,4 @@
-"""Asks brokers for their pending work: acknowledged messages that no consumer can see yet.
+"""Asks brokers for their pending work: messages that they will deliver later, or again.
 
 Examples are delayed messages, timers and open transactions. They would be lost with their topic,
 group or broker, so the counts before a deletion include them. Apache's brokers and ours before

@@ -178,7 +178,7 @@ def nameserver_removal_problems(
     if len(removed) > before // 2:
         return [
             f"only {staying} of the {before} nameservers would stay, and they may lack the newest "
-            "record of a pair: see 'Most nameservers are lost' in docs/operating/scaling.md"
+            "record of a pair: see 'Most hosts are lost' in docs/operating/recover.md"
         ]
     if removed and new["instances"]:
         replicas = ", ".join(map(replica_of_instance, new["instances"]))
