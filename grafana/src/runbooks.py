@@ -57,13 +57,13 @@ def runbook(alert: AlertRule) -> str:
     when = "at once" if alert.wait == "0s" else f"when its condition has held for {alert.wait}"
     return (
         f"# {alert.name}\n\n"
-        f"This alert has the severity `{alert.severity}` and fires {when}. For example:\n\n"
+        f"This `{alert.severity}` alert fires {when}. For example:\n\n"
         f"> **{example(alert, alert.summary)}.** {example(alert, alert.description)}\n\n"
         f"## Meaning\n\n{alert.meaning}\n\n"
         f"## Impact\n\n{alert.affected}\n\n"
         f"## What to do\n{placeholders(steps)}\n{steps}\n"
         f"{last_resort}"
-        f"## Rule\n\nThe panel *{alert.panel}* of the dashboard `{alert.dashboard}` shows what the rule measures.\n\n"
+        f"## Rule\n\nSee the panel *{alert.panel}* of the dashboard `{alert.dashboard}`.\n\n"
         f"```promql\n{alert.expr}\n```\n"
     )
 
