@@ -219,7 +219,7 @@ def advising_a_group(user: str) -> Iterator[None]:
         raise Failure(text, "--group GROUP, with a group on which it has the right Sub") from error
 
 
-class Outage:
+class ReadOutage:
     """Limits how long `--follow` retries something that cannot be read, and warns of it once."""
 
     def __init__(self, subject: str) -> None:
@@ -292,7 +292,7 @@ class QueueReader:
         self._offset = 0  # The next pull begins here.
         self._committed = 0
         self._end = 0
-        self._outage = Outage(str(queue))
+        self._outage = ReadOutage(str(queue))
 
     async def begin(self, from_first: bool, *, follow: bool, commit: bool) -> None:
         """Find the offset to read from, and commit it for a group that has none."""
@@ -429,7 +429,7 @@ class LiteRequests:
         self._parent = parent
         self._reader = reader
         self._follow = follow
-        self._outage = Outage(f"the lite topic of {parent}")
+        self._outage = ReadOutage(f"the lite topic of {parent}")
 
     async def make(self, request: Callable[[], Awaitable[T]]) -> T:
         while True:

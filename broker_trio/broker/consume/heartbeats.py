@@ -6,7 +6,7 @@ from broker_trio.broker.consume.sessions import (
     CLIENT_ID_MAX,
     PRODUCER_GROUP_MAX,
     SUBSCRIPTIONS_MAX,
-    Membership,
+    GroupMembership,
     Sessions,
 )
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -108,7 +108,9 @@ class HeartbeatRequests:
                 permitted.append(one)
             except Refused as refusal:
                 first = first or refusal
-                member = Membership(is_consumer=True, group=one.group_name, client_id=client_id)
+                member = GroupMembership(
+                    is_consumer=True, group=one.group_name, client_id=client_id
+                )
                 self._sessions.leave(member, request.session)
         return permitted, first
 
@@ -116,10 +118,14 @@ class HeartbeatRequests:
         """UNREGISTER_CLIENT (35): remove the client; this succeeds for an unknown one too."""
         client_id = header.client_id
         if header.producer_group:
-            member = Membership(is_consumer=False, group=header.producer_group, client_id=client_id)
+            member = GroupMembership(
+                is_consumer=False, group=header.producer_group, client_id=client_id
+            )
             self._sessions.leave(member, request.session)
         if header.consumer_group:
-            member = Membership(is_consumer=True, group=header.consumer_group, client_id=client_id)
+            member = GroupMembership(
+                is_consumer=True, group=header.consumer_group, client_id=client_id
+            )
             self._sessions.leave(member, request.session)
         return Response()
 

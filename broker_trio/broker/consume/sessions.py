@@ -65,7 +65,7 @@ CLIENT_ID_MAX: Final = 255  # characters
 PRODUCER_GROUP_MAX: Final = 255  # characters; producers' groups are not checked otherwise
 
 
-class Membership(NamedTuple):
+class GroupMembership(NamedTuple):
     """Names a client in a consumer group or in a producer group."""
 
     is_consumer: bool
@@ -92,7 +92,7 @@ class Sessions:
         self._notifier = RebalanceNotifier(self.consumers, clock)
         self._clients: dict[int, set[str]] = {}  # client ids of each connection
         self._producing: dict[str, dict[str, Session]] = {}  # by client id and group
-        self._of_session: dict[int, set[Membership]] = {}
+        self._of_session: dict[int, set[GroupMembership]] = {}
         self._topics = topics
         self._groups = groups
         self._clock = clock
@@ -318,7 +318,7 @@ class Sessions:
         if known is not None and known.session.id == channel.session.id:
             channels[client_id] = channel
             return False
-        key = Membership(is_consumer=consumer, group=group, client_id=client_id)
+        key = GroupMembership(is_consumer=consumer, group=group, client_id=client_id)
         if known is None:
             self._admit(channel)
             self.channels += 1
@@ -360,7 +360,7 @@ class Sessions:
         }
         self._revise(group)
 
-    def leave(self, key: Membership, session: Session | None) -> None:
+    def leave(self, key: GroupMembership, session: Session | None) -> None:
         """Remove a member if `session` is still its connection, or is None."""
         consumer, name, client_id = key
         group = self.consumers.get(name) if consumer else None
@@ -436,7 +436,7 @@ class Sessions:
                         log.info(
                             "client.expired", group=name, client_id=client_id, silent_s=EXPIRE_S
                         )
-                        self.leave(Membership(consumer, name, client_id), None)
+                        self.leave(GroupMembership(consumer, name, client_id), None)
                         expired += 1
                         yield
         return expired

@@ -19,7 +19,7 @@ from typing import Any, Final, final
 
 import trio
 
-from broker_trio.broker.consume.sessions import CLIENT_ID_MAX, Membership, Sessions
+from broker_trio.broker.consume.sessions import CLIENT_ID_MAX, GroupMembership, Sessions
 from broker_trio.broker.pop.table import NAMED_MS, LeaseHolder, LeaseTable, leases_of
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
@@ -45,7 +45,9 @@ class ProxyRoster:
     def __init__(self, table: LeaseTable, sessions: Sessions) -> None:
         self._table = table
         self._sessions = sessions
-        self._parts: dict[int, dict[int, dict[Membership, None]]] = {}  # by connection and part
+        self._parts: dict[
+            int, dict[int, dict[GroupMembership, None]]
+        ] = {}  # by connection and part
 
     def routes(self) -> tuple[Route[Any], ...]:
         note = "ours: the clients of a proxy"
@@ -61,12 +63,12 @@ class ProxyRoster:
         self._check(body, is_new=body.part not in parts)
         for client in body.restarted:
             self._release_inherited(client)
-        members: dict[Membership, None] = {}
+        members: dict[GroupMembership, None] = {}
         for client in body.clients:
             if client.group:
-                members[Membership(True, client.group, client.client_id)] = None
+                members[GroupMembership(True, client.group, client.client_id)] = None
             for topic in client.topics:
-                members[Membership(False, topic, client.client_id)] = None
+                members[GroupMembership(False, topic, client.client_id)] = None
             with suppress(Refused, RemoteProtocolError):  # it is only missing from the lists
                 self._sessions.join_proxied(request, client)
         before = parts.get(body.part, {})
@@ -125,7 +127,7 @@ class ProxyRoster:
                 table.release(queue, lease)
                 table.events["released"] += 1
 
-    def _start_grace_time(self, member: Membership) -> None:
+    def _start_grace_time(self, member: GroupMembership) -> None:
         """End a departed client's leases in `GONE_MS`, unless a proxy names it again by then."""
         if (holder := self._table.holders.get(member.client_id)) is not None:
             holder.until_ms = min(holder.until_ms, self._table.now_ms() + GONE_MS)
