@@ -4,7 +4,7 @@ A broker handles the requests of a proxy's connection in their order. If it is s
 under way delays all clients of that proxy. So each client has a few sends under way at any time,
 and its further ones share a window with those of other heavy clients.
 
-calls/produce.py has one `SendWindow` for each broker. It calls `enter` before each send, and
+proxy/calls/produce.py has one `SendWindow` for each broker. It calls `enter` before each send, and
 `leave` when the broker has responded or the attempt has failed.
 """
 

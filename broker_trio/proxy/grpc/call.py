@@ -1,7 +1,7 @@
 """Defines one gRPC call, and the interfaces between the proxy's transport and its handlers.
 
 A connection (`CallCarrier`, implemented in connection.py) makes a `GrpcCall` for each HTTP/2
-stream, and passes it to the `GrpcService` (calls/service.py). A handler responds with `send`,
+stream, and passes it to the `GrpcService` (proxy/calls/service.py). A handler responds with `send`,
 `finish` or `fail`. A call's *tenant* is the account or address whose share of the limits it uses.
 """
 
