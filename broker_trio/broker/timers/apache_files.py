@@ -10,6 +10,10 @@ delivered. Apache keeps it in timercheck, and we keep it in the commit log. Once
 it, all three files are removed, because they would go stale. Without them Apache's broker reads the
 whole queue of timers again, and loses nothing.
 
+A timer's *second* is the Unix second in which it is due. All timers wait in one queue, and a
+progress is a `DoneBefore`: the timers before its `second` are delivered, of those at queue offsets
+below its `end`.
+
 A clean stop writes timerlog with exactly the pending timers, then timercheck with the data version
 0. Apache's broker raises the version, by which the next start tells whether it has run.
 """

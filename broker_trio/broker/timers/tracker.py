@@ -9,6 +9,10 @@ time, and the *recalls* that cancel them. After each batch of deliveries the mas
 before 12:00:05, among the first 900". The *floor* is the offset in queue 0 below which all are
 done. Deleting a topic cancels its timers by one *cancellation* record.
 
+A timer's *name* is the second in which it is due, its topic and its message id. A recall has the
+name of the timer that it cancels. So has a *copy*, which the master appends to replace an old
+timer, so that retention can delete the old segment.
+
 Nothing is saved beside the log. A start, and a cut of a slave's log, begin with a new tracker. Only
 the task of `TimerService` changes it; other tasks may read it.
 """
