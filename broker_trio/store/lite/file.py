@@ -1,19 +1,29 @@
 """Reads and writes the rows of the lite index: `broker_trio/lite.sqlite`.
 
-    names     (parent id, name) → offsets, last send, cursors, checksum
+    names     (parent id, name) → id of the lite topic, offsets, last send, cursors, checksum
     units     (id of the lite topic, lite offset) → commit-log offset, size
-    commits   serial → `LiteState`, checksum, the units that it added; the newest is the file's
+    commits   serial → `LiteState`, checksum, the units that it added
     undo      (serial, parent id, name) → the name's row before that commit
 
 A *lite topic*, here also called a *name*, is a small ordered stream inside an ordinary topic, its
 *parent*: "chat-17" in "chats". *Lite offsets* number its messages, a *unit* locates one of them in
-the commit log, and a *cursor* is a group's consumed offset.
+the commit log, and a *cursor* is a group's consumed offset. A *position* is a commit-log offset.
 
-`LiteFollower` saves its changes as *commits*. If the log is cut, as after a failover, the commits
-beyond its new end are undone.
+The *id* of a lite topic is the position of its first message, so none of its messages lies before
+its id. That is why queries compare ids with positions. The master deletes (*expires*) a name that
+has had no send for its parent's `lite.topic.expiration`. If the name gets another message, that
+begins a new lite topic with a higher id. A parent's id is the position of its first lite message.
+Groups are numbered from 1 within each parent. `ParentTotals` has a parent's id, these group ids,
+and sums over its names.
 
-The units of an expired name stay until retention passes them, so an undo never has to restore one.
-A release with other tables must use another file name, and build that file from the log.
+`LiteFollower` saves its changes as *commits*. Each has a `LiteState`: the last record that the
+index had applied, and all `ParentTotals`. The newest commit describes the file's present rows. If
+the log is cut, as after a failover, the commits beyond its new end are undone. A commit's *serial*
+is the encoded size of all commits up to it, so that the history for undo can be limited in bytes.
+
+The units of an expired name stay until retention deletes their records, so an undo never has to
+restore one. Everything here is derived from the log, which also has records for cursors and
+expiries. A release with other tables must use another file name, and build that file from the log.
 """
 
 import errno
@@ -36,7 +46,7 @@ from broker_trio.store.log.scan import RECORD_BYTES_MAX
 
 LITE_INDEX_PATH: Final = "broker_trio/lite.sqlite"
 SCANS_AT_ONCE: Final = 2  # the database has more readers, so that no look-up waits for a scan
-LAST_NAME: Final = "\x7f"  # sorts behind every name
+LAST_NAME: Final = "\x7f"  # sorts after every name
 
 T = TypeVar("T")
 
@@ -50,12 +60,20 @@ _ROW: Final = (
     "json_array(parent, name, id, origin, first_offset, end_offset, first_position, last_send_ms, "
     "json(cursors), json(skipped), checksum)"
 )
+# A list of rows is passed as one JSON parameter, and `_ITEM[n]` is field n of its current row:
+#   :keys, :deleted   parent id, name
+#   :names            the fields of `_NameRow`
+#   :units            id of the lite topic, lite offset, position, size (also `commits.units`)
+#   :starts           id of the lite topic, lite offset
+#   :messages         parent id, name, lite offset, position, size
 _ITEM: Final = [f"json_extract(value, '$[{index}]')" for index in range(len(_FIELDS) + 2)]
 _CURSOR: Final = "json_extract(cursors, :group)"
 _NEXT_UNREAD: Final = f"max(coalesce({_CURSOR}, 0), first_offset)"
 _OF_GROUP: Final = f"(NOT :with_cursor OR {_CURSOR} IS NOT NULL)"
 _UNREAD: Final = f"parent = :parent AND {_OF_GROUP} AND {_NEXT_UNREAD} < end_offset"
-_MESSAGES: Final = (  # A name that began again after a message has a higher id than its position.
+# Joins each message to the row of its lite topic. A message whose position is below that row's id
+# belongs to an earlier, expired lite topic of the same name, and is left out.
+_MESSAGES: Final = (
     f"json_each(:messages) CROSS JOIN names ON names.parent = {_ITEM[0]} "
     f"AND names.name = {_ITEM[1]} AND names.id <= {_ITEM[3]}"
 )
@@ -97,18 +115,24 @@ class _NameRow(msgspec.Struct, array_like=True, gc=False):
     parent: int
     name: str
     id: int
-    origin: int
-    first: int
-    end: int
-    first_position: int
+    origin: int  # the first lite offset that this index saw: not 0 on a slave that joined late
+    first: int  # the first lite offset that retention has not deleted
+    end: int  # the lite offset of the next message
+    first_position: int  # no message from `first` on lies before this position
     last_send_ms: int
-    cursors: dict[int, int] | None
+    cursors: dict[int, int] | None  # by group id
+    # By group id and cause, such as a reset: the messages that the group passed without delivery.
     skipped: dict[int, dict[str, int]] | None
     checksum: int = 0
 
 
 class NameFilter(NamedTuple):
-    """Selects names of one parent. `group_id` is 0 for a group without any cursor."""
+    """Selects names of one parent.
+
+    `with_cursor` selects those that the group has begun to consume, and `unread_only` those in
+    which it has unread messages. A group that has no cursor in this parent has no id. Pass 0 for
+    it, which matches no cursor, so that all messages count as unread.
+    """
 
     group_id: int = 0
     with_cursor: bool = False
@@ -119,7 +143,11 @@ class NameFilter(NamedTuple):
 
 
 class TrimmedName(NamedTuple):
-    """The first message of a lite topic that the log still has; without one, its end."""
+    """Where a lite topic begins after retention has deleted its oldest messages.
+
+    `first` and `first_position` are those of its oldest remaining message. If none remains, they
+    are the lite topic's end and the log's beginning.
+    """
 
     name: str
     topic_id: int
@@ -188,7 +216,7 @@ class LiteFile:
         self._database = database
         self._rebuild = rebuild
         self._scanning = trio.CapacityLimiter(SCANS_AT_ONCE)
-        self._serial = 0  # of the newest commit: the bytes of all commits so far
+        self._serial = 0  # the serial of the newest commit
 
     # -- commits ----------------------------------------------------------------------------------
 
@@ -226,7 +254,11 @@ class LiteFile:
         units: Sequence[LiteUnit],
         undo_bytes: int,
     ) -> None:
-        """Commit these changes. They are encoded before the first await."""
+        """Commit these changes. They are encoded before the first await.
+
+        A name that maps to None is deleted. Only the newest `undo_bytes` of commits are kept for
+        undo.
+        """
         rows = [_make_row(topic) for topic in topics.values() if topic is not None]
         keys = [(state.parents[parent].id, name) for parent, name in topics]
         deleted = [key for key, topic in zip(keys, topics.values(), strict=True) if topic is None]
@@ -258,7 +290,7 @@ class LiteFile:
     async def list_names(
         self, parent: ParentTotals, after: str, count: int, wanted: NameFilter
     ) -> list[LiteTopic]:
-        """Up to `count` names behind `after`, in their order."""
+        """Return up to `count` lite topics whose names sort after `after`, in that order."""
         source = f"""(
             SELECT * FROM names
             WHERE parent = :parent AND name >= :begin AND name < :end AND name != :after
@@ -284,6 +316,11 @@ class LiteFile:
     async def read_backlog(
         self, parent: ParentTotals, group: str, top_k: int, *, with_cursor: bool
     ) -> LiteBacklog:
+        """Count a group's unread messages, and find its `top_k` largest and oldest backlogs.
+
+        `with_cursor` counts only the names that the group has begun to consume. That suits a group
+        that subscribes to single names, but not one that gets all names of the parent.
+        """
         parameters: Parameters = {
             "parent": parent.id,
             "group": f'$."{parent.group_ids.get(group, 0)}"',
@@ -347,7 +384,7 @@ class LiteFile:
     async def restore_units(
         self, state: LiteState, messages: Iterable[tuple[Entry, LiteMessage]]
     ) -> None:
-        """Add the units of messages that retention had deleted."""
+        """Add the units of messages whose deleted segment was fetched from the other replica."""
         columns = ", ".join(_ITEM[2:5])
         sql = f"INSERT OR REPLACE INTO units SELECT names.id, {columns} FROM {_MESSAGES}"
         await self._commit([sql], {"messages": _encode_messages(state, messages)})
@@ -360,7 +397,7 @@ class LiteFile:
             await self._database.verify()
 
     async def check_names(self, after: tuple[int, str], count: int) -> tuple[int, str] | None:
-        """Verify the rows behind a parent's id and a name. Return the last, or None at the end."""
+        """Verify `count` rows after this (parent id, name). Return the last key, or None."""
         source = """(SELECT * FROM names WHERE (parent, name) > (:parent, :name)
             ORDER BY parent, name LIMIT :count)"""
         rows = await self._read_rows(source, {"parent": after[0], "name": after[1], "count": count})
@@ -388,7 +425,10 @@ class LiteFile:
     async def list_trimmed(
         self, parent_id: int, after: str, count: int, log_min: int
     ) -> list[TrimmedName]:
-        """Up to `count` names behind `after` whose first message lies before `log_min`."""
+        """Return up to `count` names whose first message lies before `log_min`, the log's start.
+
+        Only names that sort after `after` are listed.
+        """
         kept = """FROM units WHERE topic = names.id AND lite_offset >= first_offset
             AND lite_offset < end_offset AND position >= :log_min ORDER BY lite_offset LIMIT 1"""
         sql = f"""SELECT json_group_array(json_array(name, id, kept, kept_position)) FROM (
@@ -407,7 +447,10 @@ class LiteFile:
             return sorted(await self._query_json(sql, parameters, list[TrimmedName]))
 
     async def delete_old_units(self, log_min: int, rows_per_commit: int) -> None:
-        """Delete the units before `log_min`. Only lite topics that began before it have any."""
+        """Delete the units whose positions lie before `log_min`.
+
+        Only lite topics with an id below `log_min` can have any, so the scan of ids ends there.
+        """
         find_end = """SELECT json_array(topic, lite_offset) FROM units
             WHERE (topic, lite_offset) >= (:topic, :offset) AND topic < :log_min
             ORDER BY topic, lite_offset LIMIT 1 OFFSET :count"""

@@ -104,10 +104,18 @@ class LiteFollower:
 
     @property
     def complete_from(self) -> int:
-        """The commit-log offset from which the index has every message."""
+        """The commit-log offset from which the index has every message.
+
+        Retention deleted the earlier ones, either after the index had read them (`trimmed_to`) or
+        before it could (`read_from`).
+        """
         return max(self.table.state.trimmed_to, self.table.state.read_from)
 
     def _find_dead_before(self, topic: str, queue_id: int) -> int:
+        """Return the commit-log offset before which this queue's records are of a deleted topic.
+
+        `topics` has the deletions by our brokers, and `floor_of` those by Apache's broker.
+        """
         deletions = self._queues.deletions
         return max(deletions.topics.get(topic, 0), deletions.floor_of(topic, queue_id))
 

@@ -5,6 +5,9 @@ A *lite topic*, here also called a *name*, is a small ordered stream inside an o
 the commit log, and a *cursor* is a group's consumed offset. The broker reads through `LiteReader`
 for consumers and for administrative requests.
 
+A name that expires and gets another message begins again at offset 0, as a new lite topic. Its
+*id*, the commit-log offset of its first message, tells it from the old one. Units are found by id.
+
 Every record is verified, and compared with the name and the offset that it is read for. An intact
 record of another name shows that the index is damaged. Before an offset is skipped, `gaps.py` finds
 out why it has no message.

@@ -42,7 +42,7 @@ class LiteScrub:
         self._log = commit_log
         self._pace: ScrubPace | None = None  # Each pass has its own, so this identifies the pass.
         self._has_checked_pages = False
-        self._openings = 0
+        self._openings = 0  # The log's count at the segment's start. It changes if the log is cut.
 
     def begin_segment_check(self, _base: int, pace: ScrubPace) -> SegmentCheck:
         self._note_pass(pace)
@@ -79,6 +79,8 @@ class LiteScrub:
 
     async def _find_unindexed(self, follower: LiteFollower, entries: list[Entry]) -> list[int]:
         table = follower.table
+        # Only this part of the log must be in the file. Retention had deleted the messages before
+        # it, and those after it are not committed to the file yet.
         saved = range(follower.complete_from, follower.saved_offset)
         messages = table.find_messages(one for one in entries if one.physical_offset in saved)
         positions = await follower.file.find_unindexed(table.state, messages)

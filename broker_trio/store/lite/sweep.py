@@ -7,6 +7,13 @@ A name stays when retention has deleted all its messages, so that its offsets go
 the groups' consumed offsets, stay too. They need no new record in the log: a cursor's record comes
 after every message that it has consumed, so an index that lacks the record also lacks those.
 
+The index's state has three commit-log offsets that say how far it has followed retention:
+
+    trimmed_to     no name's first message lies before it
+    collected_to   the units of the messages before it are deleted; this lags, because it is costly
+    read_from      retention deleted the records before it before the index could read them
+
+The index has every message from `complete_from` on, the higher of `trimmed_to` and `read_from`.
 If deleted segments come back from the other replica, the same task undoes its work for them.
 """
 

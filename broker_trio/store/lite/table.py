@@ -7,6 +7,10 @@ A *lite topic*, here also called a *name*, is a small ordered stream inside an o
 an expiry or a deletion. The table is a write-back cache of the index's SQLite file, and
 `LiteFollower` loads and commits it.
 
+A *position* is a commit-log offset, and a *unit* gives the position of one message. The *id* of a
+lite topic, or of a parent, is the position of its first lite message. A name that expires and gets
+another message is a new lite topic, and the messages before its id belong to the old one.
+
 An event is applied only when all its names are in memory. A name that does not exist is held too,
 as None. Only clean names are evicted, so the file is right about every name that is not here.
 """
@@ -145,7 +149,11 @@ class LiteTable:
             fetched[topic_id << OFFSET_BITS | offset] = position << SIZE_BITS | size
 
     def find_messages(self, entries: Iterable[Entry]) -> list[tuple[Entry, LiteMessage]]:
-        """Return the lite messages among applied records, unless deleted or replaced."""
+        """Return the lite messages among applied records.
+
+        A message is left out if its parent was deleted after it, or if the master took it for lost
+        and gave its lite offset to a later message.
+        """
         parents = self.state.parents
         found = []
         for entry in entries:
@@ -251,6 +259,7 @@ class LiteTable:
                 del topics[key]
 
     def trim(self, key: LiteKey, topic_id: int, first: int, first_position: int) -> None:
+        """Let a lite topic begin at `first`, because retention has deleted its older messages."""
         last_deleted = self.find_unit(topic_id, first - 1)
         if last_deleted is not None and last_deleted.position >= first_position:
             return  # Its offset was used again after the caller had read the file.

@@ -1,7 +1,14 @@
-"""Bodies of lite subscriptions (200071), and of the responses that describe lite topics.
+"""Bodies of the request that subscribes to lite topics, and of the responses that describe them.
 
 A *lite topic* is a small ordered queue inside a *parent* topic; Apache's field names call it an
 LMQ. A group is *bound* to the one parent whose lite topics its clients subscribe to.
+
+The broker keeps a *set* of subscribed lite topics for each client. A consumer, or the gRPC proxy on
+its behalf, changes that set with LITE_SUBSCRIPTION_CTL (request code 200071). The clients of a
+*wildcard* group get all lite topics of the parent without naming any. In an *exclusive* group a
+lite topic has only one subscriber at a time.
+
+The other bodies are a broker's responses to admin tools, and to consumers that ask for their lag.
 """
 
 from typing import Final
@@ -11,21 +18,22 @@ import msgspec
 from broker_trio.wire.bodies.offsets import OffsetWrapper
 from broker_trio.wire.bodies.topic_config import TopicOffset
 
-PARTIAL_ADD: Final = "PARTIAL_ADD"
-PARTIAL_REMOVE: Final = "PARTIAL_REMOVE"
-COMPLETE_ADD: Final = "COMPLETE_ADD"  # replaces the client's set
-COMPLETE_REMOVE: Final = "COMPLETE_REMOVE"
+PARTIAL_ADD: Final = "PARTIAL_ADD"  # adds the listed lite topics to the client's set
+PARTIAL_REMOVE: Final = "PARTIAL_REMOVE"  # removes the listed ones
+COMPLETE_ADD: Final = "COMPLETE_ADD"  # replaces the set with the listed ones
+COMPLETE_REMOVE: Final = "COMPLETE_REMOVE"  # drops the entire set, whatever is listed
 LITE_ACTIONS: Final = (PARTIAL_ADD, PARTIAL_REMOVE, COMPLETE_ADD, COMPLETE_REMOVE)
 """In the order of their ordinals, which are also their numbers in gRPC."""
 
-BY_POLICY: Final = "POLICY"
-BY_OFFSET: Final = "OFFSET"
-BY_TAIL_N: Final = "TAIL_N"
-BY_TIMESTAMP: Final = "TIMESTAMP"
+# The types of an `OffsetOption`, and what its `value` is for each.
+BY_POLICY: Final = "POLICY"  # one of the three policies below
+BY_OFFSET: Final = "OFFSET"  # an offset in the lite topic
+BY_TAIL_N: Final = "TAIL_N"  # the number of messages to go back from the group's offset
+BY_TIMESTAMP: Final = "TIMESTAMP"  # a store time in ms
 OFFSET_OPTION_TYPES: Final = (BY_POLICY, BY_OFFSET, BY_TAIL_N, BY_TIMESTAMP)
 POLICY_LAST: Final = 0  # the group's offset stays
-POLICY_MIN: Final = 1
-POLICY_MAX: Final = 2
+POLICY_MIN: Final = 1  # start at the lite topic's first message
+POLICY_MAX: Final = 2  # start at its end, with the next new message
 
 
 class OffsetOption(msgspec.Struct, frozen=True, rename="camel"):
@@ -38,8 +46,13 @@ class OffsetOption(msgspec.Struct, frozen=True, rename="camel"):
 class LiteSubscriptionChange(msgspec.Struct, frozen=True, rename="camel"):
     """One of `LITE_ACTIONS` on a client's set of lite topics in the parent `topic`.
 
-    `wants_all` is ours: the client probably needs a wildcard group. It changes only the advice, in
-    a refusal or in the remark of a success.
+    Only `PARTIAL_ADD` uses `version` and `offset_option`. `version` is the client's time in ms when
+    it subscribed. If two clients of an exclusive group want one lite topic, the later one gets it.
+
+    `wants_all` is our extension of Apache's format. A worker of our Python client sets it if it has
+    named no lite topic, which suggests that it expects all of them. The flag subscribes to nothing.
+    If the group is missing or is no wildcard group, the flag makes the response's text name the
+    command that gives the user such a group.
     """
 
     action: str
@@ -59,19 +72,21 @@ class LiteSubscriptionChanges(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class BrokerLiteInfo(msgspec.Struct, frozen=True, rename="camel"):
-    """Response to GET_BROKER_LITE_INFO.
+    """Response to GET_BROKER_LITE_INFO: a broker's totals, and its parents.
 
-    By parent, `topic_meta` has the expiration in minutes, and `group_meta` the bound groups.
+    `topic_meta` maps each parent to the minutes after its last send at which a lite topic is
+    deleted, or to -1 for never. `group_meta` maps each parent to its bound groups. The fields are
+    named after Apache's internal tables, and the comments say what our broker reports in them.
     """
 
     store_type: str = ""
-    max_lmq_num: int = 0
-    current_lmq_num: int = 0
+    max_lmq_num: int = 0  # the limit of lite topics
+    current_lmq_num: int = 0  # the number of lite topics
     lite_subscription_count: int = 0
-    order_info_count: int = 0
-    cq_table_size: int = 0
-    offset_table_size: int = 0
-    event_map_size: int = 0
+    order_info_count: int = 0  # the pairs of lite topic and group whose pop state is in memory
+    cq_table_size: int = 0  # the same as `current_lmq_num`
+    offset_table_size: int = 0  # always 0
+    event_map_size: int = 0  # the number of clients that have a set
     topic_meta: dict[str, int] = {}
     group_meta: dict[str, list[str]] = {}
 
@@ -80,7 +95,7 @@ class ParentTopicInfo(msgspec.Struct, frozen=True, rename="camel"):
     """Response to GET_PARENT_TOPIC_INFO. `lmq_num` counts the lite topics of all parents."""
 
     topic: str
-    ttl: int = -1  # minutes
+    ttl: int = -1  # minutes from a lite topic's last send to its deletion; -1 for never
     groups: list[str] = []
     lmq_num: int = 0
     lite_topic_count: int = 0
@@ -94,7 +109,10 @@ class LiteSubscriber(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class LiteTopicInfo(msgspec.Struct, frozen=True, rename="camel"):
-    """Response to GET_LITE_TOPIC_INFO. `sharding_to_broker`: proxies send the name here."""
+    """Response to GET_LITE_TOPIC_INFO: one lite topic's subscribers and offsets.
+
+    Our broker sets `sharding_to_broker` if it has this lite topic.
+    """
 
     parent_topic: str
     lite_topic: str

@@ -1,6 +1,11 @@
 """Typed headers of the requests that pop and describe lite topics.
 
 A *lite topic* is a small ordered queue inside a *parent* topic, with offsets of its own.
+The broker keeps a *set* of subscribed lite topics for each client. A client regularly sends its
+*complete set*, which replaces the known one. In an *exclusive* group a lite topic has only one
+subscriber at a time. A pop *leases* messages: hides them until their ack or their invisible time's
+end. A lease has *lapsed* if it ran out without an ack or a reported failure.
+
 Fields that are marked as ours are optional, and Apache's broker ignores them.
 """
 
@@ -10,7 +15,9 @@ from broker_trio.wire.headers.base import I32, I64, Header
 class PopLiteMessageRequestHeader(Header, frozen=True, kw_only=True):
     """POP_LITE_MESSAGE: lease messages of the client's lite topics in the parent `topic`.
 
-    Ours: `holder`, `max_attempts` and `finds_crashes`, as in a plain pop. With `needs_subscription`
+    The last four fields are ours. `holder` is the id of a proxy's client, whose leases last as long
+    as it is connected. `max_attempts` takes the place of the group's `retryMaxTimes` + 1. With
+    `finds_crashes` the client decides about messages whose lease lapsed. With `needs_subscription`
     a master that has not had this client's complete set refuses with SUBSCRIPTION_NOT_EXIST.
     """
 
@@ -33,7 +40,9 @@ class PopLiteMessageResponseHeader(Header, frozen=True, kw_only=True):
     """Response to a lite pop, whose body has the records as the parent's queues store them.
 
     `order_count_info` has an item for each message, joined by `;`: `0` at the first delivery, else
-    `0 qo0%OFFSET REPEATS`. Ours, as in a plain pop: `rest_num`, `attempts` and `lapsed`.
+    `0 qo0%OFFSET REPEATS`. The last three fields are ours. `rest_num` counts the messages that
+    another pop could get now, `attempts` lists each message's delivery attempt, and `lapsed` the
+    indexes of the messages whose earlier lease lapsed.
     """
 
     pop_time: I64
