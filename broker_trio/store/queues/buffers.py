@@ -40,7 +40,8 @@ class UnitBuffers:
         units = len(queue.buffer) // UNIT_BYTES
         queue.write_out()
         del self.dirty[queue]
-        self._table.deleted.pop(queue.topic, None)  # the topic has a message again
+        # `deleted` lists the deleted topics whose queues are empty. This one has a message again.
+        self._table.deleted.pop(queue.topic, None)
         self.unit_count = self.unit_count - units if self.dirty else 0
 
     def write_in_slices(self) -> Slices[None]:

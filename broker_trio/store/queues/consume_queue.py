@@ -389,7 +389,10 @@ class ConsumeQueue:
             self._cut(self._first_from(physical_end))
 
     def hide(self, physical_end: int) -> None:
-        """As `truncate` until the units are put again, but leave the files unchanged. Blocks."""
+        """As `truncate` until the units are put again, but leave the files unchanged. Blocks.
+
+        After a start, a replica hides the records that are not known to be confirmed.
+        """
         if self.physical_end > physical_end:
             self._hides = True
             self._end_at(self._first_from(physical_end))

@@ -1,25 +1,42 @@
 """Keeps all consume queues of a store in step with its commit log.
 
-    next_offset ≥ max_offset of its queue     the offset of the next message, ahead of dispatch
-    dispatched_offset                         the queues have the units of all records before it
-    durable_offset                            these units are on disk for all records before it
-
-A *unit* is a queue's entry for one record, and to *dispatch* a record is to add its unit. The
+A *unit* is a queue's entry for one record, and to *dispatch* a record is to add its unit. A message
+gets its queue offset when it is appended, and is dispatched later, once it is confirmed. The
 *marks* are the ends of all queues, saved in one file for the next start.
+
+    max_offset          of a queue: the offset after its last dispatched message
+    next_offset         of a queue: the offset for the next append; at least `max_offset`
+    dispatched_offset   of the log: the queues have the units of all records before it
+    durable_offset      of the log: these units are on disk for all records before it
 
 `put_all` adds units, for new messages as well as at recovery, and `truncate` removes those of a cut
 log. The rest is delegated to next_offsets.py, buffers.py, flushing.py and removal.py.
 
-A start calls `load` (reads names) → `recover` (finds the ends), dispatches the log from the offset
-that `recover` returned, and calls `correct_min`. `opening.py` explains these steps.
+A start calls `load` (lists the files) → `recover` (finds the ends), dispatches the log from the
+offset that `recover` returned, and calls `correct_min`. `opening.py` explains these steps.
 
-The offsets of a queue never go back within a store's lifetime, not even when its topic is deleted
-and created again (`table.py`). There are two exceptions: the loss of the log's tail, after which no
-message has those offsets any more, and a log that Apache's broker wrote (`deletions.py`).
+A deleted topic's records stay in the log, and may be dispatched again. There are two kinds of
+deletion, which the shared `QueueTable` remembers:
 
-A slave's log lacks what its master's retention has deleted. `continue_at` gives an empty queue the
-master's offset instead, which only the marks keep. If a record later says otherwise, the record is
-right.
+* By one of our brokers. `deletions.topics` has the log's end at that time, and `deleted_end` the
+  highest of these. The topic's earlier records still get units, but the queues' min offsets are
+  raised past them (`hide_before_deletion`). Once the files are removed, the topic is also in
+  `deleted`: its queues stay, empty, so that a new topic of that name continues at their offsets.
+  A slave may have only raised the min offsets, and then the topic is not in `deleted`.
+* By Apache's broker, whose log this store has taken over or copied. Such records are *dead*, and
+  get no units. `deletions.living` filters them out, and none lies at or after `dead_end`.
+
+So a queue's offsets normally never go back, even if its topic is deleted and created again. They do
+in three cases:
+
+* The log loses its tail, after which no message has those offsets any more.
+* Apache's broker has created a deleted topic again, which it begins at 0.
+* The store forgets a deleted topic, normally once retention has deleted the log up to the deletion.
+  A new topic then begins at 0. A slave that still remembers it follows its master's records.
+
+If retention deleted all messages of a queue before a slave could copy them, no record tells the
+slave the queue's offset. `continue_at` then sets the offset that the master reports, which only the
+marks keep. If a record later has another offset, the record is right.
 """
 
 from collections.abc import Container, Iterator
@@ -54,27 +71,30 @@ class ConsumeQueues:
         disk: Disk,
         config: StoreConfig,
         *,
-        note: NoteFinding,
+        note: NoteFinding,  # called to report each repair or loss
         open_files_max: int = OPEN_FILES_MAX,
         buffered_units_max: int = BUFFERED_UNITS_MAX,
     ) -> None:
         table = QueueTable(OpenFiles(disk, open_files_max), config.consume_queue_segment_units)
         self._table = table
         self._start = QueueStart(disk, table, note)
+        # The damaged parts of the log whose lost messages belong to queues that are not known yet.
         self._unnamed = UnnamedLosses(note)
         self._next = NextOffsets(table)
         self._buffers = UnitBuffers(table, buffered_units_max)
         self._flusher = QueueFlusher(disk, table, self._buffers, self._unnamed)
         self.removal = QueueRemoval(table, self._buffers, self._next, self._flusher, self._unnamed)
         self.delay_levels = DelayLevels(disk, config.delay_levels_s)
-        self.being_deleted = table.being_deleted
-        self.ignored_count = 0
+        self.being_deleted = table.being_deleted  # topics whose `delete_topic` is still running
+        self.ignored_count = 0  # records for which `_put_unusual` added no unit
         # The parts' own methods, since a wrapper would cost each send and pull another call.
         self.get = table.get
         self.min_offset = table.min_offset
         self.max_offset = table.max_offset
         self.queues_of = table.queues_of
         self.next_offset = self._next.next_offset
+        # These three move `next_offset`. `advance` and `assign` do so for new messages. `assigned`
+        # does so for records that have their offsets already, such as those copied from a master.
         self.advance = self._next.advance
         self.assign = self._next.assign
         self.assigned = self._next.assigned
@@ -86,7 +106,11 @@ class ConsumeQueues:
     # -- reading ----------------------------------------------------------------------------------
 
     def topics(self) -> list[str]:
-        """Topics that have queues, without deleted ones."""
+        """Return the topics that have queues, without those that are deleted and not used again.
+
+        A topic leaves `deleted` only when a new unit of it is written, so one with buffered units
+        (`dirty`) is in use again. `is_deleted` also finds those that a slave has only hidden.
+        """
         return [
             topic
             for topic, queues in self._table.topics.items()
@@ -119,7 +143,8 @@ class ConsumeQueues:
     def is_left_over(self, topic: str) -> bool:
         """Whether all the topic's records date from before the move from Apache's broker.
 
-        If such a topic has no configuration, it was deleted there, not lost.
+        `topics_known_to` is the log's end at that move. If such a topic has no configuration, it
+        was deleted there, not lost.
         """
         known_to = self._table.deletions.topics_known_to
         return known_to > 0 and all(q.physical_end <= known_to for q in self.queues_of(topic))
@@ -141,6 +166,7 @@ class ConsumeQueues:
 
     @property
     def cuts(self) -> int:
+        """How often units were removed or hidden. A caller compares it across an await."""
         return self._table.cuts
 
     @property
@@ -149,6 +175,7 @@ class ConsumeQueues:
 
     @property
     def marked_to(self) -> int:
+        """The commit-log offset up to which the marks on disk count all records."""
         return self._flusher.marked_to
 
     @property
@@ -223,6 +250,7 @@ class ConsumeQueues:
         while (at := add_next_units(entries, at, table.topics, dirty)) < len(entries):
             ignored += not self._put_unusual(entries[at])
             at += 1
+        # Records from before their topic's deletion have got units too. Make them unreadable.
         if entries and entries[0].physical_offset < table.deleted_end:
             ends = self._table.deletions.topics
             self.removal.hide_before_deletion(
@@ -257,6 +285,7 @@ class ConsumeQueues:
         if is_placeholder(entry):
             self._unnamed.add(entry)
             table.is_changed = True
+        # Prepared and rolled-back records, and placeholders that name no message, are in no queue.
         if entry.sys_flag & HIDDEN:
             return False
         topic, queue_id, offset, position, size, code, *_ = entry
@@ -271,8 +300,8 @@ class ConsumeQueues:
         if queue.put(offset, position, size, code):
             self._buffers.dirty[queue] = None
             return True
-        # The record is ignored. If `assigned` has moved the queue's next offset back to just after
-        # it, undo that, or the next message would get an offset that was used.
+        # The record is ignored. When it was copied from the master, `assigned` set the queue's next
+        # offset to the one after it. Undo that, or the next message would get a used offset.
         if self._next.topics.get(topic, {}).get(queue_id) == offset + 1:
             self._next.topics[topic][queue_id] = queue.max_offset
         return False
@@ -282,7 +311,7 @@ class ConsumeQueues:
         if offset >= queue.max_offset or position < queue.physical_end:
             return False  # The offset is unused, or the record is only being dispatched again.
         if offset == 0 and queue.physical_end:
-            return True  # Its topic was created again.
+            return True  # Its topic was deleted and begun at 0 again, as Apache's broker does.
         # An empty queue may only have kept its offset from a deletion or from `continue_at`. A
         # record overrules that offset, unless it was stored before its topic was deleted.
         deleted_at = self._table.deletions.topics.get(queue.topic, 0)
@@ -348,9 +377,11 @@ class ConsumeQueues:
         `durable`: the units of all records before it were on disk once. `clean`: the last stop was
         clean and the log ends at `durable`. `marks_hold`: no other broker wrote to this store since
         the marks. `cut_at`: the offset at which the log was cut since the marks, -1 for never.
-        `log_min`: the first offset of the log; units of older records cannot come again, and leave
-        no hole. The result is below `durable` if a queue lost units, and `log_min` if it lost all.
-        `is_foreign`: Apache's broker ran last. Blocks; raises `OSError`.
+        `is_foreign`: Apache's broker ran last. `log_min`: the first offset of the log. Retention
+        has deleted the records before it, so their units are neither rebuilt nor counted as lost.
+
+        The result is below `durable` if a queue lost units, and `log_min` if it lost all. Blocks;
+        raises `OSError`.
         """
         self._unnamed.spans = self._start.marks.unnamed
         self._unnamed.log_min = log_min
@@ -371,8 +402,11 @@ class ConsumeQueues:
                 queue.correct_min(min_physical)
             self._table.min_physical = min_physical
         self._unnamed.log_min = min_physical
+        # Queues that still end before their marks are moved up to them where that is justified,
+        # some with units for lost messages. Those units must be written.
         self._buffers.dirty |= dict.fromkeys(self._start.settle(self._unnamed))
-        # Marks from behind the log's end must not stay while it grows again.
+        # If the log has lost its tail, the marks count records that are gone. Have the next flush
+        # replace them, or a later start would apply them to the new records at those offsets.
         self._table.is_changed |= self.marked_to != self._table.dispatched_offset
 
     # -- following a cut of the log ----------------------------------------------------------------
@@ -397,13 +431,15 @@ class ConsumeQueues:
     def hide(self, physical_end: int) -> None:
         """Hide the units of records from `physical_end` on until they are put again. Blocks.
 
-        The files stay unchanged.
+        A start dispatches the entire log. A replica of a pair then calls this for the tail that is
+        not known to be confirmed. Unlike `truncate`, it leaves the files unchanged.
         """
         for queue in self:
             queue.hide(physical_end)
         self._put_to(physical_end)
 
     def _put_to(self, physical_end: int) -> None:
+        """Note that only the records before `physical_end` still count as dispatched."""
         self._table.cuts += 1
         self._next.topics.clear()
         self._table.dispatched_offset = min(self._table.dispatched_offset, physical_end)

@@ -3,7 +3,14 @@
 Deleting a topic removes its queues, but its records stay in the commit log until retention deletes
 them. So the store remembers where the log ended at the deletion, and hides the topic's records
 before that (deletions.py). Until then it also keeps the topic's next queue offsets, at which a new
-topic of that name continues (table.py).
+topic of that name continues (table.py). The shared `QueueTable` has a deletion in these forms:
+
+    deletions.topics   the log's end at the deletion; it stays if the topic is created again
+    being_deleted      the topics whose `delete_topic` is running
+    deleting           the one of them whose marks are being written
+    deleted            the next queue offsets, from the removal of the files to a new message
+
+To *hide* a topic's records is to raise its queues' min offsets past them.
 
 A *unit* is a queue's entry for one message. A *dead* record belongs to a topic that Apache's broker
 has deleted. The *marks* are the file that has the queues' durable ends and the deleted topics.

@@ -1,10 +1,15 @@
 """Holds the consume queues by topic and queue id, and the next offsets of deleted topics.
 
-The offsets of a queue never go back within a store's lifetime, because an offset that a consumer
+The offsets of a queue do not go back when its topic is deleted, because an offset that a consumer
 still has must never refer to another message. So the queues of a deleted topic stay as empty ones
 that begin at their old next offset. A topic is in `deleted` until one of its queues has a message
 again, or until the log has no record that is older than the deletion. At most `DELETED_TOPICS_MAX`
 are kept; the oldest is forgotten first.
+
+`deleted` is about queue offsets. `deletions` is about the commit log, which keeps the records of a
+deleted topic: it has the log offsets before which those no longer count. It lists the deletions by
+our brokers (`deletions.topics`) apart from those by Apache's broker. A topic stays listed there
+when it is created again, so `is_deleted` also checks its queues for later messages.
 
 `ConsumeQueues` and its parts share one `QueueTable`. A *unit* is a queue's entry for one record.
 The *marks* are the offsets of all queues, as they are saved for the next start.

@@ -6,6 +6,9 @@ In both cases the commit log has records that lie before the first readable mess
 offset*) of their consume queues. This module writes their queue entries (*units*), lowers the min
 offsets, and saves these in the *marks*, the file with the bounds of all queues.
 
+A deleted topic's records stay in the log. `deletions.topics` has the log's end at each deletion,
+and the topic's records before that offset stay unreadable unless the deletion is undone.
+
 Nobody reads below a min offset, so this can be interrupted anywhere and run again. The positions of
 groups, delay levels, timers and transactions stay, so nothing is delivered twice.
 """
