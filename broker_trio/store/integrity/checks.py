@@ -46,6 +46,6 @@ class SegmentCheck(Protocol):
 
 
 BeginSegmentCheck = Callable[[int, ScrubPace], SegmentCheck]
-"""Begins the check of the segment with this base."""
+"""Begins the check of the segment that starts at this commit-log offset."""
 FileCheck = Callable[[ScrubPace], Awaitable[None]]
 """Checks files that belong to no segment, at the end of a pass."""

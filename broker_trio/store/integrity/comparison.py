@@ -7,6 +7,9 @@ in two cases:
 
 * one replica has *adopted* checksums: it computed missing ones from bytes that were damaged;
 * one has a *placeholder*, the stand-in for a lost record, where the other still has the record.
+
+An intact record is *better* than a placeholder, and both are better than a damaged record. The logs
+are compared only up to `common_end`, beyond which they may rightly differ, as after a failover.
 """
 
 from broker_trio.store.checksums.pages import SECTOR_BYTES, ChecksumPage

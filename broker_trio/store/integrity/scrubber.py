@@ -155,7 +155,7 @@ class Scrubber:
             except OSError as error:
                 self._note_failure(progress, error)
                 state.scrubbed_to = segment.end
-            if openings != self._log.openings:
+            if openings != self._log.openings:  # The log was cut (truncated) meanwhile.
                 openings = self._log.openings
                 end = self._log.written_offset
         for check in self.file_checks:
@@ -191,6 +191,7 @@ class Scrubber:
 
         patcher = SegmentPatcher(self._disk, self._log, segment)
         if not is_file_whole(self._disk, segment):
+            # One byte is enough: a repair restores the segment's file first, whatever its range.
             suspect = SuspectRange(segment.base, segment.base + 1, DELETED)
             progress.left_damage |= not await self._repair.repair_now(suspect)
         end = min(segment.end, log_end)

@@ -5,10 +5,18 @@ The parts are these. The *other replica* (`peer`) is this broker's master or sla
     scrubber   reads the whole store in the background; one such run is a *pass*
     repair     repairs *suspects*, the ranges of the commit log that were reported as damaged
     deleted    handles segments whose files somebody has deleted
-    backfill   fetches segments that were deleted for space back from the other replica
+    backfill   fetches back, once there is room, segments that this replica deleted on a full disk
 
 `Store` has one `StoreIntegrity`. `broker-trio verify` reaches it through `verify` and `report`.
-A *finding* is the report of one repair or loss. To *give up* bytes is to declare them lost.
+Replication calls `check_ahead` and `reconcile` when a slave connects to its master.
+
+A *finding* is the report of one repair or loss. To *give up* bytes is to declare them lost, and to
+overwrite them with *placeholders*, dummy records that keep all offsets valid. That is not final: if
+the other replica turns out to have the records, they replace the placeholders. Of two copies of a
+record, an intact one is *better* than a placeholder, and both are better than a damaged one.
+
+A repair first checks the file of its suspect's segment, and deals with all that is missing there.
+So a suspect of one byte, the segment's first, is enough to report a deleted or truncated file.
 """
 
 from typing import Final, final
@@ -85,7 +93,7 @@ class StoreIntegrity:
 
     def start_in(self, nursery: trio.Nursery) -> None:
         """Start the tasks, once the store is recovered."""
-        self._log.suspects.is_served = True
+        self._log.suspects.is_served = True  # From here on, a reader of damage awaits its repair.
         nursery.start_soon(self.repair.run)
         nursery.start_soon(self.scrubber.run)
         nursery.start_soon(self._watch)
@@ -93,7 +101,11 @@ class StoreIntegrity:
             nursery.start_soon(self.backfill.run, self.peer)
 
     async def stop(self) -> None:
-        """Save what would be gone with the process: findings, and deleted files that are open."""
+        """Save the findings, and rescue the segments whose files were deleted while open.
+
+        Such a file is still readable through its descriptor, but only until the process exits. The
+        repair copies it back to its path, unless the segment can be dropped from the log.
+        """
         for segment in self._list_newest_first():
             if segment.is_open and not is_file_whole(self._disk, segment):
                 await self.repair.repair_now(SuspectRange(segment.base, segment.base + 1, DELETED))
@@ -102,7 +114,9 @@ class StoreIntegrity:
     def _list_newest_first(self) -> list[Segment]:
         """Return the segments in the order in which deleted files are restored.
 
-        With the newest first, the older ones can still be dropped without leaving a gap.
+        A repair may drop a deleted segment instead, as if retention had deleted it, but only from
+        the log's beginning. So a restored file keeps all later segments from being dropped. With
+        the newest first, the older ones can still be dropped.
         """
         return self._log.segments.all[::-1]
 
@@ -114,6 +128,7 @@ class StoreIntegrity:
         await self.findings.save()
 
     async def _watch(self) -> None:
+        """Regularly report deleted or truncated segment files, and save the state."""
         while True:
             await trio.sleep(WATCH_S)
             for number, segment in enumerate(self._list_newest_first(), 1):
@@ -126,13 +141,22 @@ class StoreIntegrity:
             await self._recover_unasked()
 
     async def _recover_unasked(self) -> None:
-        """Fetch from the other replica what was given up while it could not be asked."""
+        """Replace placeholders with the other replica's records, once it responds again.
+
+        `unasked` lists the ranges that an operator gave up while that replica was unreachable.
+        `suspect_difference` makes the repair ask it, although the placeholders look intact.
+        """
         state = self.findings.state
         while state.unasked and await self.repair.repair_now(suspect_difference(*state.unasked[0])):
             state.unasked = state.unasked[1:]
 
     async def find_messages(self, begin: int, end: int) -> list[LostRecord]:
-        """Return the messages that begin in these bytes of the log, dispatched or not."""
+        """Return the messages that begin in these bytes of the log, to name them in a finding.
+
+        The records may be unreadable, so this asks the consume queues, whose entries (*units*) are
+        first written to their files. It adds the records that still wait to be *dispatched*, which
+        means added to those queues. A record with `HIDDEN`, such as a rolled-back one, is in none.
+        """
         waiting = [
             LostRecord(one.physical_offset, one.size, one.topic, one.queue_id, one.queue_offset)
             for one in self._dispatcher.pending
@@ -147,8 +171,12 @@ class StoreIntegrity:
     def check_ahead(self, position: int, size: int) -> None:
         """Have the records that a slave is about to copy checked now, ahead of a pending pass.
 
-        A pass may take hours to reach them. If they have no checksums yet, the master would send
-        their damage unnoticed, and the slave would refuse it.
+        A log that Apache's broker or an old release wrote has no checksums of its sectors until a
+        pass computes them, which may take hours. The master would send a damaged record unnoticed.
+        The slave, which checks each record itself, would refuse it and reconnect again and again.
+
+        The range is listed as a suspect although no damage is known. "a bad record" is the problem
+        that is reported if the repair finds any.
         """
         state = self.findings.state
         is_unchecked = state.is_pass_due or (state.running and state.scrubbed_to <= position)
@@ -158,7 +186,10 @@ class StoreIntegrity:
             position = segment.end
 
     async def reconcile(self, begin: int, end: int) -> None:
-        """Let both replicas take the better records, where their logs were seen to differ."""
+        """Let each replica take the other's better records in a range where their logs differ.
+
+        Replication calls this if a connecting slave's last bytes do not match the master's.
+        """
         if self.peer is None:
             return
         position = self._log.checksums.page_of(begin)
@@ -171,7 +202,12 @@ class StoreIntegrity:
             log.debug("integrity.not_compared", problem=str(error))
 
     def verify(self, request: VerifyRequest) -> None:
-        """Begin a pass. With `request.gives_up`, damage that no repair can fix is declared lost."""
+        """Begin a pass.
+
+        With `request.gives_up`, damage whose repair has failed so far is declared lost if the other
+        replica still does not respond. `gives_up_at` limits that to the findings at these
+        commit-log offsets. If it is empty, all are meant.
+        """
         for suspect in self._log.suspects.table.values():
             if request.gives_up and suspect.finding is not None:
                 is_named = suspect.finding.position in request.gives_up_at
