@@ -6,7 +6,7 @@ dashboards work. We never add a name with that prefix, because RocketMQ may use 
 `brokertrio_*` are the metrics that RocketMQ lacks, in base units. `process_*` and `python_gc_*`
 come from prometheus-client, without our identity labels (`cluster`, `node_type`, `node_id`).
 
-No label is a client id, a client's address, a message key or a queue id: such values have no bound.
+No exposed label is a client id or address, a message key or a queue id: such values have no bound.
 The one exception names the five heaviest clients, and only while a broker is busy.
 """
 

@@ -1,7 +1,8 @@
 """Checks and converts the NAME=VALUE pairs that a user types for `cluster config --set`.
 
 Retention, disk limits and quotas (the *live* settings) may be typed with units, such as `3d` or
-`70%`. They are sent as plain numbers, because a broker of an older release may misread a unit.
+`70%`. Retention and quotas are sent as plain numbers, because a broker of an older release may
+misread their units. A disk limit is sent as typed.
 """
 
 import difflib
@@ -16,7 +17,7 @@ from broker_trio.ops.text import escape_controls
 
 
 def write_plain_changes(changes: Mapping[str, str]) -> dict[str, str]:
-    """Return the changes with plain numbers, which every release reads alike. Raises `Failure`."""
+    """Return the changes, with retention and quotas as plain numbers. Raises `Failure`."""
     plain = dict(changes)
     for name, text in changes.items():
         if found := find_live_name(name):

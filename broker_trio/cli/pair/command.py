@@ -2,8 +2,8 @@
 
 An operator runs these to change or inspect a pair. Most only choose a function that plans the
 change, and carry_out.py prints, confirms and runs the plan. A replica is called NAME/ID
-(`broker-a/2`) or by its address; with an address `--name` says the broker name. Every command
-prints its plan first and can be run again at any time.
+(`broker-a/2`) or by its address; with an address `--name` says the broker name. These commands
+print their plan first and can be run again at any time. `pair pause` and `pair resume` act at once.
 
 A *pair* is a master and its slave. It runs *degraded* when the master acknowledges sends with one
 copy. A *fenced* replica may not become master. A master's *lease* is its time-limited permission to
@@ -228,7 +228,10 @@ def _fence(replica: str, broker_name: str, how: How, *, fenced: bool) -> None:
 @name_option
 @acts
 def fence(replica: str, *, broker_name: str, how: How) -> None:
-    """Bar REPLICA from being master until it rejoins. Always safe."""
+    """Bar REPLICA from being master until it rejoins.
+
+    This loses nothing, but a fenced master refuses sends.
+    """
     _fence(replica, broker_name, how, fenced=True)
 
 
