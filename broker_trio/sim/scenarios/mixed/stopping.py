@@ -25,7 +25,7 @@ from broker_trio.sim.scenarios.mixed.producer import OTHER_TOPIC
 from broker_trio.sim.time import until
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.heartbeat import ConsumerData, HeartbeatData
-from broker_trio.wire.frames.command import RESPONSE, Command, Serialize
+from broker_trio.wire.frames.command import RESPONSE, Command, Ext, Serialize
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
 
@@ -49,7 +49,7 @@ def encode_heartbeat() -> bytes:
 
 
 def encode_pull(offset: int) -> bytes:
-    header = {
+    header: Ext = {
         "consumerGroup": TOOL_GROUP,
         "topic": OTHER_TOPIC,
         "queueId": 0,
