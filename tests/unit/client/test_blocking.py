@@ -1,5 +1,6 @@
 """Tests the blocking client, called from ordinary functions and threads."""
 
+import gc
 import signal
 import subprocess
 import sys
@@ -136,9 +137,16 @@ def test_started_and_closed_without_a_block(net: FakeNet):
 def interrupted() -> Iterator[None]:
     """The block waits, and Ctrl-C ends it."""
     ctrl_c = Timer(0.05, signal.pthread_kill, (get_ident(), signal.SIGINT))
-    with pytest.raises(KeyboardInterrupt):  # noqa: PT012 -- the signal may come at once
-        ctrl_c.start()
-        yield
+    # A collection runs the callbacks of weak references, in which Python drops a KeyboardInterrupt.
+    was_collecting = gc.isenabled()
+    gc.disable()
+    try:
+        with pytest.raises(KeyboardInterrupt):  # noqa: PT012 -- the signal may come at once
+            ctrl_c.start()
+            yield
+    finally:
+        if was_collecting:
+            gc.enable()
 
 
 @pytest.mark.parametrize("ordered", [False, True])
