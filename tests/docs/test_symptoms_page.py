@@ -1,4 +1,4 @@
-"""The page of symptoms fits a screen, and its commands can be typed as they stand."""
+"""The page of symptoms fits a screen. Its commands and the runbooks' can be typed as they stand."""
 
 import re
 import shlex
@@ -8,6 +8,7 @@ import click
 import pytest
 
 from broker_trio.cli.main import cli
+from tests.interop.runbooks import RUNBOOKS, commands
 from tests.unit.cli.commands import invoke
 
 ROOT = Path(__file__).parents[2]
@@ -39,6 +40,11 @@ def test_each_command_exists_with_its_options_and_has_its_arguments():
     playbooks = re.findall(r"`ansible-playbook -i \S+ broker_trio\.cluster\.(.*?)`", PAGE)
     assert len(playbooks) == PAGE.count("ansible-playbook")
     assert all((ROOT / f"playbooks/{name}.yml").is_file() for name in playbooks)
+
+
+def test_each_command_of_a_runbook_has_its_arguments():
+    for typed in sorted({typed for path in RUNBOOKS for typed in commands(path.stem)}):
+        parse(typed)
 
 
 @pytest.mark.parametrize("typed", ["switchover", "doctor --hosts", "cluster frees broker-a"])

@@ -334,7 +334,7 @@ BROKERS = (
         description="Its disk is full, and it keeps the oldest segment because this group has not consumed it.",
         dashboard="bt-broker",
         panel="Disk shortages",
-        meaning="The disk is fuller than `store.disk_used_ratio_force`, and `store.when_disk_full` is `refuse`, as `broker-trio init` sets it. The alert names one group at a time. [DiskRefusing](DiskRefusing.md) pages once a send is refused.",
+        meaning="The disk is fuller than `store.disk_used_ratio_force`, and `store.when_disk_full` is `refuse`, as in a new inventory. The alert names one group at a time. [DiskRefusing](DiskRefusing.md) pages once a send is refused.",
         affected="Sends to all topics of this broker fail. Messages that a group waits for stay until their retention ends. On a slave, sends stop only when its disk has no room for replication.",
         steps=[
             "`broker-trio group why billing` says why the group does not consume. Sends resume seconds after it has consumed the oldest segment.",
