@@ -67,9 +67,14 @@ def make_automatic(site: Site, *replicas: ServerProcess) -> None:
 
 
 def make_both_automatic(site: Site) -> None:
-    make_automatic(site, site.pair.slave, site.pair.master)
+    master = site.pair.master
     slave = site.pair.slave
+    make_automatic(site, slave)
+    # After a slow restart the slave would take over, and that would delay the test's own failover.
+    site.run("pair", "pause", NAME, "--for", "10m")
+    make_automatic(site, master)
     wait_for(lambda: site.pair.status(slave).takeover.peer_is_auto, "an automatic pair")
+    site.run("pair", "resume", NAME)
 
 
 def kill_automatic_master(site: Site) -> None:
