@@ -176,6 +176,17 @@ def test_restored_topic_in_a_log_is_a_finding_and_a_restored_slave_is_not(tmp_pa
         require_no_restored_topic(log)
 
 
+def test_only_a_deletion_that_a_kill_interrupted_may_be_undone(tmp_path):
+    log = tmp_path / "out.log"
+    log.write_text("event=topics.restored topics=['visitor-7']\n")
+    require_no_restored_topic(log, {"visitor-7"})
+    with pytest.raises(SoakFailed):
+        require_no_restored_topic(log, {"visitor-70", ""})
+    log.write_text("event=topics.restored topics=['visitor-6', 'visitor-7']\n")
+    with pytest.raises(SoakFailed):
+        require_no_restored_topic(log, {"visitor-7"})
+
+
 def test_results_are_saved_and_printed(tmp_path):
     record = record_of(1_200)
     verdict = judge_run(record)

@@ -29,3 +29,5 @@ class SoakRecord:
     client_errors: Counter[str] = field(default_factory=Counter)  # Failovers cause some.
     findings: list[str] = field(default_factory=list)
     doubts: list[str] = field(default_factory=list)
+    deleting_topic: str = ""  # the topic whose deletion has no response yet
+    deleting_at_kills: set[str] = field(default_factory=set)  # what that was at each kill

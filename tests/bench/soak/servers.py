@@ -30,13 +30,15 @@ scrub_interval_s = {SCRUB_INTERVAL_S}
 """
 
 
-def require_no_restored_topic(log):
+def require_no_restored_topic(log, deleting_at_kills=()):
     """A broker recreates a topic whose entry it has lost, and logs a warning.
 
     Every topic here is created by a confirmed request, so this one was lost or had been deleted.
+    Only a deletion that a kill has interrupted before its response may be undone.
     """
     for line in log.read_text(errors="replace").splitlines():
-        if "topics.restored" in line:
+        is_undone_deletion = any(line.endswith(f"topics=[{one!r}]") for one in deleting_at_kills)
+        if "topics.restored" in line and not is_undone_deletion:
             raise SoakFailed(f"{log} reports a restored topic: {line}")
 
 
@@ -73,11 +75,11 @@ class Servers:
                 log = server.directory / "out.log"
                 raise SoakFailed(f"{server.label} exited with {process.exit_code}: see {log}")
 
-    def check_logs(self):
+    def check_logs(self, deleting_at_kills):
         """Look for findings in each log, and then rotate it if it is large."""
         for server in self.running:
             log = server.directory / "out.log"
-            require_no_restored_topic(log)
+            require_no_restored_topic(log, deleting_at_kills)
             if log.stat().st_size > LOG_BYTES_MAX:
                 shutil.copyfile(log, log.with_suffix(".log.1"))
                 log.write_bytes(b"")  # The server appends, so it goes on at the new end.

@@ -87,12 +87,19 @@ class Visitors:
                     await groups.delete(group, offsets=True, accept_loss=True)
                     counts["groups deleted"] += 1
                 for topic in filter(self._has_left, await topics.names(system=True)):
-                    await topics.delete(topic, accept_loss=True)
+                    await self._delete_topic(topics, topic)
                     counts["topics deleted"] += 1
             except ClientError as error:
                 self._record.client_errors[f"deletion: {type(error).__name__}"] += 1
             else:
                 self._unswept -= departed
+
+    async def _delete_topic(self, topics, topic):
+        self._record.deleting_topic = topic
+        try:
+            await topics.delete(topic, accept_loss=True)
+        finally:
+            self._record.deleting_topic = ""
 
     def _has_left(self, name):
         found = VISITOR.search(name)
