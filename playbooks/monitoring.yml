@@ -80,7 +80,7 @@
       when: installs_node_exporter
       tags: [node_exporter_configure]
 
-- name: Prepare monitored hosts
+- name: Prepare hosts # as in hosts.yml, so that site.yml shows this stage once
   hosts: "{{ hostvars | default({}) | broker_trio.cluster.monitored_hosts(groups) }}" # --syntax-check has no hostvars
   gather_facts: false
   any_errors_fatal: true
