@@ -176,7 +176,7 @@ def test_restored_topic_in_a_log_is_a_finding_and_a_restored_slave_is_not(tmp_pa
         require_no_restored_topic(log)
 
 
-def test_only_a_deletion_that_a_kill_interrupted_may_be_undone(tmp_path):
+def test_only_an_unconfirmed_deletion_may_be_undone(tmp_path):
     log = tmp_path / "out.log"
     log.write_text("event=topics.restored topics=['visitor-7']\n")
     require_no_restored_topic(log, {"visitor-7"})

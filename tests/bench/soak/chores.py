@@ -36,7 +36,6 @@ class Chores:
         self._mq = mq
         self._servers = servers
         self._directory = directory
-        self._record = record
         self._counts = record.counts
         self._roles_lock = roles_lock
         self._survivor = servers.survivor
@@ -115,7 +114,6 @@ class Chores:
             self._counts["unplanned failovers"] += 1
             return
         async with self._roles_lock:
-            self._record.deleting_at_kills.add(self._record.deleting_topic)
             self._servers.kill(self._victim)
             await self._wait_for_master(self._survivor)
         self._counts["failovers after a kill"] += 1

@@ -30,4 +30,8 @@ class SoakRecord:
     findings: list[str] = field(default_factory=list)
     doubts: list[str] = field(default_factory=list)
     deleting_topic: str = ""  # the topic whose deletion has no response yet
-    deleting_at_kills: set[str] = field(default_factory=set)  # what that was at each kill
+    failed_deletions: set[str] = field(default_factory=set)  # topics; refused or without response
+
+    @property
+    def unconfirmed_deletions(self) -> set[str]:
+        return self.failed_deletions | {self.deleting_topic}

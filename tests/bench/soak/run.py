@@ -62,7 +62,7 @@ async def _exercise(mq, servers, directory, record, seconds, rate, ending):
                     ending.set()
                 load_ending.set()  # So the last reading comes after the last failover.
             servers.require_running()
-            servers.check_logs(record.deleting_at_kills)
+            servers.check_logs(record.unconfirmed_deletions)
             background.cancel_scope.cancel()
     finally:
         record.seconds = round(trio.current_time() - began, 1)

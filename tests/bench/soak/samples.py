@@ -45,7 +45,7 @@ class Sampler:
         while True:
             at_s = round(trio.current_time() - began, 1)
             self._servers.require_running()
-            self._servers.check_logs(self._record.deleting_at_kills)
+            self._servers.check_logs(self._record.unconfirmed_deletions)
             running = {server: process.pid for server, process in self._servers.running.items()}
             for server, pid in running.items():
                 self._measure(server, pid, at_s)

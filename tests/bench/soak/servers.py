@@ -30,14 +30,16 @@ scrub_interval_s = {SCRUB_INTERVAL_S}
 """
 
 
-def require_no_restored_topic(log, deleting_at_kills=()):
+def require_no_restored_topic(log, unconfirmed_deletions=()):
     """A broker recreates a topic whose entry it has lost, and logs a warning.
 
     Every topic here is created by a confirmed request, so this one was lost or had been deleted.
-    Only a deletion that a kill has interrupted before its response may be undone.
+    Only a deletion that was not confirmed may be undone, as when a kill or a switchover met it.
     """
     for line in log.read_text(errors="replace").splitlines():
-        is_undone_deletion = any(line.endswith(f"topics=[{one!r}]") for one in deleting_at_kills)
+        is_undone_deletion = any(
+            line.endswith(f"topics=[{one!r}]") for one in unconfirmed_deletions
+        )
         if "topics.restored" in line and not is_undone_deletion:
             raise SoakFailed(f"{log} reports a restored topic: {line}")
 
@@ -75,11 +77,11 @@ class Servers:
                 log = server.directory / "out.log"
                 raise SoakFailed(f"{server.label} exited with {process.exit_code}: see {log}")
 
-    def check_logs(self, deleting_at_kills):
+    def check_logs(self, unconfirmed_deletions):
         """Look for findings in each log, and then rotate it if it is large."""
         for server in self.running:
             log = server.directory / "out.log"
-            require_no_restored_topic(log, deleting_at_kills)
+            require_no_restored_topic(log, unconfirmed_deletions)
             if log.stat().st_size > LOG_BYTES_MAX:
                 shutil.copyfile(log, log.with_suffix(".log.1"))
                 log.write_bytes(b"")  # The server appends, so it goes on at the new end.

@@ -98,6 +98,9 @@ class Visitors:
         self._record.deleting_topic = topic
         try:
             await topics.delete(topic, accept_loss=True)
+        except ClientError:
+            self._record.failed_deletions.add(topic)
+            raise
         finally:
             self._record.deleting_topic = ""
 
