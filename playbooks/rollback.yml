@@ -6,6 +6,9 @@
   any_errors_fatal: true
   become: true
   vars_files: [vars/cluster.yml]
+  vars:
+    # Computed; not for operators to set.
+    rollback_unfinished: "{{ hostvars | broker_trio.cluster.releases_to_return_to(ansible_play_hosts_all) }}"
   tasks:
     - name: Gather facts of every host
       broker_trio.cluster.rmq_host:
@@ -17,11 +20,22 @@
       ansible.builtin.import_tasks: tasks/require_hosts.yml
       vars: {hosts_read: rollback_now, hosts_need: a rollback must reach every host}
 
-    # A host that came after an upgrade has none: it takes that of most others.
+    - name: Fail if the hosts do not show which of their releases came first
+      ansible.builtin.assert:
+        that: rollback_unfinished | length < 2
+        fail_msg: >-
+          the hosts run different releases, and could return to {{ rollback_unfinished | join(' or ') }}:
+          name one with -e rollback_release=RELEASE
+        quiet: true
+      when: rollback_release is not defined
+      run_once: true
+
+    # After an unfinished upgrade, a host that still runs the old release must not go back further.
+    # A host that came after an upgrade has no previous release: it takes that of most others.
     - name: Choose the previous release
       ansible.builtin.set_fact:
         rollback_to: >-
-          {{ rollback_release | default(rollback_now.facts.previous
+          {{ rollback_release | default(rollback_unfinished | first | default('') or rollback_now.facts.previous
           or hostvars | broker_trio.cluster.common_previous_release(ansible_play_hosts_all), true) }}
 
     - name: Fail if there is no previous release

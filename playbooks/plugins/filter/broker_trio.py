@@ -182,6 +182,7 @@ FILTERS = (
     releases.deployed_release,
     releases.newest_bundle,
     releases.release_plan,
+    releases.releases_to_return_to,
     rmq_features.has_canary,
     rmq_features.has_console_and_proxy,
     rmq_features.has_rules_for_planned_restarts,

@@ -67,6 +67,50 @@ def test_a_host_that_came_after_an_upgrade_goes_back_with_the_others() -> None:
     assert f.common_previous_release({"new": later}, ["new"]) == ""
 
 
+def plan_rollback(*hosts: tuple[str, str], **variables: str) -> list[str] | None:
+    """The release that rollback.yml chooses for each (release, previous); None if it refuses."""
+    start_ansible()
+    play = tree(PLAYBOOKS / "rollback.yml")[0]
+    tasks = {task["name"]: task for task in play["tasks"]}
+    guard = tasks["Fail if the hosts do not show which of their releases came first"]
+    choice = tasks["Choose the previous release"]["ansible.builtin.set_fact"]["rollback_to"]
+    hostvars = {
+        f"host{number}": {"rollback_now": {"facts": {"release": release, "previous": previous}}}
+        for number, (release, previous) in enumerate(hosts)
+    }
+    shared = {name: trust_as_template(text) for name, text in play["vars"].items()}
+    shared |= {"hostvars": hostvars, "ansible_play_hosts_all": list(hostvars), **variables}
+    chosen = []
+    for own in hostvars.values():
+        templar = Templar(loader=DataLoader(), variables=shared | own)
+        is_guarded = templar.evaluate_conditional(trust_as_template(guard["when"]))
+        condition = trust_as_template(guard["ansible.builtin.assert"]["that"])
+        if is_guarded and not templar.evaluate_conditional(condition):
+            return None
+        chosen.append(templar.template(trust_as_template(choice)))
+    return chosen
+
+
+def test_rollback_of_a_finished_change_takes_each_host_to_its_previous_release() -> None:
+    assert plan_rollback(("3-c", "2-b"), ("3-c", "2-b"), ("3-c", "")) == ["2-b"] * 3
+    assert plan_rollback(("2-b", "3-c"), ("2-b", "3-c")) == ["3-c"] * 2
+
+
+def test_rollback_of_an_unfinished_upgrade_leaves_the_hosts_that_it_did_not_reach() -> None:
+    assert plan_rollback(("3-c", "2-b"), ("2-b", "1-a"), ("2-b", "1-a")) == ["2-b"] * 3
+    assert plan_rollback(("2-new", "2-old"), ("2-old", "1-a")) == ["2-old"] * 2
+
+
+def test_repeated_rollback_does_not_move_finished_hosts_forward() -> None:
+    assert plan_rollback(("9-b", "10-c"), ("10-c", "9-b")) == ["9-b"] * 2
+
+
+def test_rollback_between_two_builds_of_one_version_needs_the_name() -> None:
+    hosts = [("2-x", "2-y"), ("2-y", "2-x")]
+    assert plan_rollback(*hosts) is None
+    assert plan_rollback(*hosts, rollback_release="2-y") == ["2-y"] * 2
+
+
 def test_a_run_of_new_hosts_only_asks_the_others() -> None:
     """`--limit` to a host that is to be added, or that was built anew."""
     hosts = {**cluster(new=read("")), "ns1": {}, "a0": {}}

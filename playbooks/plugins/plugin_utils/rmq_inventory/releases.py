@@ -117,6 +117,23 @@ def common_previous_release(hostvars: HostVars, hosts: Sequence[str]) -> str:
     return most_common(read.get("facts", {}).get("previous") for read in reads)
 
 
+def releases_to_return_to(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
+    """After an unfinished upgrade or rollback, return the releases that all hosts could go back to.
+
+    Such a release still runs on one host, and is the previous one of another. The list is empty if
+    all hosts run one release, and has several if the hosts do not show which was the earlier one.
+    """
+    facts = [(hostvars[host].get("rollback_now") or {}).get("facts", {}) for host in hosts]
+    running = {each["release"] for each in facts if each.get("release")}
+    left = {each.get("previous") for each in facts if each.get("previous") != each.get("release")}
+    candidates = sorted(running & left)
+    if len(running) != 2:
+        return candidates
+    # After an unfinished rollback each of the two is the previous release of some host.
+    older = [one for one in candidates if any(rmq_features.is_older(one, two) for two in running)]
+    return older or candidates
+
+
 def most_common(releases: Iterable[str | None]) -> str:
     """The release that is there most often; "" where there is none."""
     found = Counter(release for release in releases if release)
