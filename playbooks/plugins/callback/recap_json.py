@@ -44,6 +44,8 @@ description: Writes a JSON recap and prevents concurrent runs.
 
 # These playbooks do not change the cluster, so they take no lock.
 READ_ONLY = {"preflight.yml", "status.yml", "health.yml", "support_bundle.yml"}
+# Nor does drills/heal.yml, which must be able to end a fault while its drill hangs.
+WITHOUT_LOCK = READ_ONLY | {"heal.yml"}
 NOBODY = (
     "no host in this inventory, so nothing was checked: name another with -i; inventory/lab uses "
     "the lab in BROKER_TRIO_LAB"
@@ -84,7 +86,7 @@ class CallbackModule(CallbackBase):
     def v2_playbook_on_play_start(self, play):
         if not run_facts.has_hosts(play):
             self._end(2, NOBODY)
-        if self.run_lock or self.playbook in READ_ONLY or context.CLIARGS.get("check"):
+        if self.run_lock or self.playbook in WITHOUT_LOCK or context.CLIARGS.get("check"):
             return
         sources = run_facts.files_with_hosts(play)
         finished = [self._take_lock(path) for path in sorted(set(map(lock_path, sources)))]

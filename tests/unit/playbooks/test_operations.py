@@ -612,6 +612,11 @@ def test_one_run_at_a_time_changes_a_cluster(book: str, begins: Callable[..., An
         assert (not each.locks) == (book in READING)
 
 
+def test_faults_can_be_healed_while_their_drill_holds_the_lock(begins: Callable[..., Any]) -> None:
+    assert begins("drills.kill_master").locks
+    assert not begins("drills.heal").locks
+
+
 @pytest.mark.medium
 def test_empty_inventory_fails(tmp_path: Path) -> None:
     """A lab that is not up, a wrong file: Ansible would skip everything and end with 0."""
