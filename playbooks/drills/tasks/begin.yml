@@ -36,7 +36,8 @@
     ledger: >-
       {{ [] if inventory_hostname == groups['nameservers'][0]
       else ['--ledger-host=' ~ hostvars[inventory_hostname] | broker_trio.cluster.address_of] }}
-    freeze: "{{ drill_freeze | default([]) | map('regex_replace', '^', '--freeze=') | list }}"
+    # One window may be written without a list, as in -e drill_freeze=START/END.
+    freeze: "{{ [drill_freeze | default([])] | flatten | select | map('regex_replace', '^', '--freeze=') | list }}"
 
 - name: Fail if the drill needs no operator action
   ansible.builtin.fail:

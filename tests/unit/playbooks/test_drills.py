@@ -9,11 +9,14 @@ from pathlib import Path
 from typing import Any, get_args
 
 import pytest
+from ansible.parsing.dataloader import DataLoader
+from ansible.template import Templar, trust_as_template
 
 from broker_trio.cli.drill import describe_drill
 from broker_trio.ops.drill.catalogue import BREAKS, DRILLS, find
 from broker_trio.ops.drill.conductor.playbook import PlaybookAction
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, tree
+from tests.unit.playbooks.rendered import start_ansible
 
 f = filters()
 DIRECTORY = PLAYBOOKS / "drills"
@@ -162,6 +165,17 @@ def test_human_drill_needs_an_operator_action() -> None:
         assert drill.playable
         assert f.drill_hosts_with_fault(steps_of(name), "poweroff") == []
     assert unknown["vars"]["human"] is True
+
+
+@pytest.mark.parametrize(
+    ("written", "windows"), [("a/b", ["a/b"]), (["a/b", "c/d"], ["a/b", "c/d"]), ("", [])]
+)
+def test_freeze_window_is_not_split_into_characters(written: Any, windows: list[str]) -> None:
+    start_ansible()
+    tasks = {task["name"]: task for task in tree(DIRECTORY / "tasks/begin.yml")}
+    options = trust_as_template(tasks["Choose the drill and its options"]["vars"]["freeze"])
+    templar = Templar(loader=DataLoader(), variables={"drill_freeze": written})
+    assert templar.template(options) == [f"--freeze={window}" for window in windows]
 
 
 def test_drill_check_mode_changes_nothing() -> None:
