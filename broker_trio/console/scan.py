@@ -149,16 +149,15 @@ class TopicScan:
         if queue.broker_name in self.problems or not self.ranges[queue]:
             return
         try:
-            buffer = self._buffers[queue] = self._buffers.get(queue) or await self._read(queue)
+            while not self._buffers.get(queue) and self.ranges[queue]:
+                self._buffers[queue] = await self._read(queue)
         except AccessRefused:
             raise
         except ClientError as error:
             self.problems[queue.broker_name] = str(error)
             return
-        if buffer:
+        if buffer := self._buffers[queue]:
             heapq.heappush(self._heap, (self._sign * buffer[-1][0], queue))
-        else:  # The wanted messages have been deleted, so give up the rest of this queue.
-            self.ranges[queue] = range(0)
 
     async def _read(self, queue: MessageQueue) -> list[tuple[int, int, MessageRow | None]]:
         """Return the time, offset and row of a queue's next messages, the very next one last.
@@ -166,6 +165,9 @@ class TopicScan:
         The row is None if `select` leaves the message out. The first read asks for one message,
         whose size then shows how many fit into `READ_BYTES`. Brokers read only forwards, so a scan
         from the newest reads the last offsets of the range that is left.
+
+        If the wanted messages have been deleted, the list is empty and the range shrinks. A scan
+        from the oldest goes on at the queue's new start, and one from the newest has ended.
         """
         count = self._counts.get(queue, 1)
         left = self.ranges[queue]
@@ -182,6 +184,8 @@ class TopicScan:
                     row = self._select(one, queue.broker_name)
                     found.append((one.store_timestamp_ms, offset, row))
                 self._counts[queue] = min(max(READ_BYTES // one.size, 1), PAGE)
-            # A read that does not advance ends the loop.
-            at = page.next_offset if page.next_offset > at else wanted.stop
+            # A read that does not advance has met the queue's end.
+            at = page.next_offset if page.next_offset > at else left.stop
+        if not found:
+            self.ranges[queue] = range(0) if self._sign < 0 else range(at, left.stop)
         return found if self._sign < 0 else found[::-1]
