@@ -26,6 +26,12 @@ class OutcomeUnknown(Failure):
     """The request was sent and no response came: it may have been carried out."""
 
 
+def after_partial_work(failure: Failure, done: str) -> Failure:
+    """Add to a failure what was done before it, and drop its claim that nothing was changed."""
+    kind = Failure if isinstance(failure, SafetyRefusal | NobodyReached) else type(failure)
+    return kind(f"{failure.message}; {done}", failure.advice)
+
+
 def sole_error(group: BaseExceptionGroup[BaseException]) -> BaseException:
     """The first error inside nested groups: commands do one thing at a time."""
     error: BaseException = group

@@ -14,7 +14,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.dead_letters import DeadGroup, cause_of, origin_topic
 from broker_trio.client.causes import mask_cause
 from broker_trio.model.message import MessageExt
-from broker_trio.ops.errors import Failure
+from broker_trio.ops.errors import Failure, after_partial_work
 from broker_trio.ops.text import counted, span_text
 from broker_trio.ops.views.messages import message_to_json
 
@@ -84,8 +84,9 @@ class SendBackTally:
 
     def interrupted(self, failure: Failure) -> Failure:
         """The failure, with the number of messages that were sent back before it."""
-        text = f"{failure.message}; {self.sent.total()} were sent back before"
-        return type(failure)(text, failure.advice)
+        if sent := self.sent.total():
+            return after_partial_work(failure, f"{sent} were sent back before")
+        return type(failure)(f"{failure.message}; 0 were sent back before", failure.advice)
 
 
 async def plan_send_back(cluster: Cluster, request: SendBackRequest) -> SendBackPlan:

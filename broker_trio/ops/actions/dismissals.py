@@ -12,7 +12,7 @@ from broker_trio.model.errors import ClientError
 from broker_trio.ops.actions.dead_letters import LetterFilter, filter_of
 from broker_trio.ops.connection.advice import failure_of
 from broker_trio.ops.connection.run import ClusterTarget
-from broker_trio.ops.errors import Failure
+from broker_trio.ops.errors import Failure, after_partial_work
 from broker_trio.ops.text import counted
 
 if TYPE_CHECKING:
@@ -98,8 +98,10 @@ async def apply_dismissal(cluster: Cluster, target: ClusterTarget, plan: Dismiss
         except ClientError as error:
             failure = failure_of(error, target, changes=True)
             assert isinstance(failure, Failure)
-            text = f"{failure.message}; {dismissed} were dismissed at other brokers"
-            raise type(failure)(text if dismissed else failure.message, failure.advice) from error
+            if dismissed:
+                done = f"{dismissed} were dismissed at other brokers"
+                failure = after_partial_work(failure, done)
+            raise failure from error
     if plan.dead.problems:
         text = f"{plan.describe_result(dismissed)}, but none at {', '.join(plan.dead.problems)}"
         raise Failure(text, "do the same again when every broker has a master that responds")
