@@ -108,7 +108,8 @@ async def _find(cluster: Cluster, how: How) -> KnownEpochRecords:
         for status in view.replicas.values():
             assert status.kept is not None, "only replicas are in there"
             found.heard(name, status.kept.settled)
-        if view.replicas:
+        # A broker that is in no pair has no epoch record, so its silence does not matter.
+        if view.replicas or name in found.records:
             found.silent.update(view.silent)
     return found
 

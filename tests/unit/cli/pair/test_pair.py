@@ -170,6 +170,15 @@ def test_json_never_prompts(run, pair: FakePair):
     assert run("fence", "127.0.0.1:10911").exit_code == 2
 
 
+def test_adopt_needs_a_reason_while_both_replicas_are_silent(run, pair: FakePair):
+    for address in NAMESERVERS[:2]:
+        pair.nameservers[address] = EpochTable(None, others=2, wait_until=0.0)
+    pair.down.update(ADDRESSES.values())
+    refused = run("pair", "adopt", "--yes", code=3)
+    assert ", ".join(sorted(ADDRESSES.values())) in refused.stderr
+    assert pair.orders == []
+
+
 def test_adopt_tells_those_that_forgot(run, pair: FakePair):
     """The highest epoch record of everybody; a silent replica needs a reason."""
     for address in NAMESERVERS[:2]:
