@@ -130,7 +130,7 @@ def risk_of(operator: str, reason: str) -> Risk:
     default="",
     metavar="HOST",
     help="Declare that HOST is off and stays off, so that its lease is not waited for. With "
-    "--accept-loss, its store is declared lost.",
+    "--accept-loss, its store is declared lost. For a slave of Apache it means --accept-loss.",
 )
 @click.option("--operator", default="", help="Who accepts the risk. Default: your user name.")
 @click.option(

@@ -492,7 +492,7 @@ def plan_classic(
     """
     following = target.classic
     assert following is not None
-    # If the operator has accepted a `risk`, no safety check is made at all. `following.settings`
+    # If the operator has accepted a `risk`, no safety check can refuse. `following.settings`
     # lists the settings in which the two brokers differ.
     checks = [] if risk is not None else apache_checks(target, following)
     if following.settings and risk is None and not accept_settings:
@@ -501,6 +501,8 @@ def plan_classic(
     text = f"{label(target)} stops following, accepts writes and registers as the master"
     notes = [*_describe_pending_work(target), *map(str, following.settings)]
     if risk is not None:
+        failed = [check for check in apache_checks(target, following) if not check.ok]
+        notes += [f"overruled: {check.fact}" for check in failed]
         notes.append(f"logged: {risk.operator} accepted it: {risk.reason}")
     # Only a slave of an earlier release reports these: the system topics of features that it lacks.
     for topic, count in sorted(following.unserved.items()):
