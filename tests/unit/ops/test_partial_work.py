@@ -1,4 +1,4 @@
-"""The exit codes 3 and 4 say that nothing changed, so a command that did a part must not use them."""
+"""The exit codes 3 and 4 say that nothing changed, so they are wrong after partial work."""
 
 from types import SimpleNamespace
 
