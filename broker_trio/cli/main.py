@@ -39,7 +39,7 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
         "Print what to do about an alert or a symptom.",
     ),
     "produce": ("broker_trio.cli.produce.command:produce", "Send each line of stdin as a message."),
-    "consume": ("broker_trio.cli.consume:consume", "Print the messages of a topic."),
+    "consume": ("broker_trio.cli.consume.command:consume", "Print the messages of a topic."),
     "worker": ("broker_trio.cli.worker:worker", "Run the handlers of a Python application."),
     "message": ("broker_trio.cli.message:message", "Get, find, send and follow messages."),
     "timer": ("broker_trio.cli.timer:timer", "Count, list and cancel timer messages."),

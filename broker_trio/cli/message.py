@@ -22,7 +22,7 @@ from broker_trio.cli.common.output import (
 )
 from broker_trio.cli.common.text_arguments import named_values
 from broker_trio.cli.common.times import When
-from broker_trio.cli.consume import open_lite_topic, report_damaged
+from broker_trio.cli.consume.lite_topics import open_lite_topic, report_damaged
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.problems import ForeignMessageId
 from broker_trio.client.options import Options

@@ -1,6 +1,6 @@
 """Collects the bodies that `consume` would print."""
 
-from broker_trio.cli.consume import Printing
+from broker_trio.cli.consume.printing import Printing
 
 
 class CollectedBodies(Printing):

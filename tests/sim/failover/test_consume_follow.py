@@ -7,13 +7,8 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
-from broker_trio.cli.consume import (
-    IDLE_S,
-    OUTAGE_S_MAX,
-    QueueAddresses,
-    QueueReader,
-    read_queues,
-)
+from broker_trio.cli.consume.outage import IDLE_S, OUTAGE_S_MAX
+from broker_trio.cli.consume.queues import QueueAddresses, QueueReader, read_queues
 from broker_trio.client.consume.group_calls import GroupCalls, readable
 from broker_trio.client.consume.tag_filter import EVERYTHING
 from broker_trio.client.errors import BrokerRefused, Unreachable

@@ -7,7 +7,8 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
-from broker_trio.cli.consume import IDLE_S, OUTAGE_S_MAX, LiteRequests, print_lite_topic
+from broker_trio.cli.consume.lite_topics import LiteRequests, print_lite_topic
+from broker_trio.cli.consume.outage import IDLE_S, OUTAGE_S_MAX
 from broker_trio.client.admin.lite.messages import LiteTopicReader
 from broker_trio.client.admin.messages import PAGE
 from broker_trio.client.consume.tag_filter import EVERYTHING

@@ -6,7 +6,8 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
-from broker_trio.cli.consume import Printing, QueueAddresses, QueueReader, read_queues
+from broker_trio.cli.consume.printing import Printing
+from broker_trio.cli.consume.queues import QueueAddresses, QueueReader, read_queues
 from broker_trio.client.admin.guard import LossRefused
 from broker_trio.client.connect import Client
 from broker_trio.client.consume.group_calls import GroupCalls

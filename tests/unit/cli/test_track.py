@@ -123,7 +123,7 @@ def test_consume_asks_or_warns_while_the_group_has_members(
     assert cluster.run(*words).stderr == ""
     with blocking.connect(cluster.nameservers) as mq, mq.subscribe("busy", group="busy-group"):
         assert "group busy-group has 1 member online" in cluster.run(*words).stderr
-        monkeypatch.setattr("broker_trio.cli.consume.at_terminal", lambda: True)
+        monkeypatch.setattr("broker_trio.cli.consume.command.at_terminal", lambda: True)
         cluster.run("message", "send", "busy", "theirs")
         refused = cluster.run(*words, stdin="n\n", code=3)
         assert ("theirs" in refused.stdout, "--no-commit" in refused.stderr) == (False, True)

@@ -8,7 +8,7 @@ import pytest
 
 from broker_trio.cli.common.exits import CommandFailed
 from broker_trio.cli.common.output import Styled, print_facts, print_result, print_table
-from broker_trio.cli.consume import Printing
+from broker_trio.cli.consume.printing import Printing
 from broker_trio.ops.errors import Failure
 from tests.unit.cli.live import live
 
