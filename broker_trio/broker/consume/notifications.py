@@ -6,8 +6,7 @@ thousand members that start together would cause half a million notifications. A
 64 members is always notified once a second, and 64 members at a time, so that other tasks can run.
 """
 
-from collections.abc import Mapping
-from functools import partial
+from collections.abc import Iterable, Mapping
 from typing import Final, final
 
 from broker_trio.broker.consume.members import OnlineGroup
@@ -67,10 +66,13 @@ def _notify_members(group: OnlineGroup) -> Slices[None]:
     """Notify each connection once. A client whose send queue is full rebalances within 20 s."""
     direct = (one.session for one in group.channels.values() if one.proxied_from is None)
     sessions = {session.id: session for session in direct}
-    notify = partial(notify_connection, group=group.name)
-    return for_each(sessions.values(), notify, NOTIFICATIONS_A_SLICE)
+    return notify_connections(sessions.values(), group.name)
 
 
-def notify_connection(session: Session, group: str) -> None:
+def notify_connections(sessions: Iterable[Session], group: str) -> Slices[None]:
     ext = to_ext(NotifyConsumerIdsChangedRequestHeader(consumer_group=group))
-    session.send_oneway(Command(RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, ext=ext))
+
+    def notify(session: Session) -> None:
+        session.send_oneway(Command(RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, ext=ext))
+
+    return for_each(sessions, notify, NOTIFICATIONS_A_SLICE)

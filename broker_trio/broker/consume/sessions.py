@@ -28,7 +28,7 @@ from broker_trio.broker.consume.members import Channel, Channels, OnlineGroup, w
 from broker_trio.broker.consume.notifications import (
     NOTIFY_INTERVAL_S,
     RebalanceNotifier,
-    notify_connection,
+    notify_connections,
 )
 from broker_trio.broker.consume.shared_ids import DisplacedConnection, DisplacedConnections
 from broker_trio.broker.consume.subscriptions import (
@@ -44,7 +44,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.subscription import SubscriptionData
 from broker_trio.remoting.dispatch import Request, Session
 from broker_trio.runtime.seams import Clock
-from broker_trio.runtime.slices import Slices, in_slices
+from broker_trio.runtime.slices import Slices, at_once, in_slices
 from broker_trio.wire.bodies.heartbeat import (
     CONSUME_POP,
     ConsumerData,
@@ -436,7 +436,10 @@ class Sessions:
                         log.info(
                             "client.expired", group=name, client_id=client_id, silent_s=EXPIRE_S
                         )
-                        self.leave(GroupMembership(consumer, name, client_id), None)
+                        membership = GroupMembership(
+                            is_consumer=consumer, group=name, client_id=client_id
+                        )
+                        self.leave(membership, None)
                         expired += 1
                         yield
         return expired
@@ -471,4 +474,4 @@ def _displace(group: OnlineGroup, old: Channel, new: Channel) -> None:
     new.displaced = new.displaced or DisplacedConnections()
     new.displaced.add(displaced, successor=new.session)
     if not displaced.is_in_use:
-        notify_connection(old.session, group.name)
+        at_once(notify_connections([old.session], group.name))

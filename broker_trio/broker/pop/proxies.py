@@ -15,6 +15,7 @@ The clients also become members of their groups, for tools and for the checks of
 """
 
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final, final
 
 import trio
@@ -65,10 +66,11 @@ class ProxyRoster:
             self._release_inherited(client)
         members: dict[GroupMembership, None] = {}
         for client in body.clients:
+            membership = partial(GroupMembership, client_id=client.client_id)
             if client.group:
-                members[GroupMembership(True, client.group, client.client_id)] = None
+                members[membership(is_consumer=True, group=client.group)] = None
             for topic in client.topics:
-                members[GroupMembership(False, topic, client.client_id)] = None
+                members[membership(is_consumer=False, group=topic)] = None
             with suppress(Refused, RemoteProtocolError):  # it is only missing from the lists
                 self._sessions.join_proxied(request, client)
         before = parts.get(body.part, {})
