@@ -64,8 +64,7 @@ class LiteRequests:
         """
         with suppress(NoRoute, Unreachable):  # The next request reports what is wrong.
             route = await self._nameservers.route(self._parent)
-            for broker, address in masters(route).items():
-                self._reader.addresses[MessageQueue(self._parent, broker, 0)] = address
+            self._reader.move_to(masters(route))
 
 
 async def print_lite_topic(

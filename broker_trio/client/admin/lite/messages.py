@@ -53,8 +53,14 @@ class LiteTopicReader:
         self._calls = calls
         self._parent = parent
         self._name = name
-        self.addresses = {MessageQueue(parent, broker, 0): at for broker, at in addresses.items()}
+        self.addresses: dict[MessageQueue, str] = {}
         self.damaged = 0
+        self.move_to(addresses)
+
+    def move_to(self, addresses: Mapping[str, str]) -> None:
+        """Read these brokers at these addresses from now on. Other brokers keep theirs."""
+        for broker, address in addresses.items():
+            self.addresses[MessageQueue(self._parent, broker, 0)] = address
 
     async def _ask(
         self, address: str, offset: int, count: int
