@@ -20,7 +20,16 @@ import pytest
 from broker_trio.ops.lab.faults import Faults
 from tests.fleet.plays import TOPIC
 from tests.fleet.runbook_commands import SEEN_S, has, type_all, type_there
-from tests.fleet.watched import NAMESERVER, PLANTS, UNITS, VOLUME, Watched, slave_of, start_all
+from tests.fleet.watched import (
+    NAMESERVER,
+    NAMESERVERS,
+    PLANTS,
+    UNITS,
+    VOLUME,
+    Watched,
+    slave_of,
+    start_all,
+)
 from tests.interop.damage import flip_bit
 from tests.interop.runbooks import FAILED, RUN_HERE, RUNBOOKS, on_hosts, others
 from tests.waiting import wait_for
@@ -124,6 +133,20 @@ def pass_full_packets(fleet: Watched, host: str) -> None:
     fleet.lab.execute(host, "nft", "delete table inet mtu")
 
 
+def close_port(fleet: Watched, host: str) -> None:
+    """Drop what the nameservers send to the broker's port. Its own connections to them work."""
+    senders = ", ".join(fleet.lab.plan.host(name).address for name in NAMESERVERS)
+    rules = (
+        "add table inet shut; add chain inet shut in { type filter hook input priority -1; }; "
+        f"add rule inet shut in ip saddr {{ {senders} }} tcp dport 10911 drop"
+    )
+    fleet.lab.execute(host, "nft", rules)
+
+
+def open_port(fleet: Watched, host: str) -> None:
+    fleet.lab.execute(host, "nft", "delete table inet shut")
+
+
 def ask_in_vain(fleet: Watched, host: str) -> None:
     command = ("broker-trio", "topic", "route", NO_TOPIC, "-n")
     own = f"{fleet.lab.plan.host(host).address}:9876"
@@ -215,6 +238,13 @@ CASES: Final = {
         plant("BrokerTwoMasters"),
         ("the master, and its slave is in sync",),
         ours=PAIR_STATUS,
+    ),
+    "MasterUnreachable": Case(
+        master_of,
+        close_port,
+        ("the master's port is unreachable", "nameservers cannot connect", "tcp dport 10911 drop"),
+        open_port,
+        ours=(*PAIR_STATUS, "doctor --host"),
     ),
     "ReplicationStalled": Case(slave_of, plant("ReplicationStalled"), (" wa ",)),
     "BrokerNotReady": Case(
