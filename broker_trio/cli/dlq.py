@@ -88,12 +88,21 @@ def list_groups(*, options: WatchOptions) -> None:
     The groups with the most waiting messages come first.
     """
     watch = Watch(
-        lambda cluster: cluster.admin.dead_letters.groups(),
+        fetch_dead_groups,
         lambda groups: {"groups": [dead_group_to_json(each) for each in groups]},
         groups_table,
         lambda groups: {each.group: each.ever for each in groups},
     )
     show(options, watch)
+
+
+async def fetch_dead_groups(cluster: Cluster) -> list[DeadGroup]:
+    """The groups that have dead letters. Raises `NoSuchBroker` if no master could have any."""
+    groups = await cluster.admin.dead_letters.groups()
+    if not groups:
+        # Without a master the nameservers may lack topics, so an empty list proves nothing.
+        await cluster.admin.brokers.masters()
+    return groups
 
 
 def groups_table(groups: list[DeadGroup], moved: Moved) -> RenderableType:

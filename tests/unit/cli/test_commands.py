@@ -331,6 +331,7 @@ def test_stored_and_not_sent_is_a_failure_and_not_an_absence() -> None:
         ("consume", "orders"),
         ("produce", "orders"),
         ("message", "send", "orders", "hello"),
+        ("dlq", "list"),
     ],
 )
 def test_every_command_reports_a_missing_broker(
