@@ -15,6 +15,7 @@ respond differently.
 """
 
 import shlex
+from collections.abc import Mapping
 from typing import Final, Literal, NamedTuple
 
 from broker_trio.client.admin.asking import ask_each
@@ -23,7 +24,7 @@ from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.names import is_dlq, is_retry
-from broker_trio.model.route import TopicRouteData
+from broker_trio.model.route import BrokerData, TopicRouteData
 from broker_trio.wire.bodies.route import decode_cluster_info, decode_route, decode_topic_list
 from broker_trio.wire.headers.route import GetRouteInfoRequestHeader
 
@@ -44,7 +45,7 @@ class Heard(NamedTuple):
     """The responses of one nameserver. `error`: why it did not respond.
 
     `listed`: whether the topic is in its list. `brokers`: how many are registered there; 1 if it
-    was not asked.
+    was not asked. `without_master`: the names of those of which only slaves are registered.
     """
 
     address: str
@@ -52,6 +53,7 @@ class Heard(NamedTuple):
     listed: bool = False
     error: str = ""
     brokers: int = 1
+    without_master: tuple[str, ...] = ()
 
 
 class Why(NamedTuple):
@@ -93,7 +95,12 @@ def _explain_unknown_topic(
     silent = [each.error for each in heard if each.error]
     if silent:
         text += f"; no response from the others: {'; '.join(silent)}"
-    if is_retry(topic) or is_dlq(topic):
+    # Nameservers may lack the topics of a broker that has no master, as after a restore.
+    without_master = sorted({name for each in answered for name in each.without_master})
+    if without_master:
+        text += f"; it may be on a broker that has no master: {_join_names(without_master)}"
+        advice = f"broker-trio pair status {shlex.quote(without_master[0])}"
+    elif is_retry(topic) or is_dlq(topic):
         advice = "broker-trio group list"
     elif want == "write":
         advice = f"broker-trio topic create {shlex.quote(topic)}"
@@ -152,7 +159,12 @@ async def ask_why(calls: Calls, nameservers: Nameservers, topic: str, want: Want
         if response.code == ResponseCode.SUCCESS:
             return Heard(address, decode_route(response.body, response.serialize), listed=True)
         brokers = await _brokers_at(calls, address)
-        return Heard(address, listed=await _is_listed(calls, address, topic), brokers=brokers)
+        return Heard(
+            address,
+            listed=await _is_listed(calls, address, topic),
+            brokers=len(brokers),
+            without_master=tuple(name for name, data in brokers.items() if not data.master),
+        )
 
     asked = await ask_each({address: address for address in nameservers.addresses}, one)
     heard = [
@@ -162,9 +174,9 @@ async def ask_why(calls: Calls, nameservers: Nameservers, topic: str, want: Want
     return explain(topic, want, heard)
 
 
-async def _brokers_at(calls: Calls, address: str) -> int:
+async def _brokers_at(calls: Calls, address: str) -> Mapping[str, BrokerData]:
     response = await calls.ask(address, RequestCode.GET_BROKER_CLUSTER_INFO)
-    return len(decode_cluster_info(response.body, response.serialize).broker_addr_table)
+    return decode_cluster_info(response.body, response.serialize).broker_addr_table
 
 
 async def _is_listed(calls: Calls, address: str, topic: str) -> bool:

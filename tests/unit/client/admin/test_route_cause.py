@@ -84,6 +84,14 @@ def test_each_cause_has_a_next_command() -> None:
     )
 
 
+@pytest.mark.parametrize("want", ["read", "write"])
+def test_unknown_topic_points_at_a_broker_without_a_master(want: Want) -> None:
+    """Creating the topic again would be the wrong advice."""
+    why = explain("orders", want, [STRANGER._replace(without_master=("broker-a",))])
+    assert why.text.endswith("it may be on a broker that has no master: broker-a")
+    assert why.advice == "broker-trio pair status broker-a"
+
+
 @pytest.mark.rocketmq(nameservers=2)
 async def test_every_nameserver_is_asked(cluster: Running) -> None:
     """Real ones: both do not know the topic; then it is there, and read-only."""
