@@ -12,6 +12,14 @@ from pathlib import Path
 from typing import Any
 
 PROGRAM = re.compile(r"(?:\buv run )?\bbroker-trio (?=[a-z])")
+OPERATING_PAGES = Path(__file__).parents[2] / "docs/operating"
+
+
+def list_commands(page: str, heading: str) -> list[str]:
+    """The `broker-trio` commands of a section, with backups kept in the current directory."""
+    text = (OPERATING_PAGES / page).read_text().replace("/mnt/backups", "backups")
+    section = text.split(f"\n## {heading}\n")[1].partition("\n## ")[0]
+    return re.findall(r"(?m)^broker-trio .*", section)
 
 
 def shell(command: str, cwd: Path, **environment: str) -> subprocess.CompletedProcess[str]:

@@ -1,7 +1,6 @@
 """Types the commands of backup.md and recover.md, on a backup that 0.9.0's program took."""
 
 import json
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -9,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.docs.shell import shell
+from tests.docs.shell import list_commands, shell
 from tests.releases import COMMITS
 
 pytestmark = pytest.mark.slow
@@ -21,12 +20,6 @@ OLD_PROGRAM = {
         for name in ("cli", "copy", "pairs", "saved")
     },
 }
-
-
-def list_commands(page: str, heading: str) -> list[str]:
-    text = (ROOT / "docs/operating" / page).read_text().replace("/mnt/backups", "backups")
-    section = text.split(f"\n## {heading}\n")[1].partition("\n## ")[0]
-    return re.findall(r"(?m)^broker-trio .*", section)
 
 
 def take_old_backup(cluster: dict[str, Any], directory: Path) -> None:

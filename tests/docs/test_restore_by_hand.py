@@ -11,8 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.shell import shell
-from tests.docs.test_replay_pages import list_commands
+from tests.docs.shell import list_commands, shell
 from tests.ports import take_port
 from tests.waiting import wait_for
 
