@@ -242,7 +242,7 @@ CASES: Final = {
     "MasterUnreachable": Case(
         master_of,
         close_port,
-        ("the master's port is unreachable", "nameservers cannot connect", "tcp dport 10911 drop"),
+        ("blocked: the master runs", "nameservers cannot connect to it", "tcp dport 10911 drop"),
         open_port,
         ours=(*PAIR_STATUS, "doctor --host"),
     ),
