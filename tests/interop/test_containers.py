@@ -170,7 +170,7 @@ def test_compose_provisions_all_dashboards_and_rules_on_loopback(services):
     assert Path(build["context"], build["dockerfile"]) == FILES / "Containerfile"
 
     prometheus = yaml.safe_load((FILES / "prometheus.yml").read_text())
-    rules = {f"rules/{path.name}" for path in (ROOT / "grafana" / "rules").iterdir()}
+    rules = {f"rules/{path.name}" for path in (ROOT / "grafana" / "rules").glob("*.yml")}
     assert set(prometheus["rule_files"]) == rules - {"rules/compat_exporter.yml"}
 
     mounts = mounts_of(services["grafana"])
