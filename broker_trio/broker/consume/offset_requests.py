@@ -20,6 +20,7 @@ from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.names import GROUP_LENGTH_MAX, is_retry
+from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.store.queues.units import decode_unit
 from broker_trio.store.store import Store
@@ -207,19 +208,27 @@ class OffsetRequests:
         That consumer stops pulling when 1,000 messages wait behind one that fails, so no pull can
         bring it the reset. But it still commits every 5 s.
         Other consumers get no such request: Java's concurrent one would pause all queues for 10 s.
+
+        All of its queues go into one request, which is not repeated at once. The consumer commits
+        while it follows a reset, and handles each request on a thread that also reads responses.
+        With as many requests as it has cores, all its calls time out.
         """
-        group, topic, queue_id = header.consumer_group, header.topic, header.queue_id
+        group, topic = header.consumer_group, header.topic
         if request.command.language != LanguageCode.JAVA:
             return
-        if not self._offsets.has_unannounced_reset(group, topic, queue_id):
+        if not self._offsets.is_reset_push_due(group, topic, header.queue_id):
             return
         client_id = self._sessions.client_id_of(request.session)
-        queue = self._locks.find_held(group, client_id, topic, queue_id)
-        if queue is None:
+        offsets: dict[MessageQueue, int] = {}
+        for queue in self._locks.list_held(group, client_id, topic):
+            if self._offsets.is_reset_push_due(group, topic, queue.queue_id):
+                self._offsets.note_reset_pushed(group, topic, queue.queue_id)
+                offsets[queue] = self._offsets.query(group, topic, queue.queue_id)
+        if not offsets:
             return
         serialize = request.command.serialize
         reset = ResetOffsetRequestHeader(group=group, topic=topic, timestamp=0, is_force=True)
-        body = encode_reset_offset({queue: self._offsets.query(group, topic, queue_id)}, serialize)
+        body = encode_reset_offset(offsets, serialize)
         code = RequestCode.RESET_CONSUMER_CLIENT_OFFSET
         request.session.send_oneway(
             Command(code, ext=to_ext(reset), body=body, serialize=serialize)

@@ -56,6 +56,7 @@ log = structlog.get_logger()
 ENTRIES_MAX: Final = 500_000  # (topic, group, queue) triples
 NONE: Final = -1
 BACKWARDS_LOG_S: Final = 1.0
+PUSH_AGAIN_S: Final = 30.0  # Java 4.9 takes 10 s to follow a reset, and rebalances every 20 s.
 
 
 @final
@@ -87,6 +88,7 @@ class ConsumerOffsets:
         self.on_backwards: list[Callable[[str, int], None]] = []  # for the simulator's checks
         self.refused = 0
         self._announced_resets: dict[str, set[int]] = {}  # pending resets already sent to a pull
+        self._pushed_resets: dict[str, dict[int, float]] = {}  # when each was last pushed
         self._queues = queues
         self._pulls = pulls
         self._clock = clock
@@ -269,6 +271,7 @@ class ConsumerOffsets:
 
     def set_generation(self, key: str, generation: int) -> None:
         self._announced_resets.pop(key, None)
+        self._pushed_resets.pop(key, None)
         self.stored.set_generation(key, generation)
 
     def tallies_text(self, key: str) -> str:
@@ -369,11 +372,18 @@ class ConsumerOffsets:
         announced.add(queue_id)
         return offset
 
-    def has_unannounced_reset(self, group: str, topic: str, queue_id: int) -> bool:
-        """Whether a reset is pending that has not been reported to any pull."""
+    def is_reset_push_due(self, group: str, topic: str, queue_id: int) -> bool:
+        """Whether a reset is pending that no pull has reported, and that was not just pushed."""
         key = f"{topic}@{group}"
-        is_announced = queue_id in self._announced_resets.get(key, ())
-        return self.tallies.has_pending_reset(key, queue_id) and not is_announced
+        if not self.tallies.has_pending_reset(key, queue_id):
+            return False
+        if queue_id in self._announced_resets.get(key, ()):
+            return False
+        pushed_at = self._pushed_resets.get(key, {}).get(queue_id)
+        return pushed_at is None or self._clock.monotonic() - pushed_at >= PUSH_AGAIN_S
+
+    def note_reset_pushed(self, group: str, topic: str, queue_id: int) -> None:
+        self._pushed_resets.setdefault(f"{topic}@{group}", {})[queue_id] = self._clock.monotonic()
 
     def end_reset(self, group: str, topic: str, queue_id: int) -> None:
         """Accept commits again, because the queue's consumer has followed its reset, if any."""
@@ -423,6 +433,7 @@ class ConsumerOffsets:
                 self.set_generation(key, self.stored.next_generation(key))
                 self.stored.deleted.add(key)
             self._announced_resets.pop(key, None)
+            self._pushed_resets.pop(key, None)
             self.stored.save_at_once()
             self.drop_leases(key)
             self.tallies.forget(key)

@@ -140,14 +140,13 @@ class Locks:
             del self._groups[group]
         return True
 
-    def find_held(
-        self, group: str, client_id: str, topic: str, queue_id: int
-    ) -> MessageQueue | None:
-        """Return the queue, under the client's name for it, if the client holds its lock."""
-        for queue, lock in self._groups.get(group, {}).items():
-            if (queue.queue_id, queue.topic, lock.client_id) == (queue_id, topic, client_id):
-                return queue
-        return None
+    def list_held(self, group: str, client_id: str, topic: str) -> list[MessageQueue]:
+        """Return the topic's queues whose locks the client holds, under its names for them."""
+        return [
+            queue
+            for queue, lock in self._groups.get(group, {}).items()
+            if (queue.topic, lock.client_id) == (topic, client_id)
+        ]
 
     def is_orderly(self, group: str) -> bool:
         """Whether the group consumes orderly now; its sends to the retry topic are dead letters."""
