@@ -18,6 +18,7 @@ from tests.waiting import leave_time_for
 PROGRAM = [sys.executable, "-m", "broker_trio"]
 READY_S = 120.0
 DRILL_S = 600.0
+AT_THE_FAULT = "+0.00 s  "  # The plan, which is printed first, has the same words without a time.
 pytestmark = pytest.mark.interop
 
 
@@ -89,7 +90,7 @@ def test_corrupt_disk_proves_the_repair(home: Path, tmp_path: Path) -> None:
     made, output = drill(home, *words, "--steady", "2")
     assert (made["verdict"], made["lost"]) == ("pass", 0), output
     assert [check["ok"] for check in made["checks"] if check["name"] == "repaired"] == [True]
-    assert output.index("have a good copy") < output.index("damage one message")
+    assert output.index("have a good copy") < output.index(f"{AT_THE_FAULT}damage one message")
     assert list(home.glob("*.drill")) == []
 
 
@@ -140,7 +141,7 @@ def test_a_drill_that_is_interrupted_heals_and_says_so(home: Path, tmp_path: Pat
         text=True,
     ) as running:  # fmt: skip
         assert running.stderr is not None
-        read_until(running, "freeze the nameservers")
+        read_until(running, f"{AT_THE_FAULT}freeze the nameservers")
         running.send_signal(signal.SIGINT)
         running.stderr.read()
         assert running.wait(60) != 0
