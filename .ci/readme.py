@@ -97,4 +97,4 @@ def main() -> None:
     if skips := unexcused_skips(run_to_the_end(commands.test, clone)):
         sys.exit("\n".join(["a group may skip nothing:", *skips]))
     for group in sys.argv[2:]:
-        run_to_the_end(f"uv run pytest -q --group {group}", clone)
+        run_to_the_end(f"uv run pytest -q --group={group}", clone)

@@ -157,7 +157,8 @@ def prepare(group: Group, directory: Path) -> Command:
         pythons = [conda_python(OLDEST_PYTHON, directory), conda_python("", directory)]
         variables["BROKER_TRIO_PYTHONS"] = os.pathsep.join(pythons)
     pytest = [*RUN, "pytest", "-q", "-p", "no:randomly", "--durations=3"]
-    return Command([*pytest, "--group", group.name], variables)
+    # As a word of its own, pytest would take the name `grafana` for that directory.
+    return Command([*pytest, f"--group={group.name}"], variables)
 
 
 def require_lab() -> None:

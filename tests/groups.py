@@ -1,4 +1,4 @@
-"""Divides all checks and tests into groups, for .ci/run and for `pytest --group NAME`.
+"""Divides all checks and tests into groups, for .ci/run and for `pytest --group=NAME`.
 
     a test ─▶ without a slow mark ─▶ FAST, the README's command; with the mark `medium`, MEDIUM
            └▶ with one ─▶ the first group that names its path ─▶ else the last, which takes the rest
