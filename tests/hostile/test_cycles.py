@@ -35,6 +35,13 @@ FIRST_USE = ("_get_class_mro_and_typevar_mappings.<locals>.inner", "cell", "tupl
 SIMULATED_PIPES = ("SimStream", "Pipe", "Lot", "ParkedTask", "deque", "dict", "tuple")
 
 
+@pytest.fixture(autouse=True)
+def _hide_objects_of_earlier_tests():
+    """A finalizer or a thread that ends may release their cycles while this test counts."""
+    gc.collect()
+    gc.freeze()
+
+
 @contextmanager
 def no_cycles(ignored=()):
     """Fails with the types of the objects that only a collection would have freed."""
