@@ -19,7 +19,7 @@ from broker_trio.ops.lab.base_cache import add_sudo_user
 from broker_trio.ops.lab.host import write
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import DATA_PATH
-from broker_trio.ops.lab.processes import children_of, has_word, run
+from broker_trio.ops.lab.processes import children_of, run
 from tests.fleet.vm_image import debian_tree
 from tests.waiting import wait_for
 
@@ -55,6 +55,14 @@ def accelerator() -> tuple[str, ...]:
     command = [*qemu_command(KVM, "panic=1"), "-no-reboot"]
     probe = run(["timeout", "-s", "KILL", str(KVM_PROBE_S), *command], check=False)
     return KVM if "No root device specified" in probe.stdout else EMULATION
+
+
+def is_qemu(pid: int) -> bool:
+    """Not yet `setsid` with QEMU's arguments, whose command line is empty while it becomes QEMU."""
+    try:
+        return Path(f"/proc/{pid}/cmdline").read_bytes().startswith(b"qemu-system-x86_64\0")
+    except OSError:  # It has exited.
+        return False
 
 
 class VirtualMachine:
@@ -126,7 +134,7 @@ class VirtualMachine:
     def _qemu_pid(self) -> int:
         """0 while the VM is off."""
         children = children_of(self.lab.holder)
-        return next((pid for pid in children if has_word(pid, "qemu-system-x86_64")), 0)
+        return next((pid for pid in children if is_qemu(pid)), 0)
 
     def _boot_id(self) -> str:
         """Empty while the VM does not respond."""
