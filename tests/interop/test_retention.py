@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from unittest.mock import Mock
 
+import msgspec
 import pytest
 
 from broker_trio.broker.config import BrokerConfig, check
@@ -18,6 +19,7 @@ from broker_trio.cli.servers.command import load_config
 from broker_trio.model.codes import RequestCode
 from broker_trio.ops.backup.bucket.shipping import ShippingStatus
 from broker_trio.ops.connection.run import ClusterTarget, run
+from broker_trio.wire.retention import FreeingPlan, HoldCause
 from tests.interop import raw
 from tests.interop.clusters import ServerProcess
 from tests.interop.driver import Driver
@@ -71,6 +73,14 @@ def shown(pair: Pair, key: str) -> list[str]:
     """The value of a setting at each replica."""
     bodies = [raw.ask(one.address, RequestCode.GET_BROKER_CONFIG).body for one in (pair.a, pair.b)]
     return [dict(line.split("=", 1) for line in body.decode().splitlines())[key] for body in bodies]
+
+
+def has_checkpointed_a_segment(server: ServerProcess) -> bool:
+    """Until then the store keeps its oldest segment, however old a test makes it look."""
+    body = raw.ask(server.address, RequestCode.PLAN_FREEING).body
+    plan = msgspec.json.decode(body, type=FreeingPlan)
+    (hold,) = (one for one in plan.keeps if one.cause == HoldCause.STORE)
+    return hold.offset >= plan.segment_bytes
 
 
 def commit(pair: Pair, offset: int) -> None:
@@ -202,6 +212,7 @@ def test_mqadmin_changes_the_retention_and_deletes_what_has_expired(
         assert "success" in output
         assert "Exception" not in output
 
+    wait_for(lambda: all(map(has_checkpointed_a_segment, (pair.a, pair.b))), "both checkpoints")
     mqadmin("updateBrokerConfig")
     assert shown(pair, "fileReservedTime") == ["168", "168"]
     age_oldest_segments(pair, 100)
