@@ -61,6 +61,7 @@ from broker_trio.ops.ledger.report import Demands, Report, Verdict
 from broker_trio.wire.bodies.facts import SATURATED_RATIO
 
 STEADY_MIN: Final = 10  # acknowledgements before the fault that prove a steady state
+CLOCK_AHEAD_MS: Final = 1_000  # by which the clock of the host that a fault hits may be ahead
 READS_MIN: Final = 5  # reads during the fault that prove anything
 
 
@@ -453,7 +454,11 @@ def _writers(directory: Directory) -> list[Check]:
 
 
 def _check_steady_state(directory: Directory, fault: int | None) -> Check:
-    """Check that sends were steady. Only failures in the `steady_s` before the fault count."""
+    """Check that sends were steady. Only failures in the `steady_s` before the fault count.
+
+    A host whose clock is ahead dates a fault after the first failures that it has caused. So
+    failures just before that time do not count, if the injection was already under way.
+    """
     seconds = directory.run.steady_s
     wanted = f"at least {STEADY_MIN} sends succeed, and none fails in the last {seconds:g} s"
     if fault is None:
@@ -462,7 +467,9 @@ def _check_steady_state(directory: Directory, fault: int | None) -> Check:
         (m.at_ms for m in directory.marks if m.name == "steady" and m.at_ms < fault), default=0
     )
     acks = sum(outcome.how == "ok" for outcome in _outcomes(directory, since, fault))
-    failures = _failures(directory, max(since, fault - 1_000 * seconds), fault)
+    injection = first_mark(directory.marks, "fault") or fault
+    until = max(injection, fault - CLOCK_AHEAD_MS)
+    failures = _failures(directory, max(since, until - 1_000 * seconds), until)
     ok = True if acks >= STEADY_MIN and not failures else None
     return Check("steady before", wanted, _format_tally(acks, failures), ok)
 

@@ -303,6 +303,14 @@ def test_only_failures_within_the_steady_time_void_a_drill(steady_s, ok) -> None
     assert check.found == "90 succeeded, " + ("none failed" if ok else "10 failed (timeout: 10)")
 
 
+@pytest.mark.parametrize(("ahead_s", "ok"), [(0.05, True), (0.9, True), (1.5, None)])
+def test_host_clock_that_is_a_little_ahead_voids_no_drill(ahead_s, ok) -> None:
+    made = Made()
+    hit = DrillMark(at_ms=wall(FAULT_S + 2), name="hit", by_host_ms=wall(FAULT_S + ahead_s))
+    made.marks = sorted([*made.marks, hit], key=lambda mark: mark.at_ms)
+    assert check_of(made.outcome(), "steady before").ok is ok
+
+
 @pytest.mark.parametrize(("begins", "ok"), [(2.0, True), (FAULT_S, False)])
 def test_only_failures_since_the_fault_count_against_its_limit(begins, ok) -> None:
     made = Made(outage=(begins, begins + 1), run=run_of("lose_nameserver"))
