@@ -4,6 +4,7 @@ The VM may be emulated, so timeouts are long, and nothing judges its speed: the 
 kill_master times is the other replica's work.
 """
 
+import json
 import os
 import signal
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ from typing import Final
 
 import pytest
 
+from broker_trio.model.pair import LEADING
 from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import DATA_PATH, HostCounts
 from tests.fleet.drills import CLUSTER, drilled, found_in, left
@@ -78,6 +80,13 @@ def healthy_master(fleet: Compact) -> str:
     fleet.wait_until_healthy(WAIT_S)
     address, _ = wait_for(fleet.master_status, "the master's status", WAIT_S)
     return next(host for host in UNITS if address == broker_address(fleet, host))
+
+
+def has_master(fleet: Compact) -> bool:
+    """Whether a replica has the lease. The pair need not be healthy."""
+    reported = fleet.program("pair", "status", "broker-a", "--json", "--timeout=15", code=None)
+    replicas = json.loads(reported)["replicas"] if reported else {}
+    return any(one["state"] in LEADING for one in replicas.values())
 
 
 def broker_address(fleet: Compact, host: str) -> str:
@@ -192,6 +201,7 @@ def test_vm_has_all_that_it_acknowledged_after_a_hard_stop(fleet, vm, master):
         vm.power_on()
         assert "page cache" not in vm.shell(f"cat {unsynced}; rm -f {unsynced}")
         if master == VM:
+            wait_for(lambda: has_master(fleet), "the restarted master's new epoch", WAIT_S)
             fleet.program("degrade", "broker-a/2", "--yes", *LONG_TIMEOUTS)
         else:
             fleet.program("promote", "broker-a/2", "--one-copy", "--yes", *LONG_TIMEOUTS)
