@@ -20,9 +20,12 @@ class OrderlyMember:
         self.broker, self.session = broker, FakeSession()
 
     async def join(self):
-        queues = [{"topic": "T", "brokerName": "broker-a", "queueId": one} for one in (0, 1)]
-        locks = {"consumerGroup": "G", "clientId": "c", "mqSet": queues}
         await self.ask(RequestCode.HEART_BEAT, body=json.dumps(HEARTBEAT).encode())
+        await self.lock("T", [0, 1])
+
+    async def lock(self, topic, queue_ids, client_id="c"):
+        queues = [{"topic": topic, "brokerName": "broker-a", "queueId": one} for one in queue_ids]
+        locks = {"consumerGroup": "G", "clientId": client_id, "mqSet": queues}
         await self.ask(RequestCode.LOCK_BATCH_MQ, body=json.dumps(locks).encode())
 
     async def ask(self, code, ext=None, body=b""):
@@ -68,6 +71,21 @@ async def test_all_locked_queues_are_reset_by_one_request(member, broker):
     for queue_id in range(3):
         await member.commit(queue_id, 0)
     assert member.pushed() == [{0: 5, 1: 6}]
+
+
+async def test_locked_queue_without_a_reset_is_left_out(member, broker):
+    broker.parts.offsets.reset("G", "T", 1, 6)
+    await member.commit(1, 0)
+    assert member.pushed() == [{1: 6}]
+
+
+@pytest.mark.parametrize(("topic", "client_id"), [("T", "other"), ("U", "c")])
+async def test_lock_of_another_client_or_topic_brings_no_reset(member, broker, topic, client_id):
+    broker.parts.topics.put(TopicConfig("U", read_queue_nums=3, write_queue_nums=3))
+    await member.lock(topic, [2], client_id)
+    broker.parts.offsets.reset("G", "T", 2, 7)
+    await member.commit(2, 0)
+    assert member.pushed() == []
 
 
 async def test_push_is_repeated_until_a_pull_reports_the_reset(autojump_clock, member, broker):

@@ -311,6 +311,11 @@ def test_host_clock_that_is_a_little_ahead_voids_no_drill(ahead_s, ok) -> None:
     assert check_of(made.outcome(), "steady before").ok is ok
 
 
+def test_failure_just_before_the_injection_is_not_put_down_to_a_clock() -> None:
+    made = Made(outage=(FAULT_S - 0.5, FAULT_S - 0.1))
+    assert check_of(made.outcome(), "steady before").ok is None
+
+
 @pytest.mark.parametrize(("begins", "ok"), [(2.0, True), (FAULT_S, False)])
 def test_only_failures_since_the_fault_count_against_its_limit(begins, ok) -> None:
     made = Made(outage=(begins, begins + 1), run=run_of("lose_nameserver"))
