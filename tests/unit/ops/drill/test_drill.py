@@ -322,6 +322,20 @@ def test_only_failures_since_the_fault_count_against_its_limit(begins, ok) -> No
     assert check_of(made.outcome(), "sends not acknowledged").ok is ok
 
 
+@pytest.mark.parametrize(
+    ("drill", "check"),
+    [("lose_nameserver", "sends not acknowledged"), ("disk_full", "refused by name")],
+)
+def test_failure_that_is_put_down_to_a_clock_is_judged_as_the_faults(drill, check) -> None:
+    """The check of the steady state excuses it, so otherwise the drill would pass with it."""
+    made = Made(outage=(FAULT_S + 0.1, FAULT_S + 0.5), run=run_of(drill), cause="no answer")
+    hit = DrillMark(at_ms=wall(FAULT_S + 2), name="hit", by_host_ms=wall(FAULT_S + 0.9))
+    made.marks = sorted([*made.marks, hit], key=lambda mark: mark.at_ms)
+    outcome = made.outcome()
+    assert check_of(outcome, "steady before").ok is True
+    assert check_of(outcome, check).ok is False
+
+
 def test_an_observer_that_stood_still_proves_no_failure_of_others() -> None:
     """A machine without time for the ledger makes gaps of its own: inconclusive, never a pass.
 
