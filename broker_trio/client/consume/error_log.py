@@ -25,6 +25,7 @@ AGAIN_S: Final = 60.0
 KINDS_MAX: Final = 64
 LINE_MAX: Final = 1_000
 
+QUEUE: Final = "queue {queue.queue_id} of topic {queue.topic} at {queue.broker_name}"
 TEXTS: Final[dict[type[Event], str]] = {
     TopicMissing: "waits for topic {topic}: {cause}",
     SubscriptionsDiffer: (
@@ -33,11 +34,11 @@ TEXTS: Final[dict[type[Event], str]] = {
     ),
     PullFailed: "cannot read topic {queue.topic} at {queue.broker_name}, retrying: {cause}",
     OffsetMoved: (
-        "continues at offset {after} of {queue}, not at {before}: messages were deleted, or an "
-        "operator reset the group's offset"
+        "continues " + QUEUE + " from offset {after}, not from {before}: messages were deleted, "
+        "or an operator reset the group's offset"
     ),
-    LockLost: "gave up {queue}: {cause}",
-    CommitFailed: "cannot commit its offset of {queue}, retrying: {cause}",
+    LockLost: "gave up " + QUEUE + ": {cause}",
+    CommitFailed: "cannot commit its offset in " + QUEUE + ", retrying: {cause}",
     ReturnFailed: "cannot send message {message_id} back to a broker, retrying: {cause}",
     LeaseUpdateFailed: "cannot settle or renew messages at {broker_name}, retrying: {cause}",
     MessageOverdue: (

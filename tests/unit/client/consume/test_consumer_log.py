@@ -3,7 +3,14 @@
 import pytest
 
 from broker_trio.client.consume.error_log import AGAIN_S, KINDS_MAX, ConsumerLog
-from broker_trio.client.consumer_events import CommitFailed, MessageFailed, PullFailed, ReturnFailed
+from broker_trio.client.consumer_events import (
+    CommitFailed,
+    LockLost,
+    MessageFailed,
+    OffsetMoved,
+    PullFailed,
+    ReturnFailed,
+)
 from broker_trio.client.events import Event
 from broker_trio.model.route import MessageQueue
 
@@ -38,6 +45,16 @@ def test_foreign_text_stays_on_its_log_line(
     ConsumerLog("g").event(event, 0)
     (reported,) = written(caplog)
     assert line in reported
+
+
+@pytest.mark.parametrize(
+    "event",
+    [CommitFailed("g", QUEUE, "x"), LockLost("g", QUEUE, "x"), OffsetMoved("g", QUEUE, 1, 2)],
+)
+def test_queue_is_named_in_words(caplog: pytest.LogCaptureFixture, event: Event) -> None:
+    ConsumerLog("g").event(event, 0)
+    (reported,) = written(caplog)
+    assert " queue 3 of topic orders at broker-a" in reported
 
 
 def test_deliberate_reject_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
