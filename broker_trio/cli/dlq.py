@@ -10,7 +10,7 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Final, Literal, TypeVar, cast
+from typing import Final, Literal, NamedTuple, TypeVar, cast
 
 import click
 from rich.console import Console, Group, RenderableType
@@ -80,6 +80,13 @@ def dlq() -> None:
 # -- reading --------------------------------------------------------------------------------------
 
 
+class DeadGroups(NamedTuple):
+    """The groups that have dead letters, and the brokers that may have more, with the reason."""
+
+    groups: list[DeadGroup]
+    problems: dict[str, str]
+
+
 @dlq.command("list")
 @watch_command
 def list_groups(*, options: WatchOptions) -> None:
@@ -89,26 +96,40 @@ def list_groups(*, options: WatchOptions) -> None:
     """
     watch = Watch(
         fetch_dead_groups,
-        lambda groups: {"groups": [dead_group_to_json(each) for each in groups]},
+        lambda found: {
+            "groups": [dead_group_to_json(each) for each in found.groups],
+            "problems": found.problems,
+        },
         groups_table,
-        lambda groups: {each.group: each.ever for each in groups},
+        lambda found: {each.group: each.ever for each in found.groups},
     )
     show(options, watch)
 
 
-async def fetch_dead_groups(cluster: Cluster) -> list[DeadGroup]:
-    """The groups that have dead letters. Raises `NoSuchBroker` if no master could have any."""
+async def fetch_dead_groups(cluster: Cluster) -> DeadGroups:
+    """The groups that have dead letters. Raises `NoSuchBroker` if no master could have any.
+
+    The nameservers may lack the topics of a broker without a master, so whole groups may be
+    missing from the list.
+    """
     groups = await cluster.admin.dead_letters.groups()
     if not groups:
-        # Without a master the nameservers may lack topics, so an empty list proves nothing.
         await cluster.admin.brokers.masters()
-    return groups
+    brokers = (await cluster.nameservers.cluster_info()).broker_addr_table
+    problems = {
+        name: "it has no master now, so its dead letters are not listed"
+        for name, data in sorted(brokers.items())
+        if not data.master
+    }
+    return DeadGroups(groups, problems)
 
 
-def groups_table(groups: list[DeadGroup], moved: Moved) -> RenderableType:
+def groups_table(found: DeadGroups, moved: Moved) -> RenderableType:
     """Groups for people, then the brokers that could not count theirs."""
+    groups = found.groups
     if not groups:
-        return Text("no dead letters")
+        where = " at the brokers that have a master" if found.problems else ""
+        return Group(Text(f"no dead letters{where}"), *problem_lines(found.problems))
     now = now_ms()
     rows: list[tuple[object, ...]] = [
         (
@@ -129,8 +150,9 @@ def groups_table(groups: list[DeadGroup], moved: Moved) -> RenderableType:
         f"{broker}, for {each.group}": why
         for each in groups
         for broker, why in each.problems.items()
+        if broker not in found.problems
     }
-    return Group(make_table("", columns, rows), *problem_lines(problems))
+    return Group(make_table("", columns, rows), *problem_lines(found.problems | problems))
 
 
 @dlq.command()

@@ -1,0 +1,49 @@
+"""One broker of two has only its slave, so the nameserver does not know all of its topics."""
+
+import pytest
+
+from broker_trio.model.codes import RequestCode
+from tests.interop import raw
+from tests.unit.cli.filled_topics import dead
+from tests.unit.cli.live import live
+from tests.unit.namesrv.fakes import register_body, register_ext
+
+NAMED = "broker-b: it has no master now, so its dead letters are not listed"
+
+
+@pytest.fixture
+def cluster():
+    """The master of broker-b has left. Its slave stays registered while the connection lasts."""
+    master = register_ext(name="broker-b", addr="127.0.0.1:1", broker_id=0)
+    slave = register_ext(name="broker-b", addr="127.0.0.1:2", broker_id=1)
+    with live() as found, raw.connected(found.nameservers) as connection:
+        for replica in (master, slave):
+            assert connection.ask(RequestCode.REGISTER_BROKER, replica, register_body()).code == 0
+        assert connection.ask(RequestCode.UNREGISTER_BROKER, master).code == 0
+        yield found
+
+
+def test_no_dead_letters_is_said_only_of_the_brokers_that_have_a_master(cluster):
+    printed = cluster.run("dlq", "list").stdout
+    assert "no dead letters at the brokers that have a master" in printed
+    assert NAMED in printed
+    assert list(cluster.json("dlq", "list")["problems"]) == ["broker-b"]
+
+
+def test_list_of_dead_letters_names_the_broker_that_may_have_more(cluster):
+    dead(cluster, "late")
+    printed = cluster.run("dlq", "list").stdout
+    assert "late" in printed
+    assert printed.count(NAMED) == 1
+
+
+def test_dead_letters_of_a_whole_cluster_name_no_broker():
+    with live() as whole:
+        assert whole.run("dlq", "list").stdout == "no dead letters\n"
+        assert whole.json("dlq", "list") == {"groups": [], "problems": {}}
+
+
+def test_unknown_topic_is_put_down_to_the_broker_without_a_master(cluster):
+    error = cluster.run("topic", "describe", "orders", code=None).stderr
+    assert "it may be on a broker that has no master: broker-b" in error
+    assert "broker-trio pair status broker-b" in error
