@@ -133,6 +133,16 @@ def test_drawn_group_never_takes_a_run_past_its_time():
     assert not steps.has_time_for(group, steps.RUN_MAX_S - group.seconds, 10.0)
 
 
+def test_group_with_the_name_of_a_directory_is_no_path_for_pytest(monkeypatch, tmp_path):
+    monkeypatch.setattr(machine, "provide", lambda _needs: None)
+    monkeypatch.setattr(machine, "provide_recent_go", lambda: "")
+    monkeypatch.setattr(machine, "install_pinned", lambda *_: None)
+    words = steps.prepare(BY_NAME["grafana"], tmp_path).words
+    assert (ROOT / "grafana").is_dir()
+    assert "--group=grafana" in words
+    assert "grafana" not in words
+
+
 def test_list_prints_all_groups_as_json():
     listed = subprocess.check_output([ROOT / ".ci/run", "--list"], text=True)
     assert json.loads(listed) == list(BY_NAME)
