@@ -1,5 +1,7 @@
 """One broker of two has only its slave, so the nameserver does not know all of its topics."""
 
+from contextlib import contextmanager
+
 import pytest
 
 from broker_trio.model.codes import RequestCode
@@ -11,15 +13,22 @@ from tests.unit.namesrv.fakes import register_body, register_ext
 NAMED = "broker-b: it has no master now, so its dead letters are not listed"
 
 
-@pytest.fixture
-def cluster():
+@contextmanager
+def slave_left_alone(cluster, *topics):
     """The master of broker-b has left. Its slave stays registered while the connection lasts."""
     master = register_ext(name="broker-b", addr="127.0.0.1:1", broker_id=0)
     slave = register_ext(name="broker-b", addr="127.0.0.1:2", broker_id=1)
-    with live() as found, raw.connected(found.nameservers) as connection:
+    body = register_body("TBW102", "T1", *topics)
+    with raw.connected(cluster.nameservers) as connection:
         for replica in (master, slave):
-            assert connection.ask(RequestCode.REGISTER_BROKER, replica, register_body()).code == 0
+            assert connection.ask(RequestCode.REGISTER_BROKER, replica, body).code == 0
         assert connection.ask(RequestCode.UNREGISTER_BROKER, master).code == 0
+        yield
+
+
+@pytest.fixture
+def cluster():
+    with live() as found, slave_left_alone(found):
         yield found
 
 
@@ -37,10 +46,21 @@ def test_list_of_dead_letters_names_the_broker_that_may_have_more(cluster):
     assert printed.count(NAMED) == 1
 
 
-def test_dead_letters_of_a_whole_cluster_name_no_broker():
-    with live() as whole:
-        assert whole.run("dlq", "list").stdout == "no dead letters\n"
-        assert whole.json("dlq", "list") == {"groups": [], "problems": {}}
+def test_broker_with_dead_letters_of_a_listed_group_is_named_once():
+    with live() as cluster:
+        dead(cluster, "late")
+        with slave_left_alone(cluster, "%DLQ%late"):
+            (group,) = cluster.json("dlq", "list")["groups"]
+            printed = cluster.run("dlq", "list").stdout
+    assert list(group["problems"]) == ["broker-b"]
+    assert NAMED in printed
+    assert printed.count("no response from broker-b") == 1
+
+
+def test_no_broker_is_named_while_each_has_a_master():
+    with live() as healthy:
+        assert healthy.run("dlq", "list").stdout == "no dead letters\n"
+        assert healthy.json("dlq", "list") == {"groups": [], "problems": {}}
 
 
 def test_unknown_topic_is_put_down_to_the_broker_without_a_master(cluster):

@@ -57,6 +57,12 @@ def test_queue_is_named_in_words(caplog: pytest.LogCaptureFixture, event: Event)
     assert " queue 3 of topic orders at broker-a" in reported
 
 
+def test_moved_offset_is_logged_with_the_new_one_first(caplog: pytest.LogCaptureFixture) -> None:
+    ConsumerLog("g").event(OffsetMoved("g", QUEUE, before=10, after=25), 0)
+    (reported,) = written(caplog)
+    assert "from offset 25, not from 10:" in reported
+
+
 def test_deliberate_reject_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
     ConsumerLog("g").event(MessageFailed("g", "orders", "U", 1, True, None), 0)
     assert written(caplog) == []
