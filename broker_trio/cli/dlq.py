@@ -114,6 +114,7 @@ async def fetch_dead_groups(cluster: Cluster) -> DeadGroups:
     """
     groups = await cluster.admin.dead_letters.groups()
     if not groups:
+        # This raises if no broker has a master, because an empty list then proves nothing.
         await cluster.admin.brokers.masters()
     brokers = (await cluster.nameservers.cluster_info()).broker_addr_table
     problems = {
@@ -146,13 +147,14 @@ def groups_table(found: DeadGroups, moved: Moved) -> RenderableType:
     if not moved.moving:
         rows = [(*row[:4], row[5]) for row in rows]
         columns = (*columns[:4], columns[5])
-    problems = {
+    # A broker without a master is named once, not again for each group.
+    group_problems = {
         f"{broker}, for {each.group}": why
         for each in groups
         for broker, why in each.problems.items()
         if broker not in found.problems
     }
-    return Group(make_table("", columns, rows), *problem_lines(found.problems | problems))
+    return Group(make_table("", columns, rows), *problem_lines(found.problems | group_problems))
 
 
 @dlq.command()

@@ -58,7 +58,11 @@ def accelerator() -> tuple[str, ...]:
 
 
 def is_qemu(pid: int) -> bool:
-    """Not yet `setsid` with QEMU's arguments, whose command line is empty while it becomes QEMU."""
+    """Whether the process runs QEMU itself.
+
+    It starts as `setsid` with QEMU's name among its arguments, and its command line is empty for a
+    moment while it becomes QEMU. So only the first word tells.
+    """
     try:
         return Path(f"/proc/{pid}/cmdline").read_bytes().startswith(b"qemu-system-x86_64\0")
     except OSError:  # It has exited.
