@@ -23,8 +23,9 @@ COMMITS: Final = {
     "0.9.0": "2dbf42b1",
     "0.10.0": "0c58bc4e",
     "0.11.0": "cb9d8551",
+    "0.12.0": "ba5dc1e1",
 }
-PREVIOUS_VERSION: Final = "0.11.0"
+PREVIOUS_VERSION: Final = "0.12.0"
 
 
 @cache

@@ -28,6 +28,7 @@ Since09 = Annotated[T, Since("0.9")]
 Since010 = Annotated[T, Since("0.10")]
 Since011 = Annotated[T, Since("0.11")]
 Since012 = Annotated[T, Since("0.12")]
+Since013 = Annotated[T, Since("0.13")]
 
 
 def split_since(kind: Any) -> tuple[Any, str]:
