@@ -1,24 +1,36 @@
 """Runs the installed `broker-trio … --json` on a host, for modules that ask or change a cluster.
 
 Exit codes are the command line's own: 0 ok, 1 failed, 2 usage, 3 refused, 4 unreachable, 5 unknown.
+Such a code speaks of one command. A module may have run others before, so `Cli` notes each change,
+and a failure lists them.
 """
 
 import json
 import os
+import shlex
+from itertools import takewhile
 from typing import Any
 
 PROGRAM = "/opt/broker-trio/current/bin/broker-trio"
 USAGE_ERROR = 2
+UNKNOWN_OUTCOME = 5
+NOTHING_DONE = ", nothing was done"
 # An older release exits with 2 for a wrong value too, so only Click's text shows what it lacks.
 CLICK_UNKNOWN_OPTION = "no such option"
 CLICK_UNKNOWN_COMMAND = "no such command"
 MEANINGS = {
     1: "failed",
     2: "usage error",
-    3: "refused by a safety check, nothing was done",
-    4: "no server was reachable, nothing was done",
+    3: "refused by a safety check" + NOTHING_DONE,
+    4: "no server was reachable" + NOTHING_DONE,
     5: "the request was sent, and its outcome is unknown",
 }
+# A command without one of these subcommands or options counts as a change.
+READING_SUBCOMMANDS = {
+    "describe", "holdings", "info", "list", "lite", "nameservers", "pending", "route", "status",
+}  # fmt: skip
+READING_OPTIONS = {"--dry-run", "--compare", "--last"}
+UNNAMED_OPTIONS = {"--replica", "--timeout", "--yes"}  # These end what a failure shows of a change.
 OPTIONS = {
     "nameservers": {"type": "list", "elements": "str", "required": True},
     "program": {"type": "str", "default": PROGRAM},
@@ -69,6 +81,8 @@ class Cli:
         self.module = module
         self.program = module.params["program"]
         self.answers = {}
+        self.changes = []  # a sentence for each command that has, or may have, changed something
+        self.undo = []  # the commands that reverse them, where there are any
 
     @property
     def is_installed(self):
@@ -81,7 +95,29 @@ class Cli:
         command = [self.program, *words, "-n", ";".join(nameservers), "--json"]
         code, out, err = self.module.run_command(command, **given)
         pass_warnings(self.module, err)
-        return CommandResult(code, parsed(out), err.strip() or out.strip()[-500:])
+        result = CommandResult(code, parsed(out), err.strip() or out.strip()[-500:])
+        if is_change(words, result):
+            self.note_change(words, result, options.get("nameservers"))
+        return result
+
+    def note_change(self, words, result, nameservers):
+        named = list(takewhile(lambda word: word not in UNNAMED_OPTIONS, words))
+        command = ["broker-trio", *named, *(["-n", ";".join(nameservers)] if nameservers else [])]
+        self.changes.append(
+            "%s: %s" % ("perhaps done" if result.code else "done", shlex.join(command))
+        )
+        undo = find_undo(named)
+        if undo and undo not in self.undo:
+            self.undo.append(undo)
+
+    def fail(self, msg, **result):
+        """Fail the module, and say what it has changed by now."""
+        if self.changes:
+            undo = ["to undo it: " + command for command in self.undo]
+            again = "run the playbook again to finish, or with its former inventory to go back"
+            msg = "\n".join([msg, *self.changes, *(undo or [again])])
+            result["changed"] = True
+        self.module.fail_json(msg=msg, **result)
 
     def ask_once(self, *words, **options):
         """Like `ask`, but cache the result until `forget`, for loops over many servers."""
@@ -112,9 +148,32 @@ class Cli:
     def checked(self, result, words):
         """Return a result's JSON, or fail the module if its exit code is not 0."""
         if result.code:
-            text = "broker-trio %s: %s: %s" % (" ".join(words), result.meaning, result.text)
-            self.module.fail_json(msg=text, rc=result.code, answer=result.data)
+            meaning = result.meaning.removesuffix(NOTHING_DONE if self.changes else "")
+            text = "broker-trio %s: %s: %s" % (shlex.join(words), meaning, result.text)
+            self.fail(text, rc=result.code, answer=result.data)
         return result.data
+
+
+def is_change(words, result):
+    """Whether a command has changed something, or may have."""
+    if READING_SUBCOMMANDS.intersection(words[1:2]) or READING_OPTIONS.intersection(words):
+        return False
+    was_so_already = isinstance(result.data, dict) and result.data.get("verdict") == "already"
+    return result.code in (0, UNKNOWN_OUTCOME) and not was_so_already
+
+
+def find_undo(words):
+    """The command that reverses this one, or ""."""
+    first, second, *rest = words if len(words) > 1 else (*words, "")
+    reverse = {
+        "fence": ["pair", "rejoin", second],
+        "degrade": ["undegrade", second],
+        "switchover": ["switchover", *rest, second],
+        "cluster drain": ["cluster", "undrain", *rest],
+        "cluster undrain": ["cluster", "drain", *rest],
+    }
+    found = reverse.get(first) or reverse.get("%s %s" % (first, second))
+    return shlex.join(["broker-trio", *found]) if found else ""
 
 
 def pass_warnings(module, stderr):

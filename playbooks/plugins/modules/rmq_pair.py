@@ -78,6 +78,11 @@ plan:
   description: What the command checked and did, and what may be lost.
   returned: always
   type: dict
+undo:
+  description: The commands that reverse the change. A playbook that fails later shows them.
+  returned: success
+  type: list
+  elements: str
 """
 
 from ansible.module_utils.basic import AnsibleModule
@@ -132,6 +137,7 @@ def main():
         verdict=verdict,
         plan=result.get("plan", {}),
         status=result.get("status", {}),
+        undo=cli.undo,
     )
 
 

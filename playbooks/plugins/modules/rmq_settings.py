@@ -137,20 +137,20 @@ def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
         # error only with `must_compare`, which the playbook drift sets.
         problem = "the settings in force on %s were not compared: %s" % (address, result.problem)
         if params["must_compare"]:
-            module.fail_json(msg=problem)
+            cli.fail(problem)
         if not (result.data or {}).get("too_old"):  # Its restart applies the file.
             module.warn(problem)
         return report_uncounted(params, result.problem)
     preview = result.data["replicas"][address]
     if preview["refusal"]:
-        module.fail_json(msg="%s refuses these settings: %s" % (address, preview["refusal"]))
+        cli.fail("%s refuses these settings: %s" % (address, preview["refusal"]))
     compared = {"changes": preview["changes"], "is_live": not preview["needs_restart"]}
     losses = result.data["losses"]
     if losses:
         text = "with %s, %s" % (describe_changes(preview["changes"]), "; ".join(losses))
         refusal = find_refusal(module, cli, preview["changes"], result.data.get("unread"))
         if refusal:
-            module.fail_json(msg="%s: %s" % (text, refusal))
+            cli.fail("%s: %s" % (text, refusal))
         module.warn(text)
     if is_limited(params):
         compared["allowed_unread"] = params["max_unread"] if losses else 0
@@ -242,7 +242,7 @@ def reload_file(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
             words += ["--yes", "--max-unread", str(limit)]
         result = cli.ask(*words)
         if result.code == REFUSED:
-            module.fail_json(msg=GROWN % result.problem)
+            cli.fail(GROWN % result.problem)
         changes = cli.checked(result, words)["replicas"][address]["changes"]
     diff = {
         "before_header": "in force on %s" % address,

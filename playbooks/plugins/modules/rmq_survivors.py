@@ -115,7 +115,7 @@ class SurvivorPromotion:
             self.lines.append("%s needs no forced promotion: %s" % (pair, advice))
         elif "declared_lost" not in status:
             text = "this needs 0.10.0 or later on the hosts; with theirs, use promote --fenced HOST"
-            self.module.fail_json(msg=text, rc=REFUSED)
+            self.cli.fail(text, rc=REFUSED)
         else:
             self.check_silent_stores(status, addresses)
             self.promote(copies[0], options)
@@ -128,7 +128,7 @@ class SurvivorPromotion:
                     "%s does not respond, but its host has its store, which may hold more: bring "
                     "that broker back, or move the contents of its data directory away"
                 )
-                self.module.fail_json(msg=text % address, rc=REFUSED)
+                self.cli.fail(text % address, rc=REFUSED)
 
     def check_nameservers(self, status: Status, replica: Status) -> None:
         """Fail if the replica uses another list of nameservers, most of which still respond.
@@ -143,7 +143,7 @@ class SurvivorPromotion:
                 "has, or replace them one at a time with the playbook replace_nameserver"
             )
             responding = ", ".join(sorted(status["witnesses"]))
-            self.module.fail_json(msg=text % (replica["broker_name"], responding), rc=REFUSED)
+            self.cli.fail(text % (replica["broker_name"], responding), rc=REFUSED)
 
     def promote(self, survivor: Status, options: list[str]) -> None:
         name = "%(broker_name)s/%(replica_id)d" % survivor

@@ -206,7 +206,7 @@ class Topic(Declared):
         unknown = not rows or any(row["hours"] is None for row in rows.values())
         if unknown or set(self.routed) - set(rows):
             if is_declared:
-                self.module.fail_json(msg=SILENT % name)
+                self.cli.fail(SILENT % name)
             return None
         return rows
 
@@ -274,7 +274,7 @@ class Topic(Declared):
             is_accepted = unread <= limit and not loss["uncounted"]
         if not is_accepted:
             advice = "let the groups catch up, or give the topic max_unread: %d" % unread
-            self.module.fail_json(msg="%s: %s, or even_with_messages: true" % (text, advice))
+            self.cli.fail("%s: %s, or even_with_messages: true" % (text, advice))
         self.module.warn(text)
 
     def lite_options(self):

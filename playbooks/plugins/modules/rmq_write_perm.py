@@ -52,6 +52,11 @@ waited:
   description: Seconds that it waited.
   returned: when state is drained
   type: float
+undo:
+  description: The commands that reverse the change. A playbook that fails later shows them.
+  returned: success
+  type: list
+  elements: str
 """
 
 import time
@@ -120,7 +125,7 @@ def main():
             "%s is not shown by %s: a drain must apply at every nameserver; "
             "run ansible-playbook -i INVENTORY broker_trio.cluster.health"
         )
-        module.fail_json(msg=text % (name, ", ".join(silent)), before=before)
+        cli.fail(text % (name, ", ".join(silent)), before=before)
     wrong = sorted(address for address, perm in before.items() if perm != want)
     result = {
         "changed": bool(wrong),
@@ -136,8 +141,8 @@ def main():
         result["waited"] = quiet(cli, name, params["quiet_for"], params["timeout"])
         if result["waited"] is None:
             text = "%s is drained at every nameserver and still gets messages after %d s: a producer keeps its route; cluster info %s"
-            module.fail_json(msg=text % (name, params["timeout"], name), **result)
-    module.exit_json(**result)
+            cli.fail(text % (name, params["timeout"], name), **result)
+    module.exit_json(undo=cli.undo, **result)
 
 
 if __name__ == "__main__":
