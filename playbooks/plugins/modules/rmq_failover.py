@@ -12,7 +12,7 @@ module: rmq_failover
 short_description: Fence the old master if it can be reached, and promote the slave
 description:
   - One task runs C(pair status), lets the controller's package choose the new master, and runs C(fence) and C(promote).
-  - Refuses if the pair has a master and its slave is in sync, or if a safety check of C(promote) fails.
+  - Refuses if the pair has a master and its slave is in sync, or if a safety check of C(promote) fails. It checks before it fences.
   - Does not change a pair with automatic failover if it has a working master and both replicas answer.
 author: [broker_trio]
 attributes:
@@ -83,7 +83,7 @@ import time
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.rmq_cli import OPTIONS, Cli
+from ..module_utils.rmq_cli import OPTIONS, USAGE_ERROR, Cli
 
 REFUSED = 3
 UNREACHABLE = 4
@@ -120,7 +120,7 @@ class Steps:
         words = ["fence", replica, *self.common, "--wait", str(self.params["wait"]), "--yes"]
         result = self.timed("fence", self.cli.ask, *words)
         if result.code not in (0, REFUSED, UNREACHABLE):
-            self.module.fail_json(msg="fence %s: %s" % (replica, result.text), rc=result.code)
+            self.cli.checked(result, words)
         return (result.text or result.meaning) if result.code else ""
 
     def promote(self, to):
@@ -155,13 +155,16 @@ def main():
         module.fail_json(
             msg="its action was not found: call it as broker_trio.cluster.rmq_failover"
         )
+    if params["accept_loss"] and not params["reason"] and params["step"] == "promote":
+        text = "accept_loss needs a reason, which is kept in the epoch record: add -e reason=WHY"
+        module.fail_json(msg=text, rc=USAGE_ERROR)
     if params["step"] == "status":
         module.exit_json(changed=False, status=steps.read_status(), seconds=steps.seconds)
     not_fenced = steps.fence(params["fence"]) if params["fence"] else ""
     result = steps.promote(params["to"])
     verdict = result.get("verdict", "")
     module.exit_json(
-        changed=verdict in ("done", "planned"),
+        changed=verdict == "planned" or bool(steps.cli.changes),
         fenced=not_fenced,
         verdict=verdict,
         plan=result.get("plan", {}),

@@ -44,14 +44,15 @@ def play(
     responses: dict[str, tuple[int, str, str]] | None = None,
     *,
     is_dry: bool = False,
+    **given: Any,
 ) -> tuple[dict[str, Any], list[str]]:
     """The result of the task, and the commands that it ran on the host."""
-    options = {"pair": NAME, "addresses": ["h:1", "h:2"], "hosts": HOSTS}
+    options = {"pair": NAME, "addresses": ["h:1", "h:2"], "hosts": HOSTS, **given}
     responses = {STATUS: (0, printed(seen), ""), PROMOTE: DONE, **(responses or {})}
     commands = []
 
     def run_module(**more: str) -> dict[str, Any]:
-        played = Played(responses, check_mode=is_dry, **options, **more)
+        played = Played(responses, check_mode=is_dry, **options | more)
         result = run("rmq_failover", played)
         commands.extend(played.asked)
         return result
@@ -76,6 +77,61 @@ def test_a_master_that_responds_is_fenced_first() -> None:
     )
     result, commands = play(cut_off, {FENCE: (3, "", "refused: it says why")})
     assert (commands, result["fenced"]) == ([STATUS, FENCE, PROMOTE], "refused: it says why")
+
+
+CUT_AND_DEGRADED = view(replica(1, MASTER, ALONE), replica(2, DETACHED), held=ALONE)
+
+
+@pytest.mark.parametrize(
+    ("seen", "cause"),
+    [
+        (CUT_AND_DEGRADED, "broker-a/2 may lack acknowledged messages"),
+        (view(replica(1, MASTER, log_end=200), replica(2, DETACHED)), "broker-a/1 is ahead"),
+        (view(followed_master(), replica(2, FENCED)), "broker-a/2 is fenced"),
+        (view(followed_master(), emptied(2)), "broker-a/2 was not in sync"),
+        (view(followed_master(), replica(2, SLAVE), nameserver_count=1), "only 1 of 3 nameservers"),
+    ],
+)
+def test_master_is_not_fenced_for_a_promotion_that_would_be_refused(
+    seen: PairView, cause: str
+) -> None:
+    result, commands = play(seen, to="broker-a/2")
+    assert (result["rc"], commands) == (3, [STATUS])
+    assert cause in result["msg"]
+
+
+def test_an_accepted_loss_fences_only_with_a_reason_and_a_majority() -> None:
+    accepted = {"to": "broker-a/2", "accept_loss": True}
+    _, commands = play(CUT_AND_DEGRADED, **accepted, reason="burnt")
+    assert [each.split()[0] for each in commands] == ["pair", "fence", "promote"]
+    result, commands = play(CUT_AND_DEGRADED, **accepted)
+    assert (result["rc"], commands) == (2, [STATUS])
+    result, commands = play(CUT_AND_DEGRADED._replace(witnesses={}), **accepted, reason="burnt")
+    assert (result["rc"], commands) == (3, [STATUS])
+
+
+@pytest.mark.parametrize("responses", [{PROMOTE: (3, "", "late")}, {FENCE: (5, "", "silence")}])
+def test_a_failure_after_the_fence_names_it_and_how_to_lift_it(responses: dict[str, Any]) -> None:
+    result, _ = play(view(replica(1, NO_LEASE), replica(2, SLAVE)), responses)
+    assert (result["failed"], result["changed"]) == (True, True)
+    assert "nothing was done" not in result["msg"]
+    assert result["msg"].endswith(
+        "done: broker-trio fence broker-a/1\nto undo it: broker-trio pair rejoin broker-a/1"
+    )
+
+
+def test_a_fence_is_a_change_although_nobody_was_promoted() -> None:
+    seen = view(replica(1, NO_LEASE), replica(2, MASTER, SECOND_ALONE))
+    assert play(seen, {PROMOTE: (0, '{"verdict": "already"}', "")})[0]["changed"]
+
+
+@pytest.mark.parametrize("wanted", ["", "broker-a/1"])
+def test_a_paused_pair_that_is_cut_fails_and_names_degrade(wanted: str) -> None:
+    paused = FailoverStatus(peer_is_auto=True, paused_ms=60_000)
+    seen = view(replica(1, MASTER, takeover=paused), replica(2, DETACHED, takeover=paused))
+    result, commands = play(seen, to=wanted)
+    assert (result["rc"], commands) == (3, [STATUS])
+    assert result["msg"].endswith("next: broker-trio degrade broker-a/1")
 
 
 def test_dry_run_fences_nobody() -> None:

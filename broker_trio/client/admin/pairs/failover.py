@@ -4,23 +4,36 @@ To *fence* a replica is to forbid it to be the master. `plan_failover` does no I
 replicas' statuses (`view`, whose `owner` is the master with a lease) and the next action that
 verdict.py recommends (an `Instruction`, whose `verb` names that action).
 
-The playbook `failover` then runs the commands `fence` and `promote`, whose own safety checks may
-still refuse. A replica is named as NAME/ID, such as `broker-a/1` (`label`). In its status,
-`takeover` is the state of its automatic failover, and `takeover.orders` are the latest automatic
-actions, of which "takeover" and "handover" changed the master. `kept_of(status).settled.master` is
-the store that this replica has on record as the master.
+The playbook `failover` then runs the commands `fence` and `promote`. A fence stops all sends, so
+the checks of `promote` are made here first; it can still refuse if the pair changes. A replica is
+named as NAME/ID, such as `broker-a/1` (`label`). In its status, `takeover` is the state of its
+automatic failover, and `takeover.orders` are the latest automatic actions, of which "takeover" and
+"handover" changed the master. `kept_of(status).settled.master` is the store that this replica has
+on record as the master.
 """
 
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
+from broker_trio.client.admin.pairs.plans import plan_force, plan_promote
 from broker_trio.client.admin.pairs.verdict import Instruction, verdict
-from broker_trio.client.admin.pairs.view import PairView, kept_of, label, successor
+from broker_trio.client.admin.pairs.view import (
+    PairView,
+    kept_of,
+    label,
+    successor,
+    who_cannot_connect,
+)
+from broker_trio.model.pair import MemberStatus, PairState, Risk
 
 DISK_HANGS_MS: Final = 2_000
 # The verbs for a pair that takes no sends although its slave is in sync: the master refuses them or
 # has no route ("blocked"), a disk is full ("free"), or an operator has drained it ("drained").
 NO_SENDS: Final = frozenset({"blocked", "free", "drained"})
+# The verbs for a master that lacks the slave or the nameservers which it needs to acknowledge.
+NO_ACKS: Final = frozenset({"degrade", "recover"})
 
 
 class FailoverOutcome(Enum):
@@ -43,17 +56,21 @@ class Failover(NamedTuple):
     text: str = ""
 
 
-def plan_failover(view: PairView, wanted: str = "") -> Failover:
+def plan_failover(view: PairView, wanted: str = "", *, accept_loss: bool = False) -> Failover:
     """Plan a failover to the NAME/ID `wanted`, or else to the pair's successor.
 
-    - NEEDLESS: an automatic pair already has a working master.
-    - REFUSED: the slave is in sync and no replica was named, so a switchover is the safe way.
+    - NEEDLESS: an automatic pair already has a master that takes sends.
+    - REFUSED: its master needs another repair; or the slave is in sync and no replica was named,
+      so a switchover is the safe way; or `promote` would refuse after the fence.
     - UNREACHABLE: the replica to promote does not respond.
     - PROMOTE: otherwise. The other replica is fenced first if it responds and has itself on record
       as the master.
     """
     todo = verdict(view).instruction
-    if view.owner is not None and _has_fixed_itself(view, todo, wanted):
+    if view.owner is not None and _keeps_its_master(view, todo, wanted):
+        if todo.verb in NO_SENDS | NO_ACKS or view.owner.refusal or who_cannot_connect(view):
+            text = f"{view.broker_name} has a problem that a failover does not fix"
+            return Failover(FailoverOutcome.REFUSED, text=f"{text}: {_advise(todo)}")
         text = f"not fenced, the pair needs no failover: {todo.text}"
         return Failover(FailoverOutcome.NEEDLESS, label(view.owner), text=text)
     if todo.is_slave_in_sync and not wanted:
@@ -67,6 +84,11 @@ def plan_failover(view: PairView, wanted: str = "") -> Failover:
     others = [one for one in view.replicas.values() if label(one) != to]
     for other in others:
         if kept_of(other).settled.master == kept_of(other).store_id:
+            if refusal := _check_promotion(
+                _with_fence(view, other), target, accept_loss=accept_loss
+            ):
+                text = f"{view.describe(target)} cannot be promoted: {refusal}.\n{_advise(todo)}"
+                return Failover(FailoverOutcome.REFUSED, to, label(other), text)
             return Failover(FailoverOutcome.PROMOTE, to, fence=label(other))
     text = "unreachable: without the nameservers' lease it cannot acknowledge"
     if others:
@@ -74,13 +96,37 @@ def plan_failover(view: PairView, wanted: str = "") -> Failover:
     return Failover(FailoverOutcome.PROMOTE, to, text=text)
 
 
-def _has_fixed_itself(view: PairView, todo: Instruction, wanted: str) -> bool:
-    """Return whether an automatic pair has a working master, which a failover would fence."""
+def _with_fence(view: PairView, replica: MemberStatus) -> PairView:
+    """Return the view that `promote` would get after this replica was fenced."""
+    fenced = replace(replica, state=PairState.FENCED, kept=replace(kept_of(replica), fenced=True))
+    return view._replace(
+        replicas={at: fenced if one is replica else one for at, one in view.replicas.items()}
+    )
+
+
+def _check_promotion(view: PairView, target: MemberStatus, *, accept_loss: bool) -> str:
+    """Return why `promote` would refuse, or ""."""
+    if accept_loss:
+        plan = plan_force(view, target, Risk("", "", 0))
+    else:
+        plan = plan_promote(view, target, one_copy=True)
+    return plan.refusal if plan.refused else ""
+
+
+def _advise(todo: Instruction) -> str:
+    return f"{todo.text}; next: {todo.command}" if todo.command else todo.text
+
+
+def _keeps_its_master(view: PairView, todo: Instruction, wanted: str) -> bool:
+    """Return whether an automatic pair has a master that a failover should not fence."""
     master = view.owner
     if master is None or master.takeover is None or not view.is_automatic:
         return False
     # The master's disk hangs, or the other replica is silent: the failover may still be needed.
     if master.takeover.disk_ms >= DISK_HANGS_MS or len(view.replicas) < 2:
+        return False
+    # The master has a lease, but nobody can connect to it, and its slave could replace it.
+    if todo.verb == "promote" and not wanted:
         return False
     # The operator wants the other replica, or has named none while the pair takes no sends.
     if wanted not in {"", label(master)} or (todo.verb in NO_SENDS and not wanted):

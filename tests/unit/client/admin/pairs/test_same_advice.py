@@ -9,12 +9,13 @@ import pytest
 import trio
 
 from broker_trio.client.admin.pairs import statuses
-from broker_trio.client.admin.pairs.failover import plan_failover
+from broker_trio.client.admin.pairs.failover import FailoverOutcome, plan_failover
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.pair import (
     DiskStatus,
+    FailoverStatus,
     HeardMaster,
     Hearing,
     PairState,
@@ -207,6 +208,13 @@ def test_command_playbook_console_and_page_agree(state: State, monkeypatch) -> N
 @pytest.mark.parametrize("name", [name for name in STATES if "promote" in STATES[name].command])
 def test_failover_promotes_the_replica_that_the_verdict_names(name: str) -> None:
     assert plan_failover(STATES[name].seen).to == STATES[name].command.split()[1]
+
+
+def test_failover_replaces_a_master_with_a_lease_that_nobody_can_connect_to() -> None:
+    paused = FailoverStatus(peer_is_auto=True, paused_ms=60_000)
+    replicas = replica(1, MASTER, takeover=paused), replica(2, DETACHED, takeover=paused)
+    plan = plan_failover(view(*replicas, **SHUT_OFF))
+    assert (plan.outcome, plan.to) == (FailoverOutcome.PROMOTE, "broker-a/2")
 
 
 @pytest.mark.parametrize("state", STATES.values(), ids=STATES)
