@@ -3,7 +3,8 @@
 A play of this collection is brief. It shows its name, messages, restarts, unreachable hosts,
 warnings and failures, and with --check or --diff each task that changes something. A terminal also
 shows the current task, in a line that is overwritten. The message of a task with the tag `summary`
-comes last, after the recap.
+comes last, after the recap. A brief run hides what it changes, so one that fails lists that at its
+end, with the commands that modules have returned as `undo`.
 
 A drill, which is a playbook that injects a fault on purpose, fits a screen: it has no recap, a
 failure takes one line, and the last line is the verdict, which says whether the drill has passed.
@@ -17,8 +18,8 @@ name (*naming* the task or play) until it is known to be needed:
     a play ────────────────────────────────▶ named with its first task
 
 `-v` and ANSIBLE_DISPLAY_SKIPPED_HOSTS=1 show every task of every play, also the skipped ones. A
-list of texts from `debug`, and the message of a failed `assert` or `fail`, are printed as lines
-instead of JSON.
+list of texts from `debug`, and the message of a failed `assert`, `fail` or `broker-trio` command,
+are printed as lines instead of JSON.
 """
 
 import shutil
@@ -47,6 +48,8 @@ extends_documentation_fragment:
 
 DRILL_FAILURES_MAX = 3
 FAILURE_CHARS_MAX = 400
+CHANGES_MAX = 10
+OUR_MODULES = "broker_trio.cluster.rmq_"
 NO_VERDICT = "ERROR: the playbook failed before it had a verdict; -v shows every task"
 RESTARTING = "broker_trio.cluster.rmq_service"
 REBOOTING = "ansible.builtin.reboot"
@@ -91,6 +94,14 @@ def describe_deed(result) -> str:
     return "rebooted %s" % result.host.get_name() if task.action == REBOOTING else ""
 
 
+def read_failure(result) -> list[str]:
+    """The lines of a failure whose message says all; none for any other failure."""
+    action, found = result.task.action, result.result
+    is_command = action.startswith(OUR_MODULES) and "rc" in found and "stdout" not in found
+    text = found.get("msg") if is_command or action in FAILING else None
+    return text.splitlines() if isinstance(text, str) else []
+
+
 def read_cause(result) -> str:
     """Why a task has failed, in one line."""
     cause = result.result.get("stderr") or result.result.get("msg") or "no message"
@@ -124,6 +135,8 @@ class CallbackModule(Default):
         self._shown = set()  # A brief run does not repeat a message for each host.
         self._unreachable_hosts = set()
         self._summary = []
+        self._changes = {}  # the hosts or items of each task that has changed something
+        self._undo = []
 
     def set_options(self, task_keys=None, var_options=None, direct=None):
         super().set_options(task_keys=task_keys, var_options=var_options, direct=direct)
@@ -139,6 +152,8 @@ class CallbackModule(Default):
         self._shows_changes = options.get("diff") or (options.get("check") and not is_drill)
         self._failure_count = 0
         self._summary = []
+        self._changes = {}
+        self._undo = []
 
     def v2_playbook_on_play_start(self, play):
         self._show_status("")
@@ -259,6 +274,7 @@ class CallbackModule(Default):
         self._show_warnings(result)
         if "results" in result.result:  # A loop has shown each of its items.
             return
+        self._note_change(result)
         if deed := describe_deed(result):
             self._show(INDENT + deed)
         lines = read_message(result)
@@ -266,6 +282,26 @@ class CallbackModule(Default):
             self._shown.add(lines)
             for line in lines:
                 self._show((INDENT + line).rstrip())
+
+    def _note_change(self, result):
+        if not result.result.get("changed") or result.task.check_mode:
+            return
+        subject = result.result.get("_ansible_item_label")
+        subjects = self._changes.setdefault(name_task(result.task), {})
+        subjects[subject if isinstance(subject, str) else result.host.get_name()] = None
+        self._undo += [each for each in result.result.get("undo", ()) if each not in self._undo]
+
+    def _list_changes(self):
+        """The lines that say what a failed run has changed: its last tasks, and what to do."""
+        tasks = ["    %s: %s" % (name, ", ".join(each)) for name, each in self._changes.items()]
+        if len(tasks) > CHANGES_MAX:
+            tasks = ["    %d earlier tasks" % (len(tasks) - CHANGES_MAX), *tasks[-CHANGES_MAX:]]
+        return [
+            "before it failed, this run made changes, which stay:",
+            *tasks,
+            "to finish it: fix the cause, and run it again",
+            *("to undo it: " + command for command in reversed(self._undo)),
+        ]
 
     def v2_runner_on_failed(self, result, ignore_errors=False):
         """Print a failed task.
@@ -275,8 +311,9 @@ class CallbackModule(Default):
           kept for the end, and a brief play prints them only there.
         * A drill prints one line, except for its verdict, and for a loop (`results`), whose failed
           items have had their lines.
-        * The message of another `assert` or `fail` is printed as lines, unless the failure is
-          ignored or -v is given. Everything else gets Ansible's own output.
+        * The message of another `assert` or `fail`, or of a command that our modules ran, is
+          printed as lines, unless the failure is ignored or -v is given.
+          Everything else gets Ansible's own output.
         """
         if self._is_brief and ignore_errors:
             return
@@ -290,10 +327,9 @@ class CallbackModule(Default):
             if not is_shown_otherwise:
                 self._show_drill_failure(result, "FAILED")
             return
-        text = result.result.get("msg") if result.task.action in FAILING else None
-        if isinstance(text, str) and not ignore_errors and self.display.verbosity == 0:
+        lines = read_failure(result)
+        if lines and not ignore_errors and self.display.verbosity == 0:
             result.result.pop("exception", None)  # repeats the message
-            lines = text.splitlines()
             self._show_lines(result, lines, "fatal: [%s]: FAILED!", constants.COLOR_ERROR)
         else:
             self._name_task()
@@ -335,6 +371,8 @@ class CallbackModule(Default):
             self._show_drill_failure(result, kind)
         elif self._is_brief and result.result.get("unreachable") and result.task.ignore_unreachable:
             self._show_unreachable_host(result)
+        elif self._is_brief and (lines := read_failure(result)):
+            self._show_lines(result, lines, "failed: [%s]", constants.COLOR_ERROR)
         else:
             self._name_task()
             super().v2_runner_item_on_failed(result)
@@ -360,6 +398,8 @@ class CallbackModule(Default):
         self._show_status("")
         if not self._is_brief_drill:
             super().v2_playbook_on_stats(stats)
+            if self._changes and (any(stats.failures.values()) or any(stats.dark.values())):
+                self._summary = [*self._list_changes(), *self._summary]
         elif self._failure_count:
             self._summary = self._summary or [NO_VERDICT]
             hidden_count = self._failure_count - DRILL_FAILURES_MAX

@@ -3,6 +3,7 @@
 import re
 import shutil
 import sys
+import types
 from pathlib import Path
 from typing import Any
 
@@ -48,6 +49,29 @@ def test_no_playbook_lists_tasks_that_change_nothing(start: Any, options: dict[s
         run.begins("Read", "broker_trio.cluster.rmq_state")
         run.callback.v2_runner_on_ok(run.result(msg="not for people"))
         assert after_stage(run) == [], playbook
+
+
+@pytest.mark.parametrize("failures", [{}, {"a0": 1}], ids=["passes", "fails"])
+def test_every_playbook_that_fails_says_what_it_has_changed(
+    start: Any, failures: dict[str, int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A drill has its verdict instead."""
+    monkeypatch.setattr(progress.Default, "v2_playbook_on_stats", lambda *_: None)
+    said = [
+        "before it failed, this run made changes, which stay:",
+        "    Drain: a0",
+        "to finish it: fix the cause, and run it again",
+        "to undo it: broker-trio cluster undrain a",
+    ]
+    for playbook in (each for each in BOOKS if each.parent.name != "drills"):
+        run = start(playbook)
+        run.begins("Drain")
+        undo = ["broker-trio cluster undrain a"]
+        run.callback.v2_runner_on_ok(run.result(changed=True, undo=undo))
+        run.begins("Read")
+        run.callback.v2_runner_on_ok(run.result())
+        run.callback.v2_playbook_on_stats(types.SimpleNamespace(failures=failures, dark={}))
+        assert after_stage(run) == (said if failures else []), playbook
 
 
 def test_every_file_with_plays_is_beside_the_callbacks() -> None:
@@ -145,3 +169,35 @@ def test_failure_in_our_play_has_its_own_name_after_an_operators_play(installed:
     done = play(installed, installed / "mine/hosts.yml", str(installed / "own.yml"), *NO_SSH)
     assert re.findall(r"TASK \[(.*)\]", done.stdout) == ["Mine", "Fail unless this is a dry run"]
     assert re.search(r"(?m)^ \d:\d\d  Begin the comparison$", done.stdout), done.stdout
+
+
+@pytest.mark.slow
+def test_a_refusal_is_printed_as_lines_with_the_changes_before_it(
+    installed: Path, tmp_path: Path
+) -> None:
+    """With the real Ansible, and a program that degrades but refuses to switch over."""
+    program = tmp_path / "broker-trio"
+    program.write_text(
+        '#!/bin/sh\n[ "$1" = degrade ] && echo \'{"verdict": "done"}\' && exit\n'
+        'echo \'{"verdict": "refused"}\'; printf "error: no slave\\n next: wait" >&2; exit 3\n'
+    )
+    program.chmod(0o755)
+    common = {"nameservers": ["127.0.0.1:1"], "program": str(program)}
+    degrade = common | {"verb": "degrade", "replicas": ["{{ item }}"]}
+    switch = common | {"verb": "switchover", "replicas": ["a/1", "a/2"]}
+    tasks = [
+        {"name": "Degrade", "broker_trio.cluster.rmq_pair": degrade, "loop": ["a/1"]},
+        {"name": "Switch over", "broker_trio.cluster.rmq_pair": switch},
+    ]
+    local = {"ansible_connection": "local", "ansible_python_interpreter": sys.executable}
+    book = [{"hosts": "ns1", "gather_facts": False, "vars": local, "tasks": tasks}]
+    (ours,) = installed.rglob("failover.yml")
+    ours.with_name("refusing.yml").write_text(yaml.safe_dump(book))
+    done = play(installed, installed / "mine/hosts.yml", "broker_trio.cluster.refusing", *NO_SSH)
+    assert "error: no slave\n     next: wait\n" in done.stdout, done.stdout
+    assert "{" not in done.stdout
+    assert done.stdout.splitlines()[-3:] == [
+        "    Degrade: a/1",
+        "to finish it: fix the cause, and run it again",
+        "to undo it: broker-trio undegrade a/1",
+    ]
