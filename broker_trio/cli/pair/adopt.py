@@ -15,10 +15,10 @@ newer record.
 from typing import NamedTuple
 
 import click
-import trio
 
 from broker_trio.cli.common.output import print_json
 from broker_trio.cli.pair.carry_out import How
+from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import adopt, ask_pair, records_of, registered
 from broker_trio.model.pair import NO_EPOCH, EpochRecord
@@ -115,6 +115,6 @@ async def _find(cluster: Cluster, how: How) -> KnownEpochRecords:
 
 
 async def _tell(cluster: Cluster, found: KnownEpochRecords) -> None:
-    async with trio.open_nursery() as nursery:
-        for address in found.forgot:
-            nursery.start_soon(adopt, cluster.calls, address, found.records)
+    addresses = {address: address for address in found.forgot}
+    sent = await ask_each(addresses, lambda address: adopt(cluster.calls, address, found.records))
+    sent.done()

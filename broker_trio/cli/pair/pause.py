@@ -28,7 +28,7 @@ def set_pause(
         silent = sorted({one.peer for one in view.replicas.values()} & view.silent.keys())
         return await cluster.admin.pairs.pause(view, seconds), silent
 
-    reached, silent = run(target, work)
+    reached, silent = run(target, work, changes=True)
     if not reached:
         lines = [f'{name} has no automatic failover (replication.takeover = "manual")']
     elif seconds:

@@ -54,15 +54,15 @@ class Asked(NamedTuple, Generic[K, T]):
             return self.all()
         return self.answers
 
-    def done(self) -> dict[K, T]:
+    def done(self, first_step: str = "") -> dict[K, T]:
         """Return all responses to a change.
 
         Raises the first problem if no broker confirmed the change, and `DoneInPart` if only some
-        did.
+        did, or if it follows a `first_step`, which says what that has changed and how to undo it.
         """
-        if self.answers and self.problems:
+        if self.problems and (self.answers or first_step):
             problems = {str(key): problem for key, problem in self.problems.items()}
-            raise DoneInPart(map(str, self.answers), problems)
+            raise DoneInPart(map(str, self.answers), problems, "" if self.answers else first_step)
         return self.all()
 
 

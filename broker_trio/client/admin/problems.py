@@ -43,17 +43,21 @@ class NoSuchGroup(ClientError):
 class DoneInPart(ClientError):
     """Some brokers made the change and others did not. It may be repeated.
 
-    `done` names the former, `problems` has the errors of the latter.
+    `done` names the former, `problems` has the errors of the latter. If no broker made it,
+    `first_step` says what was changed in preparation.
     """
 
     retriable = True
 
-    def __init__(self, done: Iterable[str], problems: Mapping[str, ClientError]) -> None:
+    def __init__(
+        self, done: Iterable[str], problems: Mapping[str, ClientError], first_step: str = ""
+    ) -> None:
         self.done = list(done)
         self.problems = dict(problems)
         self.unknown = any(problem.unknown for problem in problems.values())
         left = "; ".join(f"{name} ({problem})" for name, problem in problems.items())
-        super().__init__(f"done on {listed(self.done)}, and not on {left}")
+        text = f"done on {listed(self.done)}, and not on {left}"
+        super().__init__(f"not done on {left}, but {first_step}" if first_step else text)
 
 
 class PlacementRefused(ClientError):

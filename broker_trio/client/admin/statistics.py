@@ -11,6 +11,7 @@ These are the methods of `Statistics`, which is `mq.admin.statistics`.
 from collections.abc import Mapping
 from typing import NamedTuple, final
 
+from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import BrokerRefused
@@ -131,22 +132,23 @@ class Statistics:
         """Let producers write to a broker, or not, at every nameserver.
 
         It lasts until the broker registers a change. Returns the number of changed topics by
-        nameserver.
+        nameserver. Raises `DoneInPart`.
         """
-        found = {}
-        for address in self._nameservers.addresses:
+
+        async def one(address: str) -> int:
             if writable:
                 response = await self._calls.ask(
                     address,
                     RequestCode.ADD_WRITE_PERM_OF_BROKER,
                     AddWritePermOfBrokerRequestHeader(broker_name=broker_name),
                 )
-                found[address] = number_of(response, "addTopicCount", 0)
-            else:
-                response = await self._calls.ask(
-                    address,
-                    RequestCode.WIPE_WRITE_PERM_OF_BROKER,
-                    WipeWritePermOfBrokerRequestHeader(broker_name=broker_name),
-                )
-                found[address] = number_of(response, "wipeTopicCount", 0)
-        return found
+                return number_of(response, "addTopicCount", 0)
+            response = await self._calls.ask(
+                address,
+                RequestCode.WIPE_WRITE_PERM_OF_BROKER,
+                WipeWritePermOfBrokerRequestHeader(broker_name=broker_name),
+            )
+            return number_of(response, "wipeTopicCount", 0)
+
+        every = self._nameservers.addresses
+        return (await ask_each({address: address for address in every}, one)).done()

@@ -410,6 +410,7 @@ class Topics:
         route = await self._nameservers.route(topic)
         found = masters(route)
         gone = headless(route)
+        closing = ""
         # Only `accept_loss=True` skips the count. False allows no loss, and a `Loss` at most that
         # one.
         if isinstance(accept_loss, Loss) or not accept_loss:
@@ -423,6 +424,7 @@ class Topics:
             if not (dry_run or loss.uncounted):
                 changer = self._changer(topic, found, await self._present(route, topic))
                 await changer.close(confirmed)
+                closing = changer.describe_closing(found)
         if dry_run:
             return sorted(found)
         header = DeleteTopicRequestHeader(topic=topic)
@@ -431,7 +433,7 @@ class Topics:
             await self._calls.ask(address, RequestCode.DELETE_TOPIC_IN_BROKER, header)
 
         asked = await ask_each(found, on_broker)
-        deleted = Asked(asked.answers, {**asked.problems, **gone}).done()
+        deleted = Asked(asked.answers, {**asked.problems, **gone}).done(closing)
         await self._forget(topic, list(deleted))
         return sorted(deleted)
 

@@ -23,6 +23,7 @@ from broker_trio.client.admin.accounts.documents import (
 )
 from broker_trio.client.admin.asking import Asked, ask_each
 from broker_trio.client.admin.pairs.statuses import registered
+from broker_trio.client.admin.problems import DoneInPart
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import (
     AccessRefused,
@@ -167,8 +168,8 @@ class Accounts:
         without a secret keeps its current secrets. A dry run notices new secrets only if this
         client may see secrets.
 
-        Raises `InvalidArgument` before anything is changed. After any other error some changes may
-        have been applied; repeat the call to finish.
+        Raises `InvalidArgument` before anything is changed. After `DoneInPart` or any other error
+        some changes may have been applied; repeat the call to finish.
         """
         wanted = {one.name: one for one in read_accounts(accounts)}
         holder, me = await self._holder()
@@ -183,12 +184,18 @@ class Accounts:
         others = sorted(present.keys() - wanted.keys())
         if exact and me in others:
             raise InvalidArgument(f"that would delete {me}, the account in use: add it to the list")
-        changes = []
+        changes: list[AccountChange] = []
         # The client's own account comes last, because a change of it may lock the client out.
         for name in sorted([*wanted, *(others if exact else [])], key=lambda name: name == me):
             before = present.get(name)
             after = wanted.get(name)
-            if change := await self._change(holder, name, before, after, dry_run=dry_run):
+            try:
+                change = await self._change(holder, name, before, after, dry_run=dry_run)
+            except ClientError as error:
+                if dry_run or not changes:
+                    raise
+                raise DoneInPart([one.account for one in changes], {name: error}) from error
+            if change:
                 changes.append(change)
         return AccountsApplied(changes, [] if exact else others)
 

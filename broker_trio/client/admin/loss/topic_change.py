@@ -11,7 +11,8 @@ more when they no longer accept messages. `accept_loss=True` leaves out both cou
 in its place, both counts may find as much as that loss, and no more.
 """
 
-from collections.abc import Mapping
+import shlex
+from collections.abc import Iterable, Mapping
 from typing import final
 
 import msgspec
@@ -99,7 +100,21 @@ class TopicChanger:
             await self._undo_if_messages_arrived(
                 {name: ids for name, ids in closed.items() if name in asked.answers}, confirmed
             )
-        return Asked(asked.answers, {**self._before.problems, **asked.problems}).done()
+        problems = {**self._before.problems, **asked.problems}
+        return Asked(asked.answers, problems).done(self.describe_closing(closed))
+
+    def describe_closing(self, brokers: Iterable[str]) -> str:
+        """Say that queues of these brokers take no sends any more, and how to undo that."""
+        commands = []
+        for name in brokers:
+            had = self._before.answers[name]
+            letters = "r" * bool(had.perm & Perm.READ) + "w" * bool(had.perm & Perm.WRITE)
+            words = ["topic", "change", self._topic, "--broker", name]
+            words += ["--write-queues", str(had.write_queue_nums), "--perm", letters]
+            if had.perm & Perm.WRITE:
+                commands.append(shlex.join(["broker-trio", *words]))
+        undo = " && ".join(commands)
+        return f"queues were closed for writing first; to undo that: {undo}" if undo else ""
 
     async def close(self, confirmed: Loss | None) -> None:
         """Take the write permission away from a topic that is empty, or whose loss is confirmed.

@@ -16,6 +16,7 @@ from typing import Final, final
 import anyio
 import msgspec
 
+from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.integrity.stores import Stores
 from broker_trio.client.admin.pairs.plans import PairOrder, PairPlan
 from broker_trio.client.admin.pairs.statuses import ask_pair, registered, send_action, status_of
@@ -25,6 +26,7 @@ from broker_trio.client.errors import AccessRefused, BrokerRefused, ClientError,
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.pair import SUSPEND_S_MAX, MemberStatus, state_text
+from broker_trio.remoting.client import Unreachable
 from broker_trio.wire.bodies.pair import PairAction
 
 POLL_S: Final = 0.05
@@ -43,6 +45,14 @@ class NotInForce(ClientError):
     """The action was requested, but is not in force yet. Planning it again continues it."""
 
     retriable = unknown = True
+
+
+def _refuse_after(done: list[PairOrder], text: str) -> PairOrderRefused:
+    """Return the refusal of a step, which names the earlier steps that are in force."""
+    if done:
+        steps = "; ".join(step.text for step in done)
+        text += f"; done before: {steps}; the same command finishes the rest"
+    return PairOrderRefused(text, changed=bool(done))
 
 
 @final
@@ -97,15 +107,19 @@ class Pairs:
     async def pause(self, view: PairView, seconds: float) -> list[str]:
         """Pause the pair's automatic failover for `seconds`; 0 resumes it.
 
-        Return the NAME/ID of each replica that confirmed. Raises the errors of `Calls.ask`.
+        Return the NAME/ID of each replica that confirmed. Raises `DoneInPart`, and the errors of
+        `Calls.ask`.
         """
         if not 0 <= seconds <= SUSPEND_S_MAX:
             raise InvalidArgument(f"seconds={seconds!r}: allowed are 0 to {SUSPEND_S_MAX}")
         asked = PairAction(
             broker_name=view.broker_name, verb="suspend", for_ms=int(seconds * 1_000)
         )
-        automatic = [at for at, status in view.replicas.items() if status.takeover is not None]
-        return sorted([label(await send_action(self._calls, at, asked)) for at in automatic])
+        automatic = {
+            label(one): at for at, one in view.replicas.items() if one.takeover is not None
+        }
+        sent = await ask_each(automatic, lambda at: send_action(self._calls, at, asked))
+        return sorted(sent.done())
 
     async def carry_out(self, plan: PairPlan, *, wait_s: float = 30.0) -> MemberStatus | None:
         """Run the plan. Return the last status, or None if nothing was left to do.
@@ -126,6 +140,10 @@ class Pairs:
                 asked = msgspec.structs.replace(asked, end=status.log_end)
             try:
                 status = await send_action(self._calls, step.address, asked)
+            except Unreachable as error:
+                if number == 0:
+                    raise
+                raise _refuse_after(plan.steps[:number], f"unreachable: {error}") from error
             except BrokerRefused as error:
                 # The account was refused before anything changed, so that error is raised as it is.
                 if number == 0 and isinstance(error, AccessRefused):
@@ -135,9 +153,8 @@ class Pairs:
                 if paused is not None:
                     resume = msgspec.structs.replace(paused.order, verb="resume")
                     await send_action(self._calls, paused.address, resume)
-                text = f"{step.address} refused: {error.remark}"
-                changed = number > 0 and paused is None
-                raise PairOrderRefused(text, changed=changed) from error
+                done = plan.steps[:number] if paused is None else []
+                raise _refuse_after(done, f"{step.address} refused: {error.remark}") from error
             paused = step if asked.verb == "pause" else None
             status = await self._wait_until_in_force(plan, step, status, wait_s)
         return status

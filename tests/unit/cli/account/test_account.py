@@ -14,8 +14,10 @@ from broker_trio.cli.account.files import private_file
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.cli.up.view import advice
 from broker_trio.client import blocking
+from broker_trio.client.admin.accounts.accounts import Accounts
 from broker_trio.installation import install_hint
 from broker_trio.ops.errors import OutcomeUnknown
+from broker_trio.remoting.client import Unreachable
 from tests.unit.cli.commands import invoke
 from tests.unit.cli.secured import secured
 
@@ -331,3 +333,18 @@ def test_hint_for_an_existing_account_leaves_its_secret_valid(site):
     refused = site.run("account", "create", "twice", code=1)
     site.run(*shlex.split(refused.stderr.partition(" next: ")[2])[1:])
     site.run("whoami", "--user", "twice", "--secret-file", "twice.secret")
+
+
+def test_apply_names_the_accounts_that_it_created_before_it_was_cut_off(site, monkeypatch):
+    change = Accounts._change
+
+    async def fail_at_second(accounts, at, name, *more, **named):
+        if name == "second":
+            raise Unreachable(at, "cut", sent=False)
+        return await change(accounts, at, name, *more, **named)
+
+    monkeypatch.setattr(Accounts, "_change", fail_at_second)
+    listed = json.dumps([{"name": name, "secret": CANARY} for name in ("first", "second")])
+    ended = site.run("account", "apply", "-", stdin=listed, code=1)
+    assert "done on first, and not on second" in ended.output
+    site.run("account", "delete", "first", "--yes")

@@ -6,6 +6,9 @@ from typing import NamedTuple
 
 import pytest
 
+from broker_trio.client.admin.pairs import pairs
+from broker_trio.client.errors import BrokerRefused
+from broker_trio.remoting.client import Unreachable
 from tests.unit.cli.pair.fake_pair import (
     ADDRESSES,
     B,
@@ -160,3 +163,19 @@ def test_fence_explains_its_effect_and_how_to_lift_it(run, pair: FakePair):
     reported = run.json("pair", "status", "broker-a")["instruction"]
     assert reported["verb"] == "rejoin", "no loss has to be accepted for a fence"
     assert reported["command"].startswith("broker-trio pair rejoin broker-a/")
+
+
+@pytest.mark.parametrize("is_cut", [True, False], ids=["unreachable", "refused"])
+def test_a_failed_second_step_names_the_first(run, pair: FakePair, monkeypatch, is_cut) -> None:
+    """Exit codes 3 and 4 would say that nothing was changed."""
+    send_action = pairs.send_action
+
+    async def fail_to_degrade(calls, address, action):
+        if action.verb != "degrade":
+            return await send_action(calls, address, action)
+        raise Unreachable(address, "cut", sent=False) if is_cut else BrokerRefused(address, 1, "no")
+
+    monkeypatch.setattr(pairs, "send_action", fail_to_degrade)
+    master_down(pair)
+    ended = run("promote", "broker-a/2", "--one-copy", "--yes", code=1)
+    assert "done before: broker-a/2 creates an epoch record" in ended.stderr

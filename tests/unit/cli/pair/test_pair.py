@@ -4,11 +4,13 @@ import json
 
 import pytest
 
+from broker_trio.cli.pair import adopt
 from broker_trio.client.admin.pairs import statuses
 from broker_trio.model.pair import (
     Epoch,
 )
 from broker_trio.namesrv.pairs.epoch_table import EpochTable
+from broker_trio.remoting.client import Unreachable
 from tests.unit.cli.pair.fake_pair import (
     ADDRESSES,
     FIRST,
@@ -188,3 +190,20 @@ def test_adopt_tells_those_that_forgot(run, pair: FakePair):
     run("pair", "adopt", "--yes", "--reason", "b has no disk any more", code=0)
     assert [w.record(NAME).epoch for w in pair.nameservers.values()] == [FIRST] * 3
     assert run("pair", "adopt", "--yes", "--reason", "x").stdout.endswith("its epoch records\n")
+
+
+def test_adopt_names_the_nameserver_that_took_the_records_if_another_is_cut(
+    run, pair: FakePair, monkeypatch
+):
+    first, second = NAMESERVERS[:2]
+    for address in (first, second):
+        pair.nameservers[address] = EpochTable(None, others=2, wait_until=0.0)
+    send = adopt.adopt
+
+    async def send_to_first(calls, address, records):
+        if address == second:
+            raise Unreachable(address, "cut", sent=False)
+        await send(calls, address, records)
+
+    monkeypatch.setattr(adopt, "adopt", send_to_first)
+    assert f"done on {first}, and not on {second}" in run("pair", "adopt", "--yes", code=1).stderr
