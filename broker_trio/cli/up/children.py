@@ -6,12 +6,13 @@ nameservers.
 
 A nameserver or a replica of a pair that dies is started again after a while, as systemd would do it
 (at once after SIGTERM): meanwhile the other replica can be made the master. `up` ends when any
-other child dies, when one dies before it was ready, and when a disk fails.
+other child dies, when one fails by itself before it was ready, and when a disk fails.
 """
 
 import os
 import re
 import secrets
+import signal
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -28,6 +29,7 @@ STOP_GRACE_S: Final = 20.0  # more than the children's own grace, then they are 
 TAIL_LINES: Final = 20
 TAIL_BYTES: Final = 16 << 10
 DISK_FAILED: Final = 74
+TERMINATED: Final = frozenset({0, -signal.SIGTERM})  # the latter before it handles the signal
 RESTARTED_S: Final = 0.5
 KEY_BYTES: Final = 32
 START_PROBLEM: Final = re.compile(
@@ -178,19 +180,20 @@ class Fleet:
             return
         again = self._comes_again(child)
         self.failed = self.failed or not again
-        asked = child.exit_code == 0  # ended by SIGTERM: the user restarts it
+        asked = child.exit_code in TERMINATED  # the user restarts it
         after_s = min(RESTARTED_S, self._restart_after_s) if asked else self._restart_after_s
         self._died(child, after_s if again else 0.0)
-        child.ready.set()  # a dead child holds up nobody who waits for it
         if again:
             await trio.sleep(after_s)
             await self._restart(child, nursery)
+        child.ready.set()  # whoever waits for it goes on with its successor, or without it
 
     def _comes_again(self, child: Child) -> bool:
-        """Whether it is restarted: a nameserver, or a replica with a peer, that had been ready."""
+        """Whether it is restarted: a nameserver, or a replica with a peer, that can start."""
         spare = child.plan.peer or child.plan.kind == "nameserver"
-        was_well = child.ready.is_set()
-        return bool(spare) and was_well and child.exit_code != DISK_FAILED
+        was_stopped = child.exit_code in {*TERMINATED, -signal.SIGKILL}
+        can_start = child.ready.is_set() or was_stopped
+        return bool(spare) and can_start and child.exit_code != DISK_FAILED
 
     async def _restart(self, dead: Child, nursery: trio.Nursery) -> None:
         if self._stopping:
