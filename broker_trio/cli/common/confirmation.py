@@ -210,6 +210,12 @@ def deleting_command(command: F) -> F:
     return cast("F", max_unread(confirmed_command(call)))
 
 
+needless_yes_option = click.option(
+    "--yes", is_flag=True, expose_value=False, help="Has no effect: this command never asks."
+)
+"""For a change that needs no confirmation, beside commands that do."""
+
+
 def at_terminal() -> bool:
     """Whether a person can be prompted: stdin and stderr are terminals."""
     return sys.stdin.isatty() and sys.stderr.isatty()

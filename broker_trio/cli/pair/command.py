@@ -20,6 +20,7 @@ import click
 
 from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.cluster_options import Addresses, cluster_command, cluster_options
+from broker_trio.cli.common.confirmation import needless_yes_option
 from broker_trio.cli.common.output import json_option
 from broker_trio.cli.common.times import Delay
 from broker_trio.cli.pair.adopt import adopt_all
@@ -275,6 +276,7 @@ def status(
     help="How long to pause, at most a day.",
 )
 @replica_option
+@needless_yes_option
 @cluster_command
 def pause(
     broker_name: str,
@@ -291,6 +293,7 @@ def pause(
 @pair.command()
 @click.argument("broker_name")
 @replica_option
+@needless_yes_option
 @cluster_command
 def resume(
     broker_name: str, *, replicas: tuple[str, ...] | None, as_json: bool, target: ClusterTarget

@@ -10,7 +10,7 @@ from broker_trio.ops.survival import survival
 from broker_trio.wire.bodies import pair as bodies
 from tests.unit.cli.doctor.asked_pair import Asked
 from tests.unit.cli.pair.fake_pair import ADDRESSES, NAME, A, B, make_all_servers_slow, run
-from tests.unit.client.fake_net import yes
+from tests.unit.client.fake_net import no, yes
 
 __all__ = ["run"]  # a fixture
 
@@ -113,3 +113,16 @@ def test_a_pause_needs_a_time_that_ends(run, span):
 def test_faults_that_a_two_host_pair_does_not_survive(nameservers, fatal):
     found = survival(["a", "b"], list(nameservers)).does_not
     assert all(words in fault for words, fault in zip(fatal, found, strict=True))
+
+
+def test_pause_and_resume_accept_yes_as_the_other_changes_of_a_pair_do(run, pair):
+    run("pair", "pause", NAME, "--yes", code=0)
+    assert [one.paused_ms for one in pair.statuses.values()] == [600_000, 600_000]
+    run("pair", "resume", NAME, "--yes", code=0)
+    assert [one.paused_ms for one in pair.statuses.values()] == [0, 0]
+
+
+def test_a_pause_that_one_replica_refuses_names_the_other(run, pair):
+    act = pair.act
+    pair.act = lambda at, action: act(at, action) if at == ADDRESSES[A] else no(1)
+    assert "done on broker-a/1, and not on broker-a/2" in run("pair", "pause", NAME, code=1).stderr
