@@ -20,12 +20,16 @@ from broker_trio.cli.topic.replay import check_backups
 from broker_trio.model.message import pending_text
 from broker_trio.model.parse.times import describe_ambiguity
 from broker_trio.model.settings.placement import read_retention
-from broker_trio.ops.actions.topics import PERMS, config_lines, create_topic
+from broker_trio.ops.actions.topics import PERMS, config_lines, create_topic, describe_ignored
 from broker_trio.ops.connection.advice import next_command
+from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.views.topics import config_to_json
 
 queues_type = click.IntRange(1, 65_536)
+attributes_option = click.option(
+    "--attributes", default="", help="Attributes to set and remove: +message.type=FIFO,-other"
+)
 
 
 def check_retention(text: str) -> str:
@@ -54,9 +58,7 @@ def check_retention(text: str) -> str:
 @click.option("--cluster", default="", help="Only brokers of this cluster.")
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
 @click.option("--order", is_flag=True, help="Keep queue numbers fixed for ordered messages.")
-@click.option(
-    "--attributes", default="", help="Attributes to set and remove: +message.type=FIFO,-other"
-)
+@attributes_option
 @click.option(
     "--retention",
     type=check_retention,
@@ -125,6 +127,7 @@ def create(
     "--perm", type=click.Choice(sorted(PERMS)), help="Whether clients may read (r) and write (w)."
 )
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
+@attributes_option
 @deleting_command
 def change(
     *,
@@ -134,6 +137,7 @@ def change(
     write_queues: int | None,
     perm: str | None,
     broker: str,
+    attributes: str,
     confirmation: Confirmation,
 ) -> None:
     """Change the given settings of a topic.
@@ -150,13 +154,17 @@ def change(
         "perm": None if perm is None else PERMS[perm],
     }
     changes = {member: value for member, value in wanted.items() if value is not None}
-    if not changes:
-        raise click.UsageError("nothing to change: --queues, --read-queues, --write-queues, --perm")
+    if not changes and not attributes:
+        raise click.UsageError(
+            "nothing to change: --queues, --read-queues, --write-queues, --perm, --attributes"
+        )
     found, loss = confirmation.carry_out(
-        lambda admin, consent: admin.topics.change(name, changes, broker, **consent),
+        lambda admin, consent: admin.topics.change(
+            name, changes, broker, attributes=attributes, **consent
+        ),
         {"topic": name},
         give_within=lambda admin, loss: admin.topics.change(
-            name, changes, broker, accept_loss=loss
+            name, changes, broker, attributes=attributes, accept_loss=loss
         ),
     )
     if not found:
@@ -165,7 +173,11 @@ def change(
             next_command(f"broker-trio topic route {shlex.quote(name)}", confirmation.target),
         )
     rows = [config_to_json(broker_name, config) for broker_name, config in found.items()]
-    confirmation.print_result({"topic": name, "brokers": rows}, loss, *config_lines(name, rows))
+    notes = []
+    if attributes and not confirmation.dry_run:
+        notes = run(confirmation.target, lambda known: describe_ignored(known.admin, name))
+    tree = {"topic": name, "brokers": rows, **({"notes": notes} if notes else {})}
+    confirmation.print_result(tree, loss, *config_lines(name, rows), *notes)
 
 
 @click.command()

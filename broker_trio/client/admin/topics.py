@@ -363,14 +363,16 @@ class Topics:
         changes: Mapping[str, int | bool],
         broker: str = "",
         *,
+        attributes: str = "",
         accept_loss: bool | Loss = False,
         dry_run: bool = False,
     ) -> dict[str, TopicConfig]:
         """Change fields of the topic on the brokers that have it; returns its configurations.
 
-        The fields are read_queue_nums, write_queue_nums, perm and order. Raises `NoRoute`,
-        `DoneInPart`, and `LossRefused` as `put` does. `dry_run=True` changes nothing, and returns
-        or raises what the change would. `accept_loss` may be a `Loss`, as for `delete`.
+        The fields are read_queue_nums, write_queue_nums, perm and order; `attributes` is that of
+        `put`. Raises `NoRoute`, `DoneInPart`, and `LossRefused` as `put` does. `dry_run=True`
+        changes nothing, and returns or raises what the change would. `accept_loss` may be a `Loss`,
+        as for `delete`.
 
         A broker that keeps messages for less than the topic's retention is not opened for writing.
         If it is the given `broker`, that raises `PlacementRefused`.
@@ -396,7 +398,7 @@ class Topics:
                 perm = after[name].perm & ~Perm.WRITE
                 after[name] = msgspec.structs.replace(after[name], perm=perm)
         order = self._changer(topic, masters(route), before)
-        return await order.make(after, accept_loss=accept_loss, dry_run=dry_run)
+        return await order.make(after, attributes, accept_loss=accept_loss, dry_run=dry_run)
 
     async def delete(
         self, topic: str, *, accept_loss: bool | Loss = False, dry_run: bool = False

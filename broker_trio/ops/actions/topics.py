@@ -94,13 +94,19 @@ async def create_topic(
     if retention_hours:
         tree["retention"] = await _read_retention(admin, name, found)
         lines += retention_lines(tree["retention"])
-    # After a real change, point out attributes that were stored but have no effect.
     if attributes and not consent.get("dry_run"):
-        with suppress(NoRoute):  # Apache's broker registers a new topic later
-            notes += list_ignored(name, await read_settings(admin, name))
+        notes += await describe_ignored(admin, name)
     if notes:
         tree["notes"] = notes
     return CreatedTopic(tree, lines + notes)
+
+
+async def describe_ignored(admin: "Admin", name: str) -> list[str]:
+    """Point out the topic's attributes that were stored but have no effect."""
+    try:
+        return list_ignored(name, await read_settings(admin, name))
+    except NoRoute:  # Apache's broker registers a new topic later
+        return []
 
 
 async def _read_retention(
