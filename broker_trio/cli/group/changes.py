@@ -13,7 +13,7 @@ from broker_trio.cli.common.output import print_result, print_table
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.guard import Loss, LossRefused, refuse
 from broker_trio.ops.actions.consent import Consent
-from broker_trio.ops.connection.run import ClusterTarget, run
+from broker_trio.ops.connection.run import ClusterTarget, run, wait_for_local_cluster
 from broker_trio.ops.text import one_line
 from broker_trio.ops.views.groups import configs_to_json
 
@@ -88,6 +88,7 @@ def create(
             broker=broker,
         )
 
+    wait_for_local_cluster(target)
     found = run(target, work, changes=True)
     brokers = list(found)
     row = configs_to_json(name, found)["brokers"][0]

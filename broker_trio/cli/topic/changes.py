@@ -22,7 +22,7 @@ from broker_trio.model.parse.times import describe_ambiguity
 from broker_trio.model.settings.placement import read_retention
 from broker_trio.ops.actions.topics import PERMS, config_lines, create_topic, describe_ignored
 from broker_trio.ops.connection.advice import next_command
-from broker_trio.ops.connection.run import run
+from broker_trio.ops.connection.run import run, wait_for_local_cluster
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.views.topics import config_to_json
 
@@ -97,6 +97,7 @@ def create(
     """
     if lite_expiration is not None and not lite:
         raise click.UsageError("--lite-expiration needs --lite")
+    wait_for_local_cluster(confirmation.target)
     creation = partial(
         create_topic,
         name=name,

@@ -13,22 +13,25 @@ from typing import Final, TypeVar
 import trio
 
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.problems import NoSuchGroup
+from broker_trio.client.admin.problems import NoSuchBroker, NoSuchGroup
 from broker_trio.client.connect import Client, connect
 from broker_trio.client.errors import AccessRefused, ClientError, NoRoute, TlsRefused
 from broker_trio.client.options import OptionNames
 from broker_trio.client.routes.calls import Calls, warn_of_one_copy
 from broker_trio.client.routes.nameservers import Nameservers
+from broker_trio.model.addresses import is_loopback
 from broker_trio.ops.connection.advice import failure_of, no_group, no_route
 from broker_trio.ops.connection.target import (
     ClusterTarget as ClusterTarget,  # noqa: PLC0414 -- `run` takes it
 )
 from broker_trio.ops.errors import Failure, sole_error
-from broker_trio.remoting.client import RemotingClient
+from broker_trio.remoting.client import RemotingClient, Unreachable
 
 T = TypeVar("T")
 
 ADMITTED_S: Final = 2.0  # a refusal of an account takes one second
+START_TIMEOUTS: Final = 3  # `up` starts a nameserver, then brokers, and then these choose a master
+START_POLL_S: Final = 0.1
 
 
 def run(
@@ -63,6 +66,35 @@ def run(
     finally:
         for warning in sorted(warnings):
             sys.stderr.write(f"warning: {warning}\n")
+
+
+def wait_for_local_cluster(target: ClusterTarget) -> None:
+    """Give a cluster on this machine time to get a master, as `up` may just have been started.
+
+    Returns after a while in any case: the command that follows reports what is missing.
+    """
+    if not all(map(is_loopback, target.nameservers)):
+        return
+
+    async def is_starting(cluster: Cluster) -> bool:
+        try:
+            await cluster.admin.brokers.masters()
+        except NoSuchBroker:
+            return True
+        except Unreachable as error:
+            return not isinstance(error, TlsRefused)
+        return False
+
+    async def wait(cluster: Cluster) -> None:
+        limit_s = START_TIMEOUTS * target.timeout_s
+        with trio.move_on_after(limit_s):
+            note = f"waiting up to {limit_s:g} s for the local cluster to start\n"
+            while await is_starting(cluster):
+                sys.stderr.write(note)
+                note = ""
+                await trio.sleep(START_POLL_S)
+
+    run(target, wait)
 
 
 def run_loop(main: Callable[[], Awaitable[T]]) -> T:
