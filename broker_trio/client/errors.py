@@ -141,7 +141,7 @@ class NoReply(ClientError):
     def __init__(self, topic: str, message_id: str, timeout_s: float) -> None:
         super().__init__(
             f"no reply within {timeout_s:g} s to a request in topic {topic}; see who consumed it: "
-            f"broker-trio message track --topic {quote(topic)} {message_id}"
+            f"broker-trio message track --topic {quote(topic)} {quote(message_id)}"
         )
         self.topic = topic
         self.message_id = message_id

@@ -10,6 +10,7 @@ without an HTTP address means the default address. A file that cannot be read is
 """
 
 import json
+import shlex
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -162,7 +163,7 @@ def judge(path: Path, endpoint: HttpEndpoint, response: HttpResult | None) -> Fi
     name = replica_of_instance(path.stem)
     if endpoint.unreadable:
         kind = "nameserver" if path.name == here.NAMESERVER_FILE else "broker"
-        advice = f"broker-trio {kind} --config {path} --check"
+        advice = f"broker-trio {kind} --config {shlex.quote(str(path))} --check"
         return Finding("warn", CHECK, name, f"not checked: {endpoint.unreadable}", advice)
     if not endpoint.address:
         text = f"has no HTTP listener to check ({path}: http.address is empty)"

@@ -5,6 +5,7 @@ can be tried. The commands that inject faults are in harm.py.
 """
 
 import os
+import shlex
 import sys
 import time
 from typing import Any, Final
@@ -133,8 +134,8 @@ def up(
 def print_next(lab_name: str, host: str) -> None:
     """The command that opens a shell on a host; how to make this lab the default, if it is not."""
     others = unasked() != lab_name
-    option = f"--lab {lab_name} " if others else ""
-    click.echo(f" next: broker-trio lab ssh {option}{host}")
+    option = f"--lab {shlex.quote(lab_name)} " if others else ""
+    click.echo(f" next: broker-trio lab ssh {option}{shlex.quote(host)}")
     if others:
         click.echo("commands without --lab, and inventory/lab, mean this lab after this line:")
         click.echo(export_of(lab_name))
@@ -184,7 +185,7 @@ def list_(ctx: click.Context, *, inventory: bool, lab_name: str, as_json: bool) 
     dead = [name for name in all_labs() if name not in up]
     for name in dead:
         text = f"{name} is not up: an `up` left it behind or is still starting it"
-        click.echo(f"{text}; next: broker-trio lab down --lab {name}", err=True)
+        click.echo(f"{text}; next: broker-trio lab down --lab {shlex.quote(name)}", err=True)
     if not up:
         raise LabError("no lab is up", "broker-trio lab up")
     show([Lab(name) for name in up], as_json=as_json)

@@ -13,6 +13,7 @@ The numbers are exit codes. 5 says that the action was requested and is not in f
 same command again.
 """
 
+import shlex
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -74,7 +75,7 @@ def find(view: PairView, wanted: str) -> MemberStatus:
     # The master runs, but the other servers cannot reach it. Advise as `pair status` would.
     if is_master_shut_off(view):
         todo = judge_pair(view).instruction
-        advice = todo.command or f"broker-trio pair status {view.broker_name}"
+        advice = todo.command or f"broker-trio pair status {shlex.quote(view.broker_name)}"
         raise NobodyReached(f"no status of {wanted}: {todo.text}", advice)
     why = "; ".join(f"{address}: {text}" for address, text in sorted(view.silent.items()))
     known = ", ".join(f"{view.broker_name}/{s.replica_id}" for s in view.replicas.values())

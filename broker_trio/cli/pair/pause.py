@@ -6,6 +6,8 @@ roles by themselves, as during maintenance. The pause expires after the given ti
 respond.
 """
 
+import shlex
+
 from broker_trio.cli.common.output import print_result
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.connection.advice import nameserver_option
@@ -24,7 +26,7 @@ def set_pause(
         view = await cluster.admin.pairs.look(name, replicas, within_s=cluster.calls.timeout_s)
         if not view.replicas:
             text = f"no replica of the pair {name} responds"
-            raise NobodyReached(text, f"broker-trio pair status {name}{option}")
+            raise NobodyReached(text, f"broker-trio pair status {shlex.quote(name)}{option}")
         silent = sorted({one.peer for one in view.replicas.values()} & view.silent.keys())
         return await cluster.admin.pairs.pause(view, seconds), silent
 
@@ -34,7 +36,7 @@ def set_pause(
     elif seconds:
         lines = [f"{', '.join(reached)}: automatic failover is paused for {span_text(seconds)}"]
         lines += [f"{one} does not respond: it pauses once it reaches its peer" for one in silent]
-        lines += [f"to end it sooner: broker-trio pair resume {name}{option}"]
+        lines += [f"to end it sooner: broker-trio pair resume {shlex.quote(name)}{option}"]
     else:
         lines = [f"{', '.join(reached)}: automatic failover is resumed"]
         lines += [f"{one} does not respond: run this again when it is back" for one in silent]

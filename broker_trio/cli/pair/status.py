@@ -22,6 +22,7 @@ of long tasks, such as a recovery. `declared_lost` lists the replicas without wh
 recovered after most hosts were lost; their stores must not be used again as they are.
 """
 
+import shlex
 from typing import Any, Final
 
 import click
@@ -136,7 +137,9 @@ def failover_lines(view: PairView, option: str) -> list[str]:
         label(one): one.takeover for one in view.replicas.values() if one.takeover is not None
     }
     if any(failover.paused_ms for failover in reported.values()):
-        lines[0] += f", paused; to resume: broker-trio pair resume {view.broker_name}{option}"
+        lines[0] += (
+            f", paused; to resume: broker-trio pair resume {shlex.quote(view.broker_name)}{option}"
+        )
     for name, failover in sorted(reported.items()):
         deed = DEEDS.get(failover.would, failover.would)
         text = f"would {deed}, but {failover.obstacle}" if failover.obstacle else f"will {deed} now"
@@ -178,7 +181,9 @@ def print_classic(target: ClusterTarget, view: PairView, *, as_json: bool) -> No
             click.echo(f" next: {next_command(plan.next, target)}")
         else:
             click.echo(f"\npromote: {plan.loss}")
-            click.echo(f" next: broker-trio promote {plan.target}{nameserver_option(target)}")
+            click.echo(
+                f" next: broker-trio promote {shlex.quote(plan.target)}{nameserver_option(target)}"
+            )
 
 
 def _classic_row(address: str, status: MemberStatus) -> tuple[Any, ...]:

@@ -222,7 +222,7 @@ def check_no_pair(home: Path) -> None:
     if known:
         raise SafetyRefusal(
             f"{home} holds replicas of pairs: {', '.join(known)}",
-            f"broker-trio up --dir {home}, or --single with another directory",
+            f"broker-trio up --dir {shlex.quote(str(home))}, or --single with another directory",
         )
 
 

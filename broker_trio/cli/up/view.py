@@ -13,6 +13,7 @@ Both views get the same events. JSON: one line when all servers are ready, then 
 
 import json
 import os
+import shlex
 import shutil
 import textwrap
 from collections.abc import Mapping, Sequence
@@ -292,7 +293,7 @@ class UpScreen:
             self._say(f"{what}; restarting it in {again_s:g} s.")
             if child.plan.broker_name and not self._is_auto:
                 other = replica_name(child.plan.broker_name, 3 - child.plan.replica_id)
-                promote = f"broker-trio promote{self._option} {other} --one-copy"
+                promote = f"broker-trio promote{self._option} {shlex.quote(other)} --one-copy"
                 self._say(f"Was it the master? {promote}")
             return
         self._end_line()
@@ -429,8 +430,12 @@ def advice(
         lines += [
             "Kill the master, and watch the slave take over:",
             f"  kill -9 {masters[0].pid}",
-            *([] if is_auto else [f"  broker-trio promote{option} {slave} --one-copy"]),
-            f"  broker-trio pair status{option} {plan.broker_name}",
+            *(
+                []
+                if is_auto
+                else [f"  broker-trio promote{option} {shlex.quote(slave)} --one-copy"]
+            ),
+            f"  broker-trio pair status{option} {shlex.quote(plan.broker_name)}",
         ]
     return "\n".join([*lines, "Ctrl-C stops everything.", ""])
 

@@ -133,7 +133,7 @@ def _explain_unusable_routes(topic: str, want: Want, routes: list[TopicRouteData
         return Why(
             "no master",
             f"no master is registered for {_join_names(sorted(here))}, only slaves",
-            f"broker-trio pair status {here[0]}",
+            f"broker-trio pair status {shlex.quote(here[0])}",
         )
     return Why(
         "none", "it has a route now; its brokers were not registered a moment ago", "try again"

@@ -1,6 +1,7 @@
 """Reads what a backup needs from a running cluster, and restores accounts and settings."""
 
 import secrets
+import shlex
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from pathlib import Path
@@ -76,7 +77,7 @@ async def ask_source(cluster: Cluster, config: BrokerConfig) -> SourceState:
         begins = LogBegins(own=log.start, pair=log.start)
         return SourceState(config.broker_name, ConfirmedEnd(log.stop), begins)
     ask = partial(status_of, cluster.calls, name=config.broker_name, within_s=STATUS_S)
-    advice = f"broker-trio pair status {config.broker_name}"
+    advice = f"broker-trio pair status {shlex.quote(config.broker_name)}"
     own = await ask(address)
     if not isinstance(own, MemberStatus):  # It is the reason why there is no status.
         raise NobodyReached(f"{address} gave no status of its pair: {own}", advice)

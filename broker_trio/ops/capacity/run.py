@@ -10,6 +10,7 @@ time and bytes, and the disks are watched while it runs. Pairs are measured one 
 one process could not saturate several.
 """
 
+import shlex
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -313,7 +314,7 @@ async def check_roles(cluster: Cluster, pair: LoadedPair) -> None:
     if view.above != pair.epoch:
         raise Failure(
             f"the load was stopped, because {pair.name} has failed over or lost its slave",
-            f"broker-trio pair status {pair.name}",
+            f"broker-trio pair status {shlex.quote(pair.name)}",
         )
 
 

@@ -7,6 +7,7 @@ room. A disk's *limit* is the usage at which its broker deletes unread messages.
 benchmark's temporary topic and group.
 """
 
+import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -114,7 +115,7 @@ async def find_replicas(cluster: Cluster, view: PairView) -> dict[str, str]:
     if problem or master is None:
         raise SafetyRefusal(
             f"{pair} is not healthy: {problem or 'it has no master'}",
-            f"broker-trio pair status {pair}",
+            f"broker-trio pair status {shlex.quote(pair)}",
         )
     return {label(status): status.address for status in (master, *view.replicas.values())}
 

@@ -125,7 +125,7 @@ def masters(brokers: list[BrokerSeen]) -> Iterator[Finding]:
     for name in sorted({each.name for each in brokers}):
         mine = [each for each in brokers if each.name == name]
         found = {each.address: each for each in mine if each.broker_id == MASTER_ID}
-        advice = f"broker-trio pair status {name}"
+        advice = f"broker-trio pair status {shlex.quote(name)}"
         if not found:
             text = "only slaves are registered: nothing can be sent to it"
             yield Finding("fail", "master", name, text, advice)
@@ -142,7 +142,8 @@ def drained(seen: ClusterSeen) -> Iterator[Finding]:
     """Is a broker out of producers' routes, by a command or an interrupted decommission?"""
     for name, addresses in sorted(seen.drained.items()):
         text = f"drained at {', '.join(addresses)}: producers are sent elsewhere"
-        advice = f"broker-trio cluster undrain {name}, or continue the playbook decommission"
+        undrain = f"broker-trio cluster undrain {shlex.quote(name)}"
+        advice = f"{undrain}, or continue the playbook decommission"
         yield Finding("warn", "drained", name, text, advice)
 
 
@@ -358,7 +359,7 @@ def behind(brokers: list[BrokerSeen]) -> Iterator[Finding]:
             continue
         text = f"{bytes_text(size)} behind the log"
         if size > BEHIND_WARN:
-            advice = f"broker-trio cluster info {each.name}; its disk and its CPU"
+            advice = f"broker-trio cluster info {shlex.quote(each.name)}; its disk and its CPU"
             yield Finding("warn", "consume queues", each.label, text, advice)
         else:
             yield Finding("ok", "consume queues", each.label, text)

@@ -16,6 +16,7 @@ master and who is in sync. A *pair address* is a floating IP address or a load b
 leads to the master. With one, Java clients need no new route after a failover.
 """
 
+import shlex
 from collections.abc import Iterator
 from typing import Final
 
@@ -109,7 +110,9 @@ def failover_of(view: PairView) -> Iterator[Finding]:
         return
     if paused_ms := max(one.paused_ms for one in reported):
         text = f"automatic failover is paused for another {span_text(paused_ms / 1000)}"
-        yield Finding("warn", "takeover", name, text, f"broker-trio pair resume {name}")
+        yield Finding(
+            "warn", "takeover", name, text, f"broker-trio pair resume {shlex.quote(name)}"
+        )
     # A pair that is paused or unhealthy would not survive the faults below, so list none.
     if paused_ms or not verdict(view).whole:
         return
@@ -211,4 +214,4 @@ def java_wait_of(view: PairView, balancer_error: str = "") -> Iterator[Finding]:
 
 
 def advice_of(name: str) -> str:
-    return f"broker-trio pair status {name}"
+    return f"broker-trio pair status {shlex.quote(name)}"

@@ -19,6 +19,7 @@ and a *unit* is a systemd unit in a host.
 
 import os
 import re
+import shlex
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
@@ -107,7 +108,7 @@ class Faults:
         host = self.lab.plan.host(name)
         leader = self.lab.leader(host)
         if not leader:
-            raise LabError(f"{name} is off", f"broker-trio lab poweron {name}")
+            raise LabError(f"{name} is off", f"broker-trio lab poweron {shlex.quote(name)}")
         ends = ((host.link, self.lab.holder), ("host0", leader))
         for device, process in ends:
             for command in network.limit_commands(device, rate):
@@ -162,7 +163,7 @@ class Faults:
     def _require_running_host(self, name: str) -> Host:
         host = self.lab.plan.host(name)
         if not self.lab.leader(host):
-            raise LabError(f"{name} is off", f"broker-trio lab poweron {name}")
+            raise LabError(f"{name} is off", f"broker-trio lab poweron {shlex.quote(name)}")
         return host
 
     def _freeze(self, host: Host, *, frozen: bool) -> None:

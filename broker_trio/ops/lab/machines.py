@@ -24,6 +24,7 @@ import contextlib
 import hashlib
 import importlib.util
 import os
+import shlex
 import shutil
 import signal
 import subprocess
@@ -183,7 +184,7 @@ class Lab:
         """Run a program in a host as root, without the network, so that it works in a cut host."""
         leader = self.leader(self.plan.host(name))
         if not leader:
-            raise LabError(f"{name} is off", f"broker-trio lab poweron {name}")
+            raise LabError(f"{name} is off", f"broker-trio lab poweron {shlex.quote(name)}")
         spaces = ("--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup")
         there = (f"--root=/proc/{leader}/root", f"--wd=/proc/{leader}/root")
         entered = ["nsenter", f"--target={leader}", *spaces, *there, "--"]
@@ -225,7 +226,7 @@ class Lab:
         if self.is_up:
             raise LabError(
                 f"the lab {self.name} is up with {len(self.plan.hosts)} hosts",
-                f"broker-trio lab down --lab {self.name}",
+                f"broker-trio lab down --lab {shlex.quote(self.name)}",
             )
         self.down()
         for system in {host.system for host in plan.hosts}:
@@ -370,7 +371,7 @@ class Lab:
             failed = self.execute(host.name, "systemctl", "--failed", "--no-legend").stdout
             raise LabError(
                 f"{host.name} came up {state}: {failed.strip()}",
-                f"broker-trio lab ssh {host.name}",
+                f"broker-trio lab ssh {shlex.quote(host.name)}",
             )
 
     def _are_all_jobs_restarts(self, host: Host) -> bool:

@@ -4,6 +4,7 @@ The backup asks it how far its log is confirmed, which is where the copy ends, a
 repair the log before the copy.
 """
 
+import shlex
 from typing import Final, NamedTuple, final
 
 import msgspec
@@ -39,7 +40,7 @@ class CopiedReplica(NamedTuple):
         if own is None:
             raise NobodyReached(
                 f"{self.broker} at {self.address} does not respond: {view.silent}",
-                f"broker-trio pair status {self.broker}",
+                f"broker-trio pair status {shlex.quote(self.broker)}",
             )
         end = own.durable_end
         if view.owner is not None:

@@ -11,6 +11,7 @@ piece from before a repair, so each piece's hash is compared before it is reused
 import hashlib
 import os
 import random
+import shlex
 import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack
@@ -311,7 +312,7 @@ class DirectoryCopy:
         if result.report.damaged:
             raise Failure(
                 f"{name} has damage that waits for a repair, and a backup would copy it",
-                f"broker-trio verify {self._source.broker} --last",
+                f"broker-trio verify {shlex.quote(self._source.broker)} --last",
             )
         for one in result.found:
             self._warn(f"{name} found damage, now {one.outcome}: {one.path}: {one.problem}")

@@ -97,7 +97,8 @@ def find_home(directory: Path | None, nameservers: tuple[str, ...] = ()) -> Path
         if directory.absolute() in homes:
             return directory.absolute()
         raise Failure(
-            f"no `broker-trio up` runs in {directory}", f"broker-trio up --dir {directory}"
+            f"no `broker-trio up` runs in {directory}",
+            f"broker-trio up --dir {shlex.quote(str(directory))}",
         )
     if nameservers:
         known = {child.directory.parent for child in children() if child.who in nameservers}

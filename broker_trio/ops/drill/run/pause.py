@@ -6,6 +6,7 @@ run has `takeover == "paused"`. session.py wraps every drill in `paused`, which 
 other runs.
 """
 
+import shlex
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Final
@@ -47,5 +48,5 @@ async def paused(
             except (ClientError, Unreachable) as error:
                 say(
                     f"{run.pair} stays paused for up to {seconds:.0f} s: {error}; "
-                    f"run broker-trio pair resume {run.pair}"
+                    f"run broker-trio pair resume {shlex.quote(run.pair)}"
                 )

@@ -6,6 +6,7 @@ anything. `what` is the drill as the catalogue defines it, and `run` has this ru
 options. A *fleet* is a cluster on real hosts; any other is a local one of `broker-trio up`.
 """
 
+import shlex
 from collections.abc import Callable
 
 from broker_trio.ops.drill.catalogue import FLOOD_TOPIC, Drill, seconds_of
@@ -89,5 +90,5 @@ def refuse(run: DrillRun, checks: list[DrillSafetyCheck]) -> None:
                 "with the playbook scale_out"
             ),
         }
-        hint = hints.get(refused[0].name, f"broker-trio pair status {run.pair}")
+        hint = hints.get(refused[0].name, f"broker-trio pair status {shlex.quote(run.pair)}")
         raise SafetyRefusal(text, hint)
