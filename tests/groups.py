@@ -175,7 +175,7 @@ GROUPS: Final = (
           workers=3),
     Group("hostile", 100, NATIVE, ("tests/fuzz/", "tests/hostile/")),
     Group("console", 100, (*NATIVE, Need.BROWSER), ("tests/unit/console/",)),
-    Group("rest", 400, NETWORKS, ("tests/",), workers=2),
+    Group("rest", 520, NETWORKS, ("tests/",), workers=2),
 )  # fmt: skip
 BY_NAME: Final = {group.name: group for group in GROUPS}
 GATE: Final = tuple(

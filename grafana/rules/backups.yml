@@ -4,7 +4,7 @@ groups:
     interval: 15s
     rules:
       - alert: BackupTooOld
-        expr: "time() - max by (cluster, broker_name) (brokertrio_backup_timestamp_seconds) > min by (cluster, broker_name) (brokertrio_backup_max_age_seconds)"
+        expr: "(time() - max by (cluster, broker_name) (brokertrio_backup_timestamp_seconds) > min by (cluster, broker_name) (brokertrio_backup_max_age_seconds)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"BackupTooOld\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1h
         labels: {severity: ticket}
         annotations:
@@ -20,7 +20,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BackupBehind
-        expr: "min by (cluster, broker_name) (timestamp(brokertrio_backup_shipped_timestamp_seconds) - brokertrio_backup_shipped_timestamp_seconds) > 90"
+        expr: "(min by (cluster, broker_name) (timestamp(brokertrio_backup_shipped_timestamp_seconds) - brokertrio_backup_shipped_timestamp_seconds) > 90) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"BackupBehind\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -36,7 +36,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BackupUpkeepFailing
-        expr: "max by (cluster, broker_name) (brokertrio_backup_upkeep_failing) > 0"
+        expr: "(max by (cluster, broker_name) (brokertrio_backup_upkeep_failing) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"BackupUpkeepFailing\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 90m
         labels: {severity: ticket}
         annotations:
@@ -52,7 +52,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: RestoreDrillFailed
-        expr: "max by (cluster, broker_name) (brokertrio_restore_drill_failure_timestamp_seconds) > max by (cluster, broker_name) (brokertrio_restore_drill_success_timestamp_seconds)"
+        expr: "(max by (cluster, broker_name) (brokertrio_restore_drill_failure_timestamp_seconds) > max by (cluster, broker_name) (brokertrio_restore_drill_success_timestamp_seconds)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"RestoreDrillFailed\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 15m
         labels: {severity: ticket}
         annotations:
@@ -68,7 +68,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: RestoreProofOld
-        expr: "min by (cluster, broker_name) (timestamp(brokertrio_restore_drill_success_timestamp_seconds) - brokertrio_restore_drill_success_timestamp_seconds) > min by (cluster, broker_name) (brokertrio_restore_drill_max_age_seconds > 0)"
+        expr: "(min by (cluster, broker_name) (timestamp(brokertrio_restore_drill_success_timestamp_seconds) - brokertrio_restore_drill_success_timestamp_seconds) > min by (cluster, broker_name) (brokertrio_restore_drill_max_age_seconds > 0)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"RestoreProofOld\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1h
         labels: {severity: ticket}
         annotations:

@@ -4,7 +4,7 @@ groups:
     interval: 15s
     rules:
       - alert: BrokerMasterDown
-        expr: "count by (cluster, node_id) (up{node_type=\"broker\"}) unless on (cluster, node_id) (brokertrio_ready == 1 and on (cluster, instance) brokertrio_broker_info{role=\"master\"}) unless on (cluster, node_id) (brokertrio_replication_source_connected == 1) unless on (cluster, node_id) (label_replace(timestamp(brokertrio_ns_broker_last_heartbeat_timestamp_seconds{broker_id=\"0\"}) - brokertrio_ns_broker_last_heartbeat_timestamp_seconds{broker_id=\"0\"} < 65, \"node_id\", \"$1\", \"broker_name\", \"(.+)\") unless on (cluster, node_id) brokertrio_replication_source_connected == 0) unless on (cluster, node_id) (label_replace(max_over_time(brokertrio_ns_write_wiped[135s]), \"node_id\", \"$1\", \"broker_name\", \"(.+)\"))"
+        expr: "(count by (cluster, node_id) (up{node_type=\"broker\"}) unless on (cluster, node_id) (brokertrio_ready == 1 and on (cluster, instance) brokertrio_broker_info{role=\"master\"}) unless on (cluster, node_id) (brokertrio_replication_source_connected == 1) unless on (cluster, node_id) (label_replace(timestamp(brokertrio_ns_broker_last_heartbeat_timestamp_seconds{broker_id=\"0\"}) - brokertrio_ns_broker_last_heartbeat_timestamp_seconds{broker_id=\"0\"} < 65, \"node_id\", \"$1\", \"broker_name\", \"(.+)\") unless on (cluster, node_id) brokertrio_replication_source_connected == 0) unless on (cluster, node_id) (label_replace(max_over_time(brokertrio_ns_write_wiped[135s]), \"node_id\", \"$1\", \"broker_name\", \"(.+)\"))) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"BrokerMasterDown\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 15s
         labels: {severity: page}
         annotations:
@@ -20,7 +20,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerTwoMasters
-        expr: "sum by (cluster, node_id) (brokertrio_may_write) > 1"
+        expr: "(sum by (cluster, node_id) (brokertrio_may_write) > 1) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"BrokerTwoMasters\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 75s
         labels: {severity: page}
         annotations:
@@ -35,7 +35,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerCannotWrite
-        expr: "max by (cluster, node_id) (brokertrio_may_write) == 0 and on (cluster, node_id) brokertrio_broker_info{role=\"master\"}"
+        expr: "(max by (cluster, node_id) (brokertrio_may_write) == 0 and on (cluster, node_id) brokertrio_broker_info{role=\"master\"}) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"BrokerCannotWrite\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 30s
         labels: {severity: page}
         annotations:
@@ -51,7 +51,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerNotReady
-        expr: "brokertrio_ready{node_type=\"broker\"} == 0"
+        expr: "(brokertrio_ready{node_type=\"broker\"} == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"BrokerNotReady\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -66,7 +66,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: SendsStopped
-        expr: "(min_over_time(broker:rocketmq_messages_in:rate1m[10m] offset 3m) > 0.1 and broker:rocketmq_messages_in:rate1m offset 13m or max_over_time(broker:rocketmq_messages_in:rate1m[1h]) > 0 and on (cluster, node_id) ALERTS{alertname=\"SendsStopped\"}) unless broker:rocketmq_messages_in:rate1m > 0 unless on (cluster, node_id) label_replace(brokertrio_ns_write_wiped == 1, \"node_id\", \"$1\", \"broker_name\", \"(.+)\") and on (cluster, node_id) brokertrio_broker_info{role=\"master\"}"
+        expr: "((min_over_time(broker:rocketmq_messages_in:rate1m[10m] offset 3m) > 0.1 and broker:rocketmq_messages_in:rate1m offset 13m or max_over_time(broker:rocketmq_messages_in:rate1m[1h]) > 0 and on (cluster, node_id) ALERTS{alertname=\"SendsStopped\"}) unless broker:rocketmq_messages_in:rate1m > 0 unless on (cluster, node_id) label_replace(brokertrio_ns_write_wiped == 1, \"node_id\", \"$1\", \"broker_name\", \"(.+)\") and on (cluster, node_id) brokertrio_broker_info{role=\"master\"}) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"SendsStopped\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1 or cluster:up_just_missed:count or cluster:up_just_missed:count offset 13m)"
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -81,7 +81,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerSilent
-        expr: "avg_over_time(up{node_type=\"broker\"}[135s]) < 0.5 and up and on (cluster, host) min_over_time(up{job=\"node\"}[135s]) == 1 unless on (cluster, instance) timestamp(process_start_time_seconds{node_type=\"broker\"}) - process_start_time_seconds{node_type=\"broker\"} > 30"
+        expr: "(avg_over_time(up{node_type=\"broker\"}[135s]) < 0.5 and up and on (cluster, host) min_over_time(up{job=\"node\"}[135s]) == 1 unless on (cluster, instance) timestamp(process_start_time_seconds{node_type=\"broker\"}) - process_start_time_seconds{node_type=\"broker\"} > 30) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"BrokerSilent\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or count_over_time(up[135s]) - sum_over_time(up[135s]) == 1)"
         for: 45s
         labels: {severity: ticket}
         annotations:
@@ -97,7 +97,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerFlapping
-        expr: "changes(process_start_time_seconds{node_type=\"broker\"}[15m]) > 3"
+        expr: "(changes(process_start_time_seconds{node_type=\"broker\"}[15m]) > 3) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"BrokerFlapping\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: ticket}
         annotations:
@@ -113,7 +113,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: PutsRefused
-        expr: "sum by (cluster, node_id, instance, reason) (rate(brokertrio_store_refused_total{reason=~\"busy|disk_full\"}[1m]) or irate(brokertrio_store_refused_total{reason=~\"busy|disk_full\"}[135s]) and brokertrio_store_refused_total{reason=~\"busy|disk_full\"}) > 0"
+        expr: "(sum by (cluster, node_id, instance, reason) (rate(brokertrio_store_refused_total{reason=~\"busy|disk_full\"}[1m]) or irate(brokertrio_store_refused_total{reason=~\"busy|disk_full\"}[135s]) and brokertrio_store_refused_total{reason=~\"busy|disk_full\"}) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"PutsRefused\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1m
         labels: {severity: page}
         annotations:
@@ -128,7 +128,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DiskRefusing
-        expr: "(rate(brokertrio_store_refused_total{reason=\"disk_full\"}[1m]) or irate(brokertrio_store_refused_total{reason=\"disk_full\"}[135s]) and brokertrio_store_refused_total{reason=\"disk_full\"}) > 0"
+        expr: "((rate(brokertrio_store_refused_total{reason=\"disk_full\"}[1m]) or irate(brokertrio_store_refused_total{reason=\"disk_full\"}[135s]) and brokertrio_store_refused_total{reason=\"disk_full\"}) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"DiskRefusing\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: page}
         annotations:
@@ -143,7 +143,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DiskLacksRoom
-        expr: "brokertrio_store_disk_shortage{cause!=\"commit_log\"} > 0"
+        expr: "(brokertrio_store_disk_shortage{cause!=\"commit_log\"} > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"DiskLacksRoom\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1m
         labels: {severity: page}
         annotations:
@@ -158,7 +158,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: UnreadFillsDisk
-        expr: "max by (cluster, node_id, instance, topic, consumer_group) (brokertrio_store_kept_unread) > 0"
+        expr: "(max by (cluster, node_id, instance, topic, consumer_group) (brokertrio_store_kept_unread) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"UnreadFillsDisk\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: ticket}
         annotations:
@@ -173,7 +173,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ClockStepped
-        expr: "sum by (cluster, node_id, instance) (increase(brokertrio_clock_steps_total[15m])) > 0"
+        expr: "(sum by (cluster, node_id, instance) (increase(brokertrio_clock_steps_total[15m])) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ClockStepped\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: ticket}
         annotations:
@@ -188,7 +188,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: PutLatencyHigh
-        expr: "histogram_quantile(0.99, sum by (cluster, node_id, instance, le) (rate(brokertrio_store_put_duration_seconds_bucket[5m]))) > 0.5"
+        expr: "(histogram_quantile(0.99, sum by (cluster, node_id, instance, le) (rate(brokertrio_store_put_duration_seconds_bucket[5m]))) > 0.5) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"PutLatencyHigh\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -203,7 +203,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: SendErrorRatio
-        expr: "sum by (cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\",response_code!=\"success\"}[1m]) or irate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\",response_code!=\"success\"}[135s]) and rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\",response_code!=\"success\"}) / sum by (cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\"}[1m]) or irate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\"}[135s]) and rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\"}) > 0.01"
+        expr: "(sum by (cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\",response_code!=\"success\"}[1m]) or irate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\",response_code!=\"success\"}[135s]) and rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\",response_code!=\"success\"}) / sum by (cluster, node_id) (rate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\"}[1m]) or irate(rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\"}[135s]) and rocketmq_rpc_latency_milliseconds_count{request_code=~\"send_message|send_message_v2|send_batch_message\"}) > 0.01) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"SendErrorRatio\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 3m
         labels: {severity: page}
         annotations:
@@ -218,7 +218,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: FlushBehind
-        expr: "rocketmq_storage_flush_behind_bytes > 67108864"
+        expr: "(rocketmq_storage_flush_behind_bytes > 67108864) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"FlushBehind\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -233,7 +233,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DispatchBehind
-        expr: "rocketmq_storage_dispatch_behind_bytes > 67108864"
+        expr: "(rocketmq_storage_dispatch_behind_bytes > 67108864) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"DispatchBehind\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -248,7 +248,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: EventLoopLag
-        expr: "histogram_quantile(0.99, sum by (cluster, node_id, instance, le) (rate(brokertrio_event_loop_lag_seconds_bucket[135s]))) > 0.25"
+        expr: "(histogram_quantile(0.99, sum by (cluster, node_id, instance, le) (rate(brokertrio_event_loop_lag_seconds_bucket[135s]))) > 0.25) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"EventLoopLag\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 2m15s
         labels: {severity: ticket}
         annotations:
@@ -263,7 +263,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: FdsNearLimit
-        expr: "process_open_fds / process_max_fds > 0.8"
+        expr: "(process_open_fds / process_max_fds > 0.8) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"FdsNearLimit\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -278,7 +278,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: SeriesDropped
-        expr: "increase(brokertrio_metrics_dropped_series_total[10m]) > 0"
+        expr: "(increase(brokertrio_metrics_dropped_series_total[10m]) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"SeriesDropped\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -293,7 +293,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: VersionSkew
-        expr: "count by (cluster) (count by (cluster, version) (brokertrio_build_info)) > 1"
+        expr: "(count by (cluster) (count by (cluster, version) (brokertrio_build_info)) > 1) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"VersionSkew\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 2h
         labels: {severity: ticket}
         annotations:
@@ -309,7 +309,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: InsecureListen
-        expr: "brokertrio_insecure == 1"
+        expr: "(brokertrio_insecure == 1) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"InsecureListen\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1h
         labels: {severity: info}
         annotations:
@@ -324,7 +324,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerSaturated
-        expr: "avg_over_time(brokertrio_saturation_ratio[135s]) > 0.9"
+        expr: "(avg_over_time(brokertrio_saturation_ratio[135s]) > 0.9) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"BrokerSaturated\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -339,7 +339,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DiskFullSoon
-        expr: "instance:brokertrio_store_disk_headroom:ratio < 0.05 or instance:brokertrio_store_disk_headroom:ratio < 0.08 and on (cluster, instance) ALERTS{alertname=\"DiskFullSoon\"} or predict_linear(instance:brokertrio_store_disk_headroom:ratio[1h], 21600) < 0 and predict_linear(instance:brokertrio_store_disk_headroom:ratio[10m], 21600) < 0 and predict_linear(instance:brokertrio_store_disk_headroom:ratio[10m] offset 50m, 21600) < 0 unless on (cluster, instance) (brokertrio_broker_info{role!=\"master\"} and on (cluster, node_id) max_over_time(brokertrio_replication_lag_bytes[1h]) > 67108864)"
+        expr: "(instance:brokertrio_store_disk_headroom:ratio < 0.05 or instance:brokertrio_store_disk_headroom:ratio < 0.08 and on (cluster, instance) ALERTS{alertname=\"DiskFullSoon\"} or predict_linear(instance:brokertrio_store_disk_headroom:ratio[1h], 21600) < 0 and predict_linear(instance:brokertrio_store_disk_headroom:ratio[10m], 21600) < 0 and predict_linear(instance:brokertrio_store_disk_headroom:ratio[10m] offset 50m, 21600) < 0 unless on (cluster, instance) (brokertrio_broker_info{role!=\"master\"} and on (cluster, node_id) max_over_time(brokertrio_replication_lag_bytes[1h]) > 67108864)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"DiskFullSoon\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1 or cluster:up_just_missed:count)"
         for: 10m
         labels: {severity: page}
         annotations:
@@ -354,7 +354,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DiskFillingFast
-        expr: "instance:brokertrio_store_disk_headroom:ratio < 0.25 and instance:brokertrio_store_disk_headroom:ratio < 15 * (instance:brokertrio_store_disk_headroom:ratio offset 1m - instance:brokertrio_store_disk_headroom:ratio) and instance:brokertrio_store_disk_headroom:ratio < 15 * (instance:brokertrio_store_disk_headroom:ratio offset 2m - instance:brokertrio_store_disk_headroom:ratio offset 1m) and max_over_time(instance:brokertrio_store_disk_headroom:ratio[15m]) > 0.05 and on (cluster, instance) brokertrio_broker_info{role=\"master\"} unless on (cluster, node_id) increase(rocketmq_messages_in_total{topic=\"broker-trio-capacity\"}[5m]) > 0"
+        expr: "(instance:brokertrio_store_disk_headroom:ratio < 0.25 and instance:brokertrio_store_disk_headroom:ratio < 15 * (instance:brokertrio_store_disk_headroom:ratio offset 1m - instance:brokertrio_store_disk_headroom:ratio) and instance:brokertrio_store_disk_headroom:ratio < 15 * (instance:brokertrio_store_disk_headroom:ratio offset 2m - instance:brokertrio_store_disk_headroom:ratio offset 1m) and max_over_time(instance:brokertrio_store_disk_headroom:ratio[15m]) > 0.05 and on (cluster, instance) brokertrio_broker_info{role=\"master\"} unless on (cluster, node_id) increase(rocketmq_messages_in_total{topic=\"broker-trio-capacity\"}[5m]) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"DiskFillingFast\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1 or cluster:up_just_missed:count or cluster:up_just_missed:count offset 1m or cluster:up_just_missed:count offset 2m)"
         for: 15s
         labels: {severity: page}
         annotations:
@@ -369,7 +369,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: StoreCorruption
-        expr: "brokertrio_store_damaged_ranges > 0 or (brokertrio_store_corrupt_records_total > 0 unless brokertrio_store_damaged_ranges)"
+        expr: "(brokertrio_store_damaged_ranges > 0 or (brokertrio_store_corrupt_records_total > 0 unless brokertrio_store_damaged_ranges)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"StoreCorruption\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1m
         labels: {severity: page}
         annotations:
@@ -384,7 +384,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: StoreLostMessages
-        expr: "time() - (brokertrio_store_lost_timestamp_seconds > 0) < 3600"
+        expr: "(time() - (brokertrio_store_lost_timestamp_seconds > 0) < 3600) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"StoreLostMessages\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: page}
         annotations:
@@ -399,7 +399,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: StoreRepaired
-        expr: "time() - (brokertrio_store_repaired_timestamp_seconds > 0) < 21600"
+        expr: "(time() - (brokertrio_store_repaired_timestamp_seconds > 0) < 21600) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"StoreRepaired\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: ticket}
         annotations:
@@ -414,7 +414,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: StoreNotVerified
-        expr: "time() > (brokertrio_store_overdue_timestamp_seconds > 0)"
+        expr: "(time() > (brokertrio_store_overdue_timestamp_seconds > 0)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"StoreNotVerified\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1h
         labels: {severity: ticket}
         annotations:

@@ -4,7 +4,7 @@ groups:
     interval: 15s
     rules:
       - alert: CanaryFailing
-        expr: "label_replace(brokertrio_canary_failing_seconds{path=~\"direct|pair_address\"} > 25 or brokertrio_canary_failing_seconds > 25 and on (cluster, proxy) label_replace(brokertrio_ready{node_type=\"proxy\"} == 1 and on (cluster, instance) min_over_time(up{node_type=\"proxy\"}[135s]) == 1, \"proxy\", \"$1\", \"node_id\", \"(.+)\") or brokertrio_canary_failing_seconds{path=\"nameservers\"} > 25 and on (cluster) min_over_time(up{node_type=\"nameserver\"}[135s]) == 1, \"node_id\", \"$1\", \"broker_name\", \"(.*)\")"
+        expr: "(label_replace(brokertrio_canary_failing_seconds{path=~\"direct|pair_address\"} > 25 or brokertrio_canary_failing_seconds > 25 and on (cluster, proxy) label_replace(brokertrio_ready{node_type=\"proxy\"} == 1 and on (cluster, instance) min_over_time(up{node_type=\"proxy\"}[135s]) == 1, \"proxy\", \"$1\", \"node_id\", \"(.+)\") or brokertrio_canary_failing_seconds{path=\"nameservers\"} > 25 and on (cluster) min_over_time(up{node_type=\"nameserver\"}[135s]) == 1, \"node_id\", \"$1\", \"broker_name\", \"(.*)\")) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"CanaryFailing\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or count_over_time(up[135s]) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: page}
         annotations:
@@ -20,7 +20,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: CanarySilent
-        expr: "up{node_type=\"canary\"} unless on (cluster, instance) (rate(brokertrio_canary_probes_total{path!=\"nameservers\",result!=\"unsupported\"}[135s]) > 0 and on (cluster, instance) up == 1)"
+        expr: "(up{node_type=\"canary\"} unless on (cluster, instance) (rate(brokertrio_canary_probes_total{path!=\"nameservers\",result!=\"unsupported\"}[135s]) > 0 and on (cluster, instance) up == 1)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"CanarySilent\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 150s
         labels: {severity: ticket}
         annotations:

@@ -4,7 +4,7 @@ groups:
     interval: 15s
     rules:
       - alert: ConsumerLagAge
-        expr: "group:rocketmq_consumer_lag:seconds > 300.0 and on (cluster, topic, consumer_group) deriv(group:rocketmq_consumer_lag:messages[10m]) >= 0 unless on (cluster, topic, consumer_group) (max by (cluster, topic, consumer_group) (rocketmq_consumer_queueing_latency_milliseconds) <= 300000 and on (cluster, topic, consumer_group) brokertrio_pop_leases{state=\"waiting\"} > 0)"
+        expr: "(group:rocketmq_consumer_lag:seconds > 300.0 and on (cluster, topic, consumer_group) deriv(group:rocketmq_consumer_lag:messages[10m]) >= 0 unless on (cluster, topic, consumer_group) (max by (cluster, topic, consumer_group) (rocketmq_consumer_queueing_latency_milliseconds) <= 300000 and on (cluster, topic, consumer_group) brokertrio_pop_leases{state=\"waiting\"} > 0)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ConsumerLagAge\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1 or cluster:up_just_missed:count)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -19,7 +19,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ConsumerLagHuge
-        expr: "group:rocketmq_consumer_lag:messages > 1000000"
+        expr: "(group:rocketmq_consumer_lag:messages > 1000000) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ConsumerLagHuge\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1 or cluster:up_just_missed:count)"
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -34,7 +34,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ConsumerGroupEmpty
-        expr: "group:rocketmq_consumer_lag:messages > 0 unless on (cluster, consumer_group) rocketmq_consumer_connections > 0 unless on (cluster, topic, consumer_group) (increase(rocketmq_messages_out_total[10m]) > 0 and on (cluster, topic, consumer_group) brokertrio_pop_leases)"
+        expr: "(group:rocketmq_consumer_lag:messages > 0 unless on (cluster, consumer_group) rocketmq_consumer_connections > 0 unless on (cluster, topic, consumer_group) (increase(rocketmq_messages_out_total[10m]) > 0 and on (cluster, topic, consumer_group) brokertrio_pop_leases)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ConsumerGroupEmpty\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1 or cluster:up_just_missed:count)"
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -49,7 +49,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ConsumerSubscriptionsDiffer
-        expr: "max by (cluster, consumer_group) (brokertrio_consumer_subscriptions) > 1"
+        expr: "(max by (cluster, consumer_group) (brokertrio_consumer_subscriptions) > 1) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ConsumerSubscriptionsDiffer\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -64,7 +64,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DeadLetters
-        expr: "sum by (cluster, topic, consumer_group) (increase(rocketmq_send_to_dlq_messages_total[10m]) > 0 or (rocketmq_send_to_dlq_messages_total > 0 unless rocketmq_send_to_dlq_messages_total offset 10m unless (rocketmq_send_to_dlq_messages_total == last_over_time(rocketmq_send_to_dlq_messages_total[1d] offset 10m) unless on (cluster) up offset 10m))) > 0"
+        expr: "(sum by (cluster, topic, consumer_group) (increase(rocketmq_send_to_dlq_messages_total[10m]) > 0 or (last_over_time(rocketmq_send_to_dlq_messages_total[135s]) > 0 unless last_over_time(rocketmq_send_to_dlq_messages_total[135s] offset 10m) unless (last_over_time(rocketmq_send_to_dlq_messages_total[135s]) == last_over_time(rocketmq_send_to_dlq_messages_total[1d] offset 10m) unless on (cluster, instance) up offset 10m == 1))) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"DeadLetters\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: ticket}
         annotations:
@@ -79,7 +79,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: MessagesSkipped
-        expr: "sum by (cluster, topic, consumer_group, cause) (max by (cluster, node_id, topic, consumer_group, cause) (brokertrio_consumer_skipped_messages{cause!=\"reset\"}) - max by (cluster, node_id, topic, consumer_group, cause) (max_over_time(brokertrio_consumer_skipped_messages{cause!=\"reset\"}[1h] offset 15m)) > 0 or (max by (cluster, node_id, topic, consumer_group, cause) (brokertrio_consumer_skipped_messages{cause!=\"reset\"}) unless max by (cluster, node_id, topic, consumer_group, cause) (max_over_time(brokertrio_consumer_skipped_messages{cause!=\"reset\"}[1h] offset 15m)))) and on (cluster, topic, consumer_group) max_over_time(brokertrio_consumer_offset[1h] offset 20m)"
+        expr: "(sum by (cluster, topic, consumer_group, cause) (max by (cluster, node_id, topic, consumer_group, cause) (brokertrio_consumer_skipped_messages{cause!=\"reset\"}) - max by (cluster, node_id, topic, consumer_group, cause) (max_over_time(brokertrio_consumer_skipped_messages{cause!=\"reset\"}[1h] offset 15m)) > 0 or (max by (cluster, node_id, topic, consumer_group, cause) (brokertrio_consumer_skipped_messages{cause!=\"reset\"}) unless max by (cluster, node_id, topic, consumer_group, cause) (max_over_time(brokertrio_consumer_skipped_messages{cause!=\"reset\"}[1h] offset 15m)))) and on (cluster, topic, consumer_group) max_over_time(brokertrio_consumer_offset[1h] offset 20m)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"MessagesSkipped\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: ticket}
         annotations:
@@ -94,7 +94,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: RetentionEatsUnread
-        expr: "max by (cluster, node_id, topic, consumer_group) (rocketmq_consumer_lag_latency_milliseconds) > on (cluster, node_id) group_left () 0.8 * min by (cluster, node_id) (rocketmq_storage_message_reserve_time_milliseconds) and on (cluster, node_id) sum by (cluster, node_id) (increase(brokertrio_store_expired_files_total[6h])) > 0"
+        expr: "(max by (cluster, node_id, topic, consumer_group) (rocketmq_consumer_lag_latency_milliseconds) > on (cluster, node_id) group_left () 0.8 * min by (cluster, node_id) (rocketmq_storage_message_reserve_time_milliseconds) and on (cluster, node_id) sum by (cluster, node_id) (increase(brokertrio_store_expired_files_total[6h])) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"RetentionEatsUnread\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 10m
         labels: {severity: page}
         annotations:
@@ -109,7 +109,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: PopLeasesNearLimit
-        expr: "brokertrio_pop_leases_used_ratio > 0.8 or (topk by (cluster, node_id) (1, brokertrio_pop_leases_used_ratio) and on (cluster, node_id) brokertrio_pop_table_used_ratio > 0.8)"
+        expr: "(brokertrio_pop_leases_used_ratio > 0.8 or (topk by (cluster, node_id) (1, brokertrio_pop_leases_used_ratio) and on (cluster, node_id) brokertrio_pop_table_used_ratio > 0.8)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"PopLeasesNearLimit\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:

@@ -4,7 +4,7 @@ groups:
     interval: 15s
     rules:
       - alert: HostDiskLow
-        expr: "(node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} / node_filesystem_size_bytes < 0.1 or node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} / node_filesystem_size_bytes < 0.25 and predict_linear(node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"}[10m], 21600) < 0 and predict_linear(node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"}[10m] offset 25m, 21600) < 0) unless node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} == 1"
+        expr: "((node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} / node_filesystem_size_bytes < 0.1 or node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} / node_filesystem_size_bytes < 0.25 and predict_linear(node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"}[10m], 21600) < 0 and predict_linear(node_filesystem_avail_bytes{fstype!~\"tmpfs|ramfs|overlay|squashfs\"}[10m] offset 25m, 21600) < 0) unless node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} == 1) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"HostDiskLow\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -20,7 +20,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: HostInodesLow
-        expr: "node_filesystem_files_free{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} / node_filesystem_files < 0.1 unless node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} == 1"
+        expr: "(node_filesystem_files_free{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} / node_filesystem_files < 0.1 unless node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} == 1) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"HostInodesLow\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -35,7 +35,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: HostFilesystemReadOnly
-        expr: "node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} == 1 and min_over_time(node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"}[1h]) == 0 or node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} == 1 and on (cluster, instance, mountpoint) ALERTS{alertname=\"HostFilesystemReadOnly\"}"
+        expr: "(node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} == 1 and min_over_time(node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"}[1h]) == 0 or node_filesystem_readonly{fstype!~\"tmpfs|ramfs|overlay|squashfs\"} == 1 and on (cluster, instance, mountpoint) ALERTS{alertname=\"HostFilesystemReadOnly\"}) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"HostFilesystemReadOnly\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1m
         labels: {severity: ticket}
         annotations:
@@ -51,7 +51,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: HostDown
-        expr: "topk by (cluster, host) (1, up{job=\"node\"} == 0) * on (cluster, host) group_right (instance, job) group by (cluster, host, node_id) (up{node_type=\"broker\",host!=\"\"} == 0) or on (cluster, host) up{job=\"node\"} == 0"
+        expr: "(topk by (cluster, host) (1, up{job=\"node\"} == 0) * on (cluster, host) group_right (instance, job) group by (cluster, host, node_id) (up{node_type=\"broker\",host!=\"\"} == 0) or on (cluster, host) up{job=\"node\"} == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"HostDown\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 30s
         labels: {severity: ticket}
         annotations:
@@ -66,7 +66,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: MemoryNearLimit
-        expr: "1 - node_memory_MemAvailable_bytes / node_memory_MemTotal_bytes > 0.8"
+        expr: "(1 - node_memory_MemAvailable_bytes / node_memory_MemTotal_bytes > 0.8) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"MemoryNearLimit\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -81,7 +81,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: TargetMissing
-        expr: "up == 0"
+        expr: "(up == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"TargetMissing\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 3m
         labels: {severity: ticket}
         annotations:
@@ -97,7 +97,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ScrapeIntervalTooLong
-        expr: "max by (cluster, job) (count_over_time(up{node_type=~\"broker|nameserver\"}[10m]) and count_over_time(up{node_type=~\"broker|nameserver\"}[10m] offset 10m)) < 10"
+        expr: "(max by (cluster, job) (count_over_time(up{node_type=~\"broker|nameserver\"}[10m]) and count_over_time(up{node_type=~\"broker|nameserver\"}[10m] offset 10m)) < 10) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ScrapeIntervalTooLong\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 15m
         labels: {severity: ticket}
         annotations:
@@ -113,7 +113,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ConfigReloadFailed
-        expr: "prometheus_config_last_reload_successful == 0"
+        expr: "(prometheus_config_last_reload_successful == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ConfigReloadFailed\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -128,7 +128,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: RuleEvalFailing
-        expr: "increase(prometheus_rule_evaluation_failures_total[5m]) > 0"
+        expr: "(increase(prometheus_rule_evaluation_failures_total[5m]) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"RuleEvalFailing\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -143,7 +143,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: AlertmanagerUnreachable
-        expr: "prometheus_notifications_alertmanagers_discovered < 1 or rate(prometheus_notifications_errors_total[5m]) > 0"
+        expr: "(prometheus_notifications_alertmanagers_discovered < 1 or rate(prometheus_notifications_errors_total[5m]) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"AlertmanagerUnreachable\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -159,7 +159,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: FirewallGone
-        expr: "timestamp(brokertrio_firewall_seen_timestamp_seconds) - brokertrio_firewall_seen_timestamp_seconds > 60.0"
+        expr: "(timestamp(brokertrio_firewall_seen_timestamp_seconds) - brokertrio_firewall_seen_timestamp_seconds > 60.0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"FirewallGone\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1m
         labels: {severity: ticket}
         annotations:
@@ -175,7 +175,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ClockSkew
-        expr: "node_timex_maxerror_seconds > 2 or abs(node_time_seconds - timestamp(node_time_seconds)) > 0.5"
+        expr: "(node_timex_maxerror_seconds > 2 or abs(node_time_seconds - timestamp(node_time_seconds)) > 0.5) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ClockSkew\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -190,7 +190,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: SamplesNotStored
-        expr: "absent_over_time(up[135s])"
+        expr: "(absent_over_time(up[135s])) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"SamplesNotStored\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 90s
         labels: {severity: page}
         annotations:
@@ -205,7 +205,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: Watchdog
-        expr: "count(count_over_time(up[135s]))"
+        expr: "(count(count_over_time(up[135s]))) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"Watchdog\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: info}
         annotations:

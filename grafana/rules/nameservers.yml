@@ -4,7 +4,7 @@ groups:
     interval: 15s
     rules:
       - alert: NameserverDown
-        expr: "up{node_type=\"nameserver\"} == 0 or brokertrio_ready{node_type=\"nameserver\"} == 0"
+        expr: "(up{node_type=\"nameserver\"} == 0 or brokertrio_ready{node_type=\"nameserver\"} == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"NameserverDown\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1m
         labels: {severity: ticket}
         annotations:
@@ -20,7 +20,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: NameserversAlmostGone
-        expr: "sum by (cluster) (up{node_type=\"nameserver\"}) < 2 and count by (cluster) (up{node_type=\"nameserver\"} == 0) >= 2"
+        expr: "(sum by (cluster) (up{node_type=\"nameserver\"}) < 2 and count by (cluster) (up{node_type=\"nameserver\"} == 0) >= 2) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"NameserversAlmostGone\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 15s
         labels: {severity: page}
         annotations:
@@ -36,7 +36,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: NameserversDisagree
-        expr: "cluster:brokertrio_ns_route_tables:count > 1"
+        expr: "(cluster:brokertrio_ns_route_tables:count > 1) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"NameserversDisagree\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1 or cluster:up_just_missed:count)"
         for: 90s
         labels: {severity: page}
         annotations:
@@ -52,7 +52,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: WitnessForgot
-        expr: "brokertrio_ns_witness_forgot == 1"
+        expr: "(brokertrio_ns_witness_forgot == 1) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"WitnessForgot\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -67,7 +67,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerUnregistered
-        expr: "brokertrio_nameserver_registered == 0"
+        expr: "(brokertrio_nameserver_registered == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"BrokerUnregistered\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -83,7 +83,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerUnregisteredEverywhere
-        expr: "max by (cluster, node_id, instance) (brokertrio_nameserver_registered) == 0"
+        expr: "(max by (cluster, node_id, instance) (brokertrio_nameserver_registered) == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"BrokerUnregisteredEverywhere\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1m
         labels: {severity: page}
         annotations:
@@ -99,7 +99,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: RouteNotFound
-        expr: "sum by (cluster, instance) (rate(brokertrio_ns_route_requests_total{result=\"not_found\"}[5m])) / sum by (cluster, instance) (rate(brokertrio_ns_route_requests_total[5m])) > 0.05"
+        expr: "(sum by (cluster, instance) (rate(brokertrio_ns_route_requests_total{result=\"not_found\"}[5m])) / sum by (cluster, instance) (rate(brokertrio_ns_route_requests_total[5m])) > 0.05) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"RouteNotFound\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -115,7 +115,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: AllBrokersDrained
-        expr: "count by (cluster, broker_name) (brokertrio_ns_broker_last_heartbeat_timestamp_seconds{broker_id=\"0\"} and on (cluster, instance, broker_name) brokertrio_ns_write_wiped) unless on (cluster) (brokertrio_ns_broker_last_heartbeat_timestamp_seconds{broker_id=\"0\"} unless on (cluster, instance, broker_name) brokertrio_ns_write_wiped)"
+        expr: "(count by (cluster, broker_name) (brokertrio_ns_broker_last_heartbeat_timestamp_seconds{broker_id=\"0\"} and on (cluster, instance, broker_name) brokertrio_ns_write_wiped) unless on (cluster) (brokertrio_ns_broker_last_heartbeat_timestamp_seconds{broker_id=\"0\"} unless on (cluster, instance, broker_name) brokertrio_ns_write_wiped)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"AllBrokersDrained\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 30s
         labels: {severity: page}
         annotations:
@@ -130,7 +130,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: BrokerLeftDrained
-        expr: "max by (cluster, broker_name) (brokertrio_ns_write_wiped) == 1"
+        expr: "(max by (cluster, broker_name) (brokertrio_ns_write_wiped) == 1) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"BrokerLeftDrained\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 30m
         labels: {severity: ticket}
         annotations:
@@ -145,7 +145,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DrillProofOld
-        expr: "time() - brokertrio_drill_last_success_timestamp_seconds > 7776000"
+        expr: "(time() - brokertrio_drill_last_success_timestamp_seconds > 7776000) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"DrillProofOld\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1h
         labels: {severity: ticket}
         annotations:

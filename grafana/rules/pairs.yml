@@ -4,7 +4,7 @@ groups:
     interval: 15s
     rules:
       - alert: BrokerSlaveDown
-        expr: "max by (cluster, node_id) (brokertrio_replication_replicas{state=\"attached\"}) < 1"
+        expr: "(max by (cluster, node_id) (brokertrio_replication_replicas{state=\"attached\"}) < 1) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"BrokerSlaveDown\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -20,7 +20,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: SendsRefusedNoSlave
-        expr: "sum by (cluster, node_id) (rate(brokertrio_replication_sends_refused_total{reason=\"no_slave\"}[1m]) or irate(brokertrio_replication_sends_refused_total{reason=\"no_slave\"}[135s]) and brokertrio_replication_sends_refused_total{reason=\"no_slave\"}) > 0 unless on (cluster, node_id) brokertrio_replication_replicas{state=\"in_sync\"} > 0"
+        expr: "(sum by (cluster, node_id) (rate(brokertrio_replication_sends_refused_total{reason=\"no_slave\"}[1m]) or irate(brokertrio_replication_sends_refused_total{reason=\"no_slave\"}[135s]) and brokertrio_replication_sends_refused_total{reason=\"no_slave\"}) > 0 unless on (cluster, node_id) brokertrio_replication_replicas{state=\"in_sync\"} > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"SendsRefusedNoSlave\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1m
         labels: {severity: page}
         annotations:
@@ -36,7 +36,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: SyncReplicationTimeouts
-        expr: "sum by (cluster, node_id) (rate(brokertrio_receipts_total{durability=\"slave_timeout\"}[1m]) or irate(brokertrio_receipts_total{durability=\"slave_timeout\"}[135s]) and brokertrio_receipts_total{durability=\"slave_timeout\"}) > 0"
+        expr: "(sum by (cluster, node_id) (rate(brokertrio_receipts_total{durability=\"slave_timeout\"}[1m]) or irate(brokertrio_receipts_total{durability=\"slave_timeout\"}[135s]) and brokertrio_receipts_total{durability=\"slave_timeout\"}) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"SyncReplicationTimeouts\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1m
         labels: {severity: page}
         annotations:
@@ -51,7 +51,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ReplicationLag
-        expr: "brokertrio_replication_lag_bytes > 67108864 and deriv(brokertrio_replication_lag_bytes[5m]) >= 0"
+        expr: "(brokertrio_replication_lag_bytes > 67108864 and deriv(brokertrio_replication_lag_bytes[5m]) >= 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ReplicationLag\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -66,7 +66,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ReplicationStalled
-        expr: "brokertrio_replication_lag_bytes > 0 and on (cluster, instance, replica) timestamp(brokertrio_replication_last_ack_timestamp_seconds) - brokertrio_replication_last_ack_timestamp_seconds > 30.0"
+        expr: "(brokertrio_replication_lag_bytes > 0 and on (cluster, instance, replica) timestamp(brokertrio_replication_last_ack_timestamp_seconds) - brokertrio_replication_last_ack_timestamp_seconds > 30.0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ReplicationStalled\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 30s
         labels: {severity: ticket}
         annotations:
@@ -81,7 +81,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ReplicationPeerRefused
-        expr: "60 * sum by (cluster, node_id, instance, reason) (rate(brokertrio_replication_refused_total[1m]) or irate(brokertrio_replication_refused_total[135s]) and brokertrio_replication_refused_total) > 0"
+        expr: "(60 * sum by (cluster, node_id, instance, reason) (rate(brokertrio_replication_refused_total[1m]) or irate(brokertrio_replication_refused_total[135s]) and brokertrio_replication_refused_total) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ReplicationPeerRefused\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -97,7 +97,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: PairDegraded
-        expr: "brokertrio_copies_min < brokertrio_copies_wanted"
+        expr: "(brokertrio_copies_min < brokertrio_copies_wanted) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"PairDegraded\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 30m
         labels: {severity: ticket}
         annotations:
@@ -113,7 +113,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DivergentTailCut
-        expr: "(increase(brokertrio_replication_cut_bytes_total[10m]) > 0 or (brokertrio_replication_cut_bytes_total > 0 unless brokertrio_replication_cut_bytes_total offset 10m unless (brokertrio_replication_cut_bytes_total == last_over_time(brokertrio_replication_cut_bytes_total[1d] offset 10m) unless on (cluster) up offset 10m))) unless on (cluster, node_id) (brokertrio_copies_wanted > 1 and on (cluster, node_id) (increase(brokertrio_automatic_orders_total{order=\"takeover\"}[20m]) > 0 or (brokertrio_automatic_orders_total{order=\"takeover\"} > 0 unless brokertrio_automatic_orders_total{order=\"takeover\"} offset 20m unless (brokertrio_automatic_orders_total{order=\"takeover\"} == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 20m) unless on (cluster) up offset 20m))))"
+        expr: "((increase(brokertrio_replication_cut_bytes_total[10m]) > 0 or (last_over_time(brokertrio_replication_cut_bytes_total[135s]) > 0 unless last_over_time(brokertrio_replication_cut_bytes_total[135s] offset 10m) unless (last_over_time(brokertrio_replication_cut_bytes_total[135s]) == last_over_time(brokertrio_replication_cut_bytes_total[1d] offset 10m) unless on (cluster, instance) up offset 10m == 1))) unless on (cluster, node_id) (last_over_time(brokertrio_copies_wanted[135s]) > 1 and on (cluster, node_id) (increase(brokertrio_automatic_orders_total{order=\"takeover\"}[20m]) > 0 or (last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[135s]) > 0 unless last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[135s] offset 20m) unless (last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[135s]) == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 20m) unless on (cluster, instance) up offset 20m == 1))))) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"DivergentTailCut\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: ticket}
         annotations:
@@ -128,7 +128,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: PairTookOver
-        expr: "count_values without () (\"epoch\", max_over_time(brokertrio_automatic_order_epoch[10m]) and (increase(brokertrio_automatic_orders_total{order=\"takeover\"}[10m]) > 0 or (brokertrio_automatic_orders_total{order=\"takeover\"} > 0 unless brokertrio_automatic_orders_total{order=\"takeover\"} offset 10m unless (brokertrio_automatic_orders_total{order=\"takeover\"} == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 10m) unless on (cluster) up offset 10m)))) or ignoring (epoch) (increase(brokertrio_automatic_orders_total{order=\"takeover\"}[10m]) > 0 or (brokertrio_automatic_orders_total{order=\"takeover\"} > 0 unless brokertrio_automatic_orders_total{order=\"takeover\"} offset 10m unless (brokertrio_automatic_orders_total{order=\"takeover\"} == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 10m) unless on (cluster) up offset 10m)))"
+        expr: "(count_values without () (\"epoch\", max_over_time(brokertrio_automatic_order_epoch[10m]) and (increase(brokertrio_automatic_orders_total{order=\"takeover\"}[10m]) > 0 or (last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[135s]) > 0 unless last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[135s] offset 10m) unless (last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[135s]) == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 10m) unless on (cluster, instance) up offset 10m == 1)))) or ignoring (epoch) (increase(brokertrio_automatic_orders_total{order=\"takeover\"}[10m]) > 0 or (last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[135s]) > 0 unless last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[135s] offset 10m) unless (last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[135s]) == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 10m) unless on (cluster, instance) up offset 10m == 1)))) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"PairTookOver\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: ticket}
         annotations:
@@ -144,7 +144,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: PairWentOnAlone
-        expr: "(count_values without () (\"epoch\", max_over_time(brokertrio_automatic_order_epoch[10m]) and (increase(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[10m]) > 0 or (brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} > 0 unless brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} offset 10m unless (brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} == last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[1d] offset 10m) unless on (cluster) up offset 10m)))) or ignoring (epoch) (increase(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[10m]) > 0 or (brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} > 0 unless brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} offset 10m unless (brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} == last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[1d] offset 10m) unless on (cluster) up offset 10m)))) unless on (cluster, node_id) ((increase(brokertrio_automatic_orders_total{order=\"takeover\"}[20m]) > 0 or (brokertrio_automatic_orders_total{order=\"takeover\"} > 0 unless brokertrio_automatic_orders_total{order=\"takeover\"} offset 20m unless (brokertrio_automatic_orders_total{order=\"takeover\"} == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 20m) unless on (cluster) up offset 20m))) unless on (cluster, node_id) max by (cluster, node_id) (brokertrio_automatic_order_epoch{order=\"degrade\",cause!=\"slave_stopped\"}) > max by (cluster, node_id) (max_over_time(brokertrio_automatic_order_epoch{order=\"takeover\"}[20m]) > 0) + 2)"
+        expr: "((count_values without () (\"epoch\", max_over_time(brokertrio_automatic_order_epoch[10m]) and (increase(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[10m]) > 0 or (last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[135s]) > 0 unless last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[135s] offset 10m) unless (last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[135s]) == last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[1d] offset 10m) unless on (cluster, instance) up offset 10m == 1)))) or ignoring (epoch) (increase(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[10m]) > 0 or (last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[135s]) > 0 unless last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[135s] offset 10m) unless (last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[135s]) == last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[1d] offset 10m) unless on (cluster, instance) up offset 10m == 1)))) unless on (cluster, node_id) ((increase(brokertrio_automatic_orders_total{order=\"takeover\"}[20m]) > 0 or (last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[135s]) > 0 unless last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[135s] offset 20m) unless (last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[135s]) == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 20m) unless on (cluster, instance) up offset 20m == 1))) unless on (cluster, node_id) max by (cluster, node_id) (brokertrio_automatic_order_epoch{order=\"degrade\",cause!=\"slave_stopped\"}) > max by (cluster, node_id) (max_over_time(brokertrio_automatic_order_epoch{order=\"takeover\"}[20m]) > 0) + 2)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"PairWentOnAlone\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: ticket}
         annotations:
@@ -160,7 +160,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: FloatingAddressMissing
-        expr: "brokertrio_floating_address_held == 0 and on (cluster, node_id, instance) brokertrio_master == 1"
+        expr: "(brokertrio_floating_address_held == 0 and on (cluster, node_id, instance) brokertrio_master == 1) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"FloatingAddressMissing\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -175,7 +175,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: TakeoverOff
-        expr: "min by (cluster, node_id) (brokertrio_takeover_armed) == 0"
+        expr: "(min by (cluster, node_id) (brokertrio_takeover_armed) == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"TakeoverOff\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1h
         labels: {severity: ticket}
         annotations:
@@ -190,7 +190,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: MasterUnreachable
-        expr: "min by (cluster, broker_name) (brokertrio_ns_record_members) and on (cluster, broker_name) (count by (cluster, broker_name) (brokertrio_ns_master_unreachable_seconds > 15) * 2 > count by (cluster, broker_name) (brokertrio_ns_master_unreachable_seconds))"
+        expr: "(min by (cluster, broker_name) (brokertrio_ns_record_members) and on (cluster, broker_name) (count by (cluster, broker_name) (brokertrio_ns_master_unreachable_seconds > 15) * 2 > count by (cluster, broker_name) (last_over_time(brokertrio_ns_master_unreachable_seconds[135s])))) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"MasterUnreachable\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: page}
         annotations:

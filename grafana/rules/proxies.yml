@@ -4,7 +4,7 @@ groups:
     interval: 15s
     rules:
       - alert: ProxyDown
-        expr: "up{node_type=\"proxy\"} == 0 or brokertrio_ready{node_type=\"proxy\"} == 0"
+        expr: "(up{node_type=\"proxy\"} == 0 or brokertrio_ready{node_type=\"proxy\"} == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ProxyDown\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -20,7 +20,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: AllProxiesDown
-        expr: "count by (cluster) (up{node_type=\"proxy\"}) and on (cluster) increase(brokertrio_proxy_messages_total[6h]) > 0 unless on (cluster) brokertrio_ready{node_type=\"proxy\"} == 1"
+        expr: "(count by (cluster) (up{node_type=\"proxy\"}) and on (cluster) increase(brokertrio_proxy_messages_total[6h]) > 0 unless on (cluster) brokertrio_ready{node_type=\"proxy\"} == 1) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"AllProxiesDown\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 30s
         labels: {severity: page}
         annotations:
@@ -36,7 +36,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ProxyCallsFailing
-        expr: "sum by (cluster, node_id, instance) (rate(brokertrio_proxy_calls_total{code=~\"5....\"}[135s])) / sum by (cluster, node_id, instance) (rate(brokertrio_proxy_calls_total[135s])) > 0.05"
+        expr: "(sum by (cluster, node_id, instance) (rate(brokertrio_proxy_calls_total{code=~\"5....\"}[135s])) / sum by (cluster, node_id, instance) (rate(brokertrio_proxy_calls_total[135s])) > 0.05) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ProxyCallsFailing\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 3m
         labels: {severity: page}
         annotations:
@@ -52,7 +52,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ProxySaturated
-        expr: "max without (worker) (rate(brokertrio_proxy_worker_cpu_seconds_total[135s])) > 0.9"
+        expr: "(max without (worker) (rate(brokertrio_proxy_worker_cpu_seconds_total[135s])) > 0.9) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ProxySaturated\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -68,7 +68,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: ProxyWithoutNameservers
-        expr: "brokertrio_proxy_nameservers_reachable == 0"
+        expr: "(brokertrio_proxy_nameservers_reachable == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ProxyWithoutNameservers\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 2m
         labels: {severity: ticket}
         annotations:

@@ -17,3 +17,5 @@ groups:
         expr: "sum by (cluster, topic, consumer_group) (broker:rocketmq_consumer_lag:messages)"
       - record: "group:rocketmq_consumer_lag:seconds"
         expr: "max by (cluster, topic, consumer_group) (broker:rocketmq_consumer_lag:seconds)"
+      - record: "cluster:up_just_missed:count"
+        expr: "count by (cluster) (up == 0 and idelta(up[135s]) < 0)"

@@ -4,7 +4,7 @@ groups:
     interval: 15s
     rules:
       - alert: TlsCertificateExpiring
-        expr: "brokertrio_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400"
+        expr: "(brokertrio_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"TlsCertificateExpiring\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -20,7 +20,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: TlsCertificateAlmostExpired
-        expr: "brokertrio_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400"
+        expr: "(brokertrio_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"TlsCertificateAlmostExpired\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1m
         labels: {severity: page}
         annotations:
@@ -36,7 +36,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: TlsReloadFailed
-        expr: "brokertrio_tls_reload_success == 0"
+        expr: "(brokertrio_tls_reload_success == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"TlsReloadFailed\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -52,7 +52,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: AccountsDisagree
-        expr: "max by (cluster) (brokertrio_accounts_fingerprint) != min by (cluster) (brokertrio_accounts_fingerprint)"
+        expr: "(max by (cluster) (brokertrio_accounts_fingerprint) != min by (cluster) (brokertrio_accounts_fingerprint)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"AccountsDisagree\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -68,7 +68,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: AuthFailures
-        expr: "sum by (cluster) (rate(brokertrio_auth_requests_total{result=\"refused\"}[135s])) > 1"
+        expr: "(sum by (cluster) (rate(brokertrio_auth_requests_total{result=\"refused\"}[135s])) > 1) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"AuthFailures\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 10m
         labels: {severity: ticket}
         annotations:

@@ -4,7 +4,7 @@ groups:
     interval: 15s
     rules:
       - alert: TimersLate
-        expr: "rocketmq_timer_dequeue_latency_milliseconds / 1000 > 60"
+        expr: "(rocketmq_timer_dequeue_latency_milliseconds / 1000 > 60) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"TimersLate\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -19,7 +19,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: TimersNearLimit
-        expr: "brokertrio_timers_used_ratio > 0.8"
+        expr: "(brokertrio_timers_used_ratio > 0.8) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"TimersNearLimit\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 5m
         labels: {severity: ticket}
         annotations:

@@ -4,7 +4,7 @@ groups:
     interval: 15s
     rules:
       - alert: TransactionsUnanswered
-        expr: "sum by (cluster, node_id, producer_group) (brokertrio_transactions_unanswered) > 0"
+        expr: "(sum by (cluster, node_id, producer_group) (brokertrio_transactions_unanswered) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"TransactionsUnanswered\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 2m
         labels: {severity: ticket}
         annotations:
@@ -19,7 +19,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: TransactionsGivenUp
-        expr: "sum by (cluster, node_id) (increase(brokertrio_transactions_given_up_total[1h])) > 0"
+        expr: "(sum by (cluster, node_id) (increase(brokertrio_transactions_given_up_total[1h])) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"TransactionsGivenUp\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: ticket}
         annotations:

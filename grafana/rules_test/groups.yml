@@ -95,7 +95,7 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"DeadLetters\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(rocketmq_send_to_dlq_messages_total{} > 0 unless  rocketmq_send_to_dlq_messages_total{} offset 10m unless  (rocketmq_send_to_dlq_messages_total{} == last_over_time(rocketmq_send_to_dlq_messages_total{}[1d] offset 10m) unless on (cluster) up{} offset 10m)) > bool 0"
+      - expr: "count(last_over_time(rocketmq_send_to_dlq_messages_total{}[2m15s]) > 0 unless  last_over_time(rocketmq_send_to_dlq_messages_total{}[2m15s] offset 10m) unless  (last_over_time(rocketmq_send_to_dlq_messages_total{}[2m15s]) == last_over_time(rocketmq_send_to_dlq_messages_total{}[1d] offset 10m) unless on (cluster, instance) up{} offset 10m == 1)) > bool 0"
         eval_time: 12m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "DeadLetters is silent"

@@ -137,7 +137,7 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"DivergentTailCut\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(brokertrio_replication_cut_bytes_total{} > 0 unless  brokertrio_replication_cut_bytes_total{} offset 10m unless  (brokertrio_replication_cut_bytes_total{} == last_over_time(brokertrio_replication_cut_bytes_total{}[1d] offset 10m) unless on (cluster) up{} offset 10m)) > bool 0"
+      - expr: "count(last_over_time(brokertrio_replication_cut_bytes_total{}[2m15s]) > 0 unless  last_over_time(brokertrio_replication_cut_bytes_total{}[2m15s] offset 10m) unless  (last_over_time(brokertrio_replication_cut_bytes_total{}[2m15s]) == last_over_time(brokertrio_replication_cut_bytes_total{}[1d] offset 10m) unless on (cluster, instance) up{} offset 10m == 1)) > bool 0"
         eval_time: 12m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "DivergentTailCut is silent"
@@ -157,7 +157,7 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"PairTookOver\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(count_values without ()(\"epoch\", max_over_time(brokertrio_automatic_order_epoch{}[10m]) and  (increase(brokertrio_automatic_orders_total{order=\"takeover\"}[10m]) > 0 or  (brokertrio_automatic_orders_total{order=\"takeover\"} > 0 unless  brokertrio_automatic_orders_total{order=\"takeover\"} offset 10m unless  (brokertrio_automatic_orders_total{order=\"takeover\"} == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 10m) unless on (cluster) up{} offset 10m))))) > bool 0"
+      - expr: "count(count_values without ()(\"epoch\", max_over_time(brokertrio_automatic_order_epoch{}[10m]) and  (increase(brokertrio_automatic_orders_total{order=\"takeover\"}[10m]) > 0 or  (last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[2m15s]) > 0 unless  last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[2m15s] offset 10m) unless  (last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[2m15s]) == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 10m) unless on (cluster, instance) up{} offset 10m == 1))))) > bool 0"
         eval_time: 12m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "PairTookOver fires"
@@ -179,7 +179,7 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"PairTookOver\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(brokertrio_automatic_orders_total{order=\"takeover\"} > 0 unless  brokertrio_automatic_orders_total{order=\"takeover\"} offset 10m unless  (brokertrio_automatic_orders_total{order=\"takeover\"} == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 10m) unless on (cluster) up{} offset 10m)) > bool 0"
+      - expr: "count(last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[2m15s]) > 0 unless  last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[2m15s] offset 10m) unless  (last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[2m15s]) == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 10m) unless on (cluster, instance) up{} offset 10m == 1)) > bool 0"
         eval_time: 12m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "PairTookOver is silent"
@@ -199,7 +199,7 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"PairWentOnAlone\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(count_values without ()(\"epoch\", max_over_time(brokertrio_automatic_order_epoch{}[10m]) and  (increase(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[10m]) > 0 or  (brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} > 0 unless  brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} offset 10m unless  (brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} == last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[1d] offset 10m) unless on (cluster) up{} offset 10m))))) > bool 0"
+      - expr: "count(count_values without ()(\"epoch\", max_over_time(brokertrio_automatic_order_epoch{}[10m]) and  (increase(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[10m]) > 0 or  (last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[2m15s]) > 0 unless  last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[2m15s] offset 10m) unless  (last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[2m15s]) == last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[1d] offset 10m) unless on (cluster, instance) up{} offset 10m == 1))))) > bool 0"
         eval_time: 12m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "PairWentOnAlone fires"
@@ -221,7 +221,7 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"PairWentOnAlone\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} > 0 unless  brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} offset 10m unless  (brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"} == last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[1d] offset 10m) unless on (cluster) up{} offset 10m)) > bool 0"
+      - expr: "count(last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[2m15s]) > 0 unless  last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[2m15s] offset 10m) unless  (last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[2m15s]) == last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[1d] offset 10m) unless on (cluster, instance) up{} offset 10m == 1)) > bool 0"
         eval_time: 12m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "PairWentOnAlone is silent"

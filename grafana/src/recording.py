@@ -13,7 +13,7 @@ grafana/rules/recording.yml.
 from typing import Final, NamedTuple
 
 from grafana.src import limits
-from grafana.src.scrapes import last_minute
+from grafana.src.scrapes import JUST_MISSED, MISSED_RECORDED, last_minute
 
 
 class RecordingRule(NamedTuple):
@@ -74,4 +74,6 @@ RECORDING: Final = (
         "max by (cluster, topic, consumer_group) (broker:rocketmq_consumer_lag:seconds)",
         GROUP,
     ),
+    # It is the last, so that it sees each miss that an earlier rule has seen.
+    RecordingRule(MISSED_RECORDED, f"count by (cluster) ({JUST_MISSED})", ("cluster",)),
 )

@@ -24,7 +24,7 @@ def alert_rule(alert: AlertRule) -> str:
     )
     return (
         f"      - alert: {alert.name}\n"
-        f"        expr: {quoted(alert.expr)}\n"
+        f"        expr: {quoted(alert.shipped_expr)}\n"
         f"        for: {alert.wait}\n"
         f"        labels: {{severity: {alert.severity}}}\n"
         "        annotations:\n"

@@ -107,6 +107,6 @@ def alerts_page() -> str:
         f"| alert | threshold | default |\n|---|---|---|\n{thresholds}\n"
         "## Alerts that need history\n\n"
         "These alerts compare with past samples. Prometheus lacks those on a new monitor, for a new server, and after an upgrade that adds a metric or a recording rule. "
-        "An upgrade from 0.11.0 adds none that they read.\n\n"
+        "An upgrade from 0.11.0 or later adds none that they need.\n\n"
         f"| alert | without history |\n|---|---|\n{histories}"
     )

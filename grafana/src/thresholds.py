@@ -58,7 +58,7 @@ THRESHOLDS: Final = {
     ),
     "ConsumerLagHuge": Threshold("number", "1000000", "unconsumed messages"),
     "DeadLetters": Threshold(
-        "number", "0", "dead letters in ten minutes", (("offset 10m))) > 0", "offset 10m))) > THRESHOLD"),)
+        "number", "0", "dead letters in ten minutes", (("== 1))) > 0", "== 1))) > THRESHOLD"),)
     ),
     "RetentionEatsUnread": Threshold(
         "ratio", "80%", "age of the oldest unconsumed message, as a share of the oldest message's",
@@ -100,7 +100,7 @@ def mark_threshold(expr: str, threshold: Threshold) -> str:
 
 
 def write_json() -> str:
-    expressions = {alert.name: alert.expr for alert in ALERTS}
+    expressions = {alert.name: alert.shipped_expr for alert in ALERTS}
     found = {
         name: {
             "kind": one.kind,

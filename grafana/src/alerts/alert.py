@@ -14,6 +14,8 @@ A *pair* is a master and its slave. They share a broker name, which is the label
 from dataclasses import dataclass, field
 from typing import Final
 
+from grafana.src.scrapes import hold_over_missed_scrape
+
 PLAY: Final = "ansible-playbook -i inventory/mine broker_trio.cluster."
 """The start of a playbook's command in a runbook."""
 PAIR: Final = "`broker-trio pair status broker-a` shows both replicas, and a verdict on what to do."
@@ -81,6 +83,11 @@ class AlertRule:
     """One for each cause: for each side of the `or` in `expr`, in their order."""
     silent: RuleCase
     """Series that come close to the condition, but must not fire the alert."""
+
+    @property
+    def shipped_expr(self) -> str:
+        """The expression in the rule file."""
+        return hold_over_missed_scrape(self.name, self.expr)
 
     @property
     def all_steps(self) -> list[str]:

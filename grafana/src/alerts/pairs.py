@@ -17,7 +17,7 @@ from typing import Any
 
 from grafana.src import limits
 from grafana.src.alerts.alert import ASK_PAIR, BROKER, BROKER_2, IF_RECOVER, PAIR, PLAY, AlertRule
-from grafana.src.scrapes import REPORTS_OLD_EVENTS, last_minute, new_within
+from grafana.src.scrapes import REPORTS_OLD_EVENTS, last_minute, latest, new_within
 
 REPLICA = f'{BROKER},replica="2"'
 ACTIONS = "brokertrio_automatic_orders_total"
@@ -68,6 +68,7 @@ def action_cases(action: str, cause: str) -> dict[str, Any]:
 
 # A switchover and a degrade for a stopped slave are planned work, and a restore is good news.
 # A master that renews its epoch record has stayed the master.
+WANTED = "brokertrio_copies_wanted"
 FAILOVERS = f'{ACTIONS}{{order="takeover"}}'
 DEGRADES = f'{ACTIONS}{{order="degrade",cause!="slave_stopped"}}'
 FAILED_OVER = counted(FAILOVERS, "20m")
@@ -282,7 +283,7 @@ PAIRS = (
     AlertRule(
         name="DivergentTailCut",
         severity="ticket",
-        expr=f"({counted('brokertrio_replication_cut_bytes_total')}) unless on (cluster, node_id) (brokertrio_copies_wanted > 1 and on (cluster, node_id) ({FAILED_OVER}))",
+        expr=f"({counted('brokertrio_replication_cut_bytes_total')}) unless on (cluster, node_id) ({latest(WANTED)} > 1 and on (cluster, node_id) ({FAILED_OVER}))",
         summary="Replica {{ $broker }} truncated messages that the master does not have",
         description="It saved {{ $value | humanize1024 }}B to a file before it truncated its commit log.",
         examples={"value": "12ki"},

@@ -10,12 +10,13 @@ series `fires` and not with `silent`: "0+15x20" grows by 15 every 15 s, and "1x2
 """
 
 from grafana.src.alerts.alert import ASK_PAIR, NAMESERVER, NAMESERVER_2, PAIR, AlertRule
+from grafana.src.scrapes import latest
 
 UNREACHABLE = "brokertrio_ns_master_unreachable_seconds"
 MEMBERS = "brokertrio_ns_record_members"
 BY_PAIR = "by (cluster, broker_name)"
 # The master's own metrics may be behind the same firewall, so only nameservers are queried.
-BY_MOST = f"count {BY_PAIR} ({UNREACHABLE} > 15) * 2 > count {BY_PAIR} ({UNREACHABLE})"
+BY_MOST = f"count {BY_PAIR} ({UNREACHABLE} > 15) * 2 > count {BY_PAIR} ({latest(UNREACHABLE)})"
 FIRST, SECOND = (f'{{{one},broker_name="a"}}' for one in (NAMESERVER, NAMESERVER_2))
 REACHABILITY = (
     AlertRule(

@@ -18,6 +18,7 @@ from grafana.src.alerts.monitoring import HOST
 from grafana.src.alerts.names import with_names
 from grafana.src.promtool import ExpectedSamples, case
 from tests.interop.monitored import binary
+from tests.unit.grafana.missed_scrapes import assert_undisturbed
 from tests.unit.grafana.rule_cases import assert_passes, sends
 
 pytestmark = pytest.mark.slow
@@ -171,6 +172,13 @@ def test_event_raises_exactly_its_alerts(event: str, tmp_path: Path) -> None:
     expected = {f'{{alertname="{name}"}}': 1.0 for name in names}
     fired = ExpectedSamples(f"count by (alertname) ({FIRED})", "25m", expected)
     assert_passes(tmp_path, [case(event, series.items(), [fired])], *BY_GROUP)
+
+
+@pytest.mark.parametrize("event", EVENTS)
+def test_a_missed_scrape_changes_no_alert_of_an_event(event: str, tmp_path: Path) -> None:
+    """Here alerts are silent because of another server's series, which the miss takes away."""
+    silenced = [alert.name for alert in ALERTS if " unless " in alert.expr]
+    assert_undisturbed(tmp_path, [EVENTS[event][0]], silenced, goes_on=False)
 
 
 def test_host_down_names_the_pairs_that_lost_a_replica(tmp_path: Path) -> None:

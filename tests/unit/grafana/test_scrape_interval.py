@@ -10,16 +10,14 @@ import promql_parser as promql
 import pytest
 
 from grafana.src.alerts import ALERTS, BY_GROUP
-from grafana.src.alerts.alert import BROKER, AlertRule, RuleCase
+from grafana.src.alerts.alert import BROKER, AlertRule
 from grafana.src.exporter import EXPORTED
 from grafana.src.lint import walk
 from grafana.src.promtool import INTERVAL, ExpectedSamples, case
 from grafana.src.recording import RECORDING
 from grafana.src.scrapes import INTERVAL_MAX_S, last_minute
-from tests.unit.grafana.rule_cases import assert_passes
+from tests.unit.grafana.rule_cases import A_MINUTE, assert_passes, each_minute
 
-A_MINUTE = f"{INTERVAL_MAX_S}s1ms"
-"""No sample lies on the edge of a range then, so Prometheus 2 computes what Prometheus 3 does."""
 RANGE_MIN = timedelta(seconds=2 * INTERVAL_MAX_S + 10)  # a scrape may take 10 s by default
 LAST_MINUTE = re.escape(last_minute("X")).replace("X", r"(\S+)", 1).replace("X", r"\1")
 
@@ -54,26 +52,6 @@ def test_no_alert_mistakes_the_age_of_its_sample_for_a_fault() -> None:
         and (alert.wait == "0s" or promql.parse_duration(alert.wait) < timedelta(minutes=5))
     ]
     assert hasty == []
-
-
-def expanded(values: str) -> Iterator[str]:
-    """Each value of a series in promtool's notation."""
-    for word in values.split():
-        start, repeats, times = word.partition("x")
-        if not repeats:
-            yield word
-        elif start == "_":
-            yield from ["_"] * int(times)
-        else:
-            first, *step = map(float, re.findall(r"[+-]?[\d.]+(?:e[+-]?\d+)?", start))
-            yield from (f"{first + number * sum(step):f}" for number in range(int(times) + 1))
-
-
-def each_minute(series: RuleCase) -> Iterator[tuple[str, str]]:
-    """Every fourth value, as cases have one for every 15 s. A series that ends still does."""
-    for name, values in series.items():
-        end = ["stale"] if values.endswith("stale") else []
-        yield name, " ".join([*list(expanded(values))[::4], *end])
 
 
 def ever_fired(alert: AlertRule, until: str, *, expected: bool) -> list[ExpectedSamples]:

@@ -79,7 +79,7 @@ def test_a_default_written_out_changes_no_comparison() -> None:
     changes = {name: {"threshold": one.default} for name, one in THRESHOLDS.items()}
     tuned = list_alerts(*tune(**changes).values())
     assert {one.name: compute(tuned[one.name]["expr"]) for one in ALERTS} == {
-        one.name: compute(one.expr) for one in ALERTS
+        one.name: compute(one.shipped_expr) for one in ALERTS
     }
 
 
