@@ -10,7 +10,7 @@ groups:
         annotations:
           summary: "Broker {{ $labels.broker_name }} in {{ $labels.cluster }} has no recent backup"
           description: "Its newest scheduled backup is older than broker_backup_max_age_hours, or there is none."
-          next: "broker-trio pair status {{ $labels.broker_name }}"
+          next: "broker-trio pair status {{ $labels.broker_name | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-backups
           panel: "Age of the newest scheduled backup"
@@ -26,7 +26,7 @@ groups:
         annotations:
           summary: "The bucket has no recent backup of {{ $labels.broker_name }} in {{ $labels.cluster }}"
           description: "Its newest backup there is too old, or none was seen."
-          next: "broker-trio pair status {{ $labels.broker_name }}"
+          next: "broker-trio pair status {{ $labels.broker_name | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-backups
           panel: "Age of the bucket's newest backup"
@@ -42,7 +42,7 @@ groups:
         annotations:
           summary: "Backups of {{ $labels.broker_name }} in {{ $labels.cluster }} fail their audit or do not expire"
           description: "The hourly audit or expiry in the bucket has failed, though new backups may arrive."
-          next: "broker-trio pair status {{ $labels.broker_name }}"
+          next: "broker-trio pair status {{ $labels.broker_name | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-backups
           panel: "Problems of stored backups"
@@ -58,8 +58,8 @@ groups:
         annotations:
           summary: "The restore drill of {{ $labels.broker_name }} in {{ $labels.cluster }} has failed"
           description: "Its newest backup could not be restored and read back."
-          next: "broker-trio pair status {{ $labels.broker_name }}"
-          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.backup -e pair={{ $labels.broker_name }}"
+          next: "broker-trio pair status {{ $labels.broker_name | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.backup -e pair={{ $labels.broker_name | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-backups
           panel: "Failed restore drills"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-backups?viewPanel=117055{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -74,7 +74,7 @@ groups:
         annotations:
           summary: "No restore of {{ $labels.broker_name }} in {{ $labels.cluster }} has passed lately"
           description: "Its last passed restore drill is older than broker_restore_drill_max_age_hours, or there is none."
-          next: "broker-trio pair status {{ $labels.broker_name }}"
+          next: "broker-trio pair status {{ $labels.broker_name | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.site"
           dashboard: bt-backups
           panel: "Time since a restore passed"

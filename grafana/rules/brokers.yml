@@ -9,9 +9,9 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Broker {{ $labels.node_id }} in {{ $labels.cluster }} has no ready master"
-          description: "Sends to its topics fail or go to other brokers. Next: broker-trio pair status {{ $labels.node_id }}"
-          next: "broker-trio pair status {{ $labels.node_id }}"
-          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.failover -e pair={{ $labels.node_id }}"
+          description: "Sends to its topics fail or go to other brokers. Next: broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.failover -e pair={{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-ha
           panel: "Writable replicas"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=34882{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -26,7 +26,7 @@ groups:
         annotations:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} has {{ $value }} replicas that accept writes"
           description: "Epochs and leases should make this impossible, so suspect a bug or a broken clock."
-          next: "broker-trio pair status {{ $labels.node_id }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-ha
           panel: "Roles over time"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=709108{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -40,8 +40,8 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The master of {{ $labels.node_id }} in {{ $labels.cluster }} cannot write"
-          description: "It has no lease or is fenced, and refuses every send with a retriable code. Next: broker-trio pair status {{ $labels.node_id }}"
-          next: "broker-trio pair status {{ $labels.node_id }}"
+          description: "It has no lease or is fenced, and refuses every send with a retriable code. Next: broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.recover_majority"
           dashboard: bt-ha
           panel: "Roles over time"
@@ -57,7 +57,7 @@ groups:
         annotations:
           summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $broker }} is running but not ready"
           description: "It is recovering its store, joining its pair, or stopping."
-          next: "broker-trio pair status {{ $labels.node_id }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-overview
           panel: "Brokers"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-overview?viewPanel=657028{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -88,7 +88,7 @@ groups:
           summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $broker }} does not respond, but its host does"
           description: "Its unit has failed, keeps failing, or was stopped."
           next: "broker-trio doctor --host"
-          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-hosts
           panel: "Scrape targets"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-hosts?viewPanel=885451{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -149,7 +149,7 @@ groups:
         annotations:
           summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}The disk of broker {{ $broker }} lacks room because of {{ $labels.cause }}"
           description: "Files other than the commit log take its space or its inodes, so retention will not end this."
-          next: "broker-trio pair status {{ $labels.node_id }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-broker
           panel: "Disk shortages"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=285060{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -164,7 +164,7 @@ groups:
         annotations:
           summary: "Broker {{ $labels.node_id }} refuses sends until group {{ $labels.consumer_group }} consumes topic {{ $labels.topic }}"
           description: "Its disk is full, and it keeps the oldest segment because this group has not consumed it."
-          next: "broker-trio group why {{ $labels.consumer_group }}"
+          next: "broker-trio group why {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-broker
           panel: "Disk shortages"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=285060{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -194,7 +194,7 @@ groups:
         annotations:
           summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Sends to broker {{ $broker }} are slow"
           description: "The p99 latency is {{ $value | humanizeDuration }}."
-          next: "broker-trio cluster info {{ $labels.node_id }}"
+          next: "broker-trio cluster info {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-broker
           panel: "Send latency"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=980115{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -224,7 +224,7 @@ groups:
         annotations:
           summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $broker }} is slow to flush its commit log"
           description: "{{ $value | humanize1024 }}B are written but not flushed."
-          next: "broker-trio cluster info {{ $labels.node_id }}"
+          next: "broker-trio cluster info {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-broker
           panel: "Flush and dispatch backlog"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=828730{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -239,7 +239,7 @@ groups:
         annotations:
           summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Consumers cannot see the latest messages on broker {{ $broker }}"
           description: "{{ $value | humanize1024 }}B are stored but not in the consume queues."
-          next: "broker-trio pair status {{ $labels.node_id }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-broker
           panel: "Flush and dispatch backlog"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=828730{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -345,7 +345,7 @@ groups:
         annotations:
           summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}The disk of broker {{ $broker }} will be full soon"
           description: "It is close to the level at which sends are refused or unread messages deleted, or will reach that level within 6 hours."
-          next: "broker-trio cluster free {{ $labels.node_id }}"
+          next: "broker-trio cluster free {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-broker
           panel: "Disk headroom"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=407882{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -360,7 +360,7 @@ groups:
         annotations:
           summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}The disk of broker {{ $broker }} is filling fast"
           description: "At the rate of the last two minutes, sends will be refused or unread messages deleted within 15 minutes."
-          next: "broker-trio cluster free {{ $labels.node_id }}"
+          next: "broker-trio cluster free {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-broker
           panel: "Disk headroom"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=407882{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -375,7 +375,7 @@ groups:
         annotations:
           summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $broker }} has damage that it cannot repair"
           description: "The other replica may have the only good copy. Do not empty either store."
-          next: "broker-trio verify {{ $labels.node_id }} --last"
+          next: "broker-trio verify {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }} --last"
           dashboard: bt-broker
           panel: "Unrepaired damage"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=254896{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -390,7 +390,7 @@ groups:
         annotations:
           summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $broker }} gave up damaged messages"
           description: "It found no good copy of them. All other messages are delivered."
-          next: "broker-trio verify {{ $labels.node_id }} --last"
+          next: "broker-trio verify {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }} --last"
           dashboard: bt-broker
           panel: "Last repair and loss"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=758431{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -405,7 +405,7 @@ groups:
         annotations:
           summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $broker }} repaired damage in its store"
           description: "Its disk may be failing, or something else changes its files."
-          next: "broker-trio verify {{ $labels.node_id }} --last"
+          next: "broker-trio verify {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }} --last"
           dashboard: bt-broker
           panel: "Last repair and loss"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=758431{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -420,7 +420,7 @@ groups:
         annotations:
           summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Broker {{ $broker }} is overdue with verifying its store"
           description: "Damage may go unnoticed until the other copy is gone too."
-          next: "broker-trio verify {{ $labels.node_id }} --last"
+          next: "broker-trio verify {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }} --last"
           dashboard: bt-broker
           panel: "Verification overdue"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=366331{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"

@@ -10,8 +10,8 @@ groups:
         annotations:
           summary: "Client path fails: {{ $labels.path }} {{ $labels.broker_name }} {{ $labels.target }}"
           description: "Every probe of the canary on {{ $labels.host }} has failed for {{ $value | humanizeDuration }}."
-          next: "broker-trio pair status {{ $labels.broker_name }}"
-          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.switchover -e pair={{ $labels.broker_name }}"
+          next: "broker-trio pair status {{ $labels.broker_name | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.switchover -e pair={{ $labels.broker_name | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-overview
           panel: "Failing paths"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-overview?viewPanel=56696{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"

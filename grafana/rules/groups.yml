@@ -10,7 +10,7 @@ groups:
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} is behind on topic {{ $labels.topic }}"
           description: "The oldest unconsumed message has waited {{ $value | humanizeDuration }}, and the lag is not shrinking."
-          next: "broker-trio group why {{ $labels.consumer_group }}"
+          next: "broker-trio group why {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-lag
           panel: "Consumer lag by age"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=212824{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -25,7 +25,7 @@ groups:
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} is {{ $value | humanize }} messages behind on topic {{ $labels.topic }}"
           description: "With this much lag, the broker reads its messages from disk."
-          next: "broker-trio group why {{ $labels.consumer_group }}"
+          next: "broker-trio group why {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-lag
           panel: "Consumer lag"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=421107{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -40,7 +40,7 @@ groups:
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} has lag on topic {{ $labels.topic }} and no consumers"
           description: "{{ $value | humanize }} messages are waiting."
-          next: "broker-trio group why {{ $labels.consumer_group }}"
+          next: "broker-trio group why {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-lag
           panel: "Consumers and dead letters"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=405759{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -55,7 +55,7 @@ groups:
         annotations:
           summary: "Members of consumer group {{ $labels.consumer_group }} have different subscriptions"
           description: "They use {{ $value }} different sets of topics and filters, so messages are skipped or not read."
-          next: "broker-trio client consumers {{ $labels.consumer_group }}"
+          next: "broker-trio client consumers {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-lag
           panel: "Different subscriptions"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=571956{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -70,7 +70,7 @@ groups:
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} has new dead letters from topic {{ $labels.topic }}"
           description: "{{ $value | humanize }} messages went to its dead-letter queue in ten minutes."
-          next: "broker-trio dlq count {{ $labels.consumer_group }}"
+          next: "broker-trio dlq count {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-lag
           panel: "Consumers and dead letters"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=405759{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -85,7 +85,7 @@ groups:
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} has skipped messages of topic {{ $labels.topic }}"
           description: "{{ $value | humanize }} messages in 15 minutes, with the cause {{ $labels.cause }}. No operator asked for that."
-          next: "broker-trio group lag {{ $labels.consumer_group }}"
+          next: "broker-trio group lag {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-lag
           panel: "Skipped messages"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=457644{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -100,7 +100,7 @@ groups:
         annotations:
           summary: "Messages of topic {{ $labels.topic }} will be deleted before group {{ $labels.consumer_group }} consumes them"
           description: "The oldest unconsumed message is nearly as old as the oldest one that the broker keeps."
-          next: "broker-trio group why {{ $labels.consumer_group }}"
+          next: "broker-trio group why {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-lag
           panel: "Consumer lag by age"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=212824{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -115,7 +115,7 @@ groups:
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} leaves many messages of topic {{ $labels.topic }} unacknowledged"
           description: "The group is near pop.group_leases_max at broker {{ $labels.node_id }}, or that broker is near pop.leases_max and this group has the most leases."
-          next: "broker-trio group why {{ $labels.consumer_group }}"
+          next: "broker-trio group why {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-lag
           panel: "Lease limits"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=712866{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"

@@ -136,7 +136,7 @@ groups:
         annotations:
           summary: "Broker {{ $labels.broker_name }} in {{ $labels.cluster }} is still drained"
           description: "Its write permission was removed and not given back."
-          next: "broker-trio cluster undrain {{ $labels.broker_name }}"
+          next: "broker-trio cluster undrain {{ $labels.broker_name | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-ns
           panel: "Drained brokers"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ns?viewPanel=692487{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -152,7 +152,7 @@ groups:
           summary: "Drill {{ $labels.drill }} has not passed on {{ $labels.pair }} for {{ $value | humanizeDuration }}"
           description: "Its result may be out of date. An age of over 50 years means that it has never passed."
           next: "broker-trio drill list"
-          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.drills.{{ $labels.drill }} -e pair={{ $labels.pair }} -e confirm={{ $labels.cluster }} --check"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.drills.{{ $labels.drill | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }} -e pair={{ $labels.pair | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }} -e confirm={{ $labels.cluster | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }} --check"
           dashboard: bt-drills
           panel: "Last runs"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-drills?viewPanel=196351{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"

@@ -10,8 +10,8 @@ groups:
         annotations:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} has no slave"
           description: "If the master fails too, the broker is unavailable and may lose messages."
-          next: "broker-trio pair status {{ $labels.node_id }}"
-          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-ha
           panel: "Slaves"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=525527{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -25,9 +25,9 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} refuses sends because no slave is in sync"
-          description: "It refuses {{ $value | humanize }} sends per second without storing them. Next: broker-trio pair status {{ $labels.node_id }}"
-          next: "broker-trio pair status {{ $labels.node_id }}"
-          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
+          description: "It refuses {{ $value | humanize }} sends per second without storing them. Next: broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-ha
           panel: "Waiting and refused sends"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=576349{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -41,8 +41,8 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Sends to {{ $labels.node_id }} in {{ $labels.cluster }} time out waiting for the slave"
-          description: "{{ $value | humanize }} sends per second get FLUSH_SLAVE_TIMEOUT. Next: broker-trio pair status {{ $labels.node_id }}"
-          next: "broker-trio pair status {{ $labels.node_id }}"
+          description: "{{ $value | humanize }} sends per second get FLUSH_SLAVE_TIMEOUT. Next: broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-broker
           panel: "Sends by durability"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=968031{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -57,7 +57,7 @@ groups:
         annotations:
           summary: "{{ $slave := (printf \"%s/%s\" $labels.node_id $labels.replica) }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,name=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,name=%[2]q}[1d]))\" $labels.cluster (printf \"%s/%s\" $labels.node_id $labels.replica) | query }}{{ $slave = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Replica {{ $slave }} is falling behind"
           description: "It is {{ $value | humanize1024 }}B behind the master and is not catching up."
-          next: "broker-trio pair status {{ $labels.node_id }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-ha
           panel: "Replication lag"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=609021{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -72,7 +72,7 @@ groups:
         annotations:
           summary: "{{ $slave := (printf \"%s/%s\" $labels.node_id $labels.replica) }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,name=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,name=%[2]q}[1d]))\" $labels.cluster (printf \"%s/%s\" $labels.node_id $labels.replica) | query }}{{ $slave = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Replica {{ $slave }} is connected but makes no progress"
           description: "It is {{ $value | humanize1024 }}B behind the master and acknowledges nothing new."
-          next: "broker-trio pair status {{ $labels.node_id }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-ha
           panel: "Time since slave progress"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=186108{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -87,8 +87,8 @@ groups:
         annotations:
           summary: "The replicas of {{ $labels.node_id }} cannot connect to each other ({{ $labels.reason }})"
           description: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}{{ $server }} counted {{ $value | humanize }} refused replication connections in one minute."
-          next: "broker-trio pair status {{ $labels.node_id }}"
-          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-ha
           panel: "Refused replication connections"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=541674{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -103,8 +103,8 @@ groups:
         annotations:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} is running degraded"
           description: "It acknowledges sends with one copy."
-          next: "broker-trio pair status {{ $labels.node_id }}"
-          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-ha
           panel: "Copies required"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=595076{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -119,7 +119,7 @@ groups:
         annotations:
           summary: "{{ $broker := printf \"%s at %s\" $labels.node_id $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $broker = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}Replica {{ $broker }} truncated messages that the master does not have"
           description: "It saved {{ $value | humanize1024 }}B to a file before it truncated its commit log."
-          next: "broker-trio pair status {{ $labels.node_id }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-ha
           panel: "Role changes and reconnects"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=642408{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -134,8 +134,8 @@ groups:
         annotations:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} failed over automatically ({{ $labels.cause }})"
           description: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}{{ $server }} became the master{{ with $labels.epoch }} in epoch {{ $labels.epoch }}{{ end }}{{ range printf \"floor(min(ALERTS_FOR_STATE{alertname='PairTookOver',cluster=%q,instance=%q,epoch=%q}) or vector(time()))\" $labels.cluster $labels.instance $labels.epoch | query }}, first seen at {{ .Value | humanizeTimestamp }}{{ end }}."
-          next: "broker-trio pair status {{ $labels.node_id }}"
-          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-ha
           panel: "Automatic failover actions"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=354692{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -150,8 +150,8 @@ groups:
         annotations:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} degraded to one copy automatically ({{ $labels.cause }})"
           description: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}{{ $server }} began to acknowledge sends alone{{ with $labels.epoch }} in epoch {{ $labels.epoch }}{{ end }}{{ range printf \"floor(min(ALERTS_FOR_STATE{alertname='PairWentOnAlone',cluster=%q,instance=%q,epoch=%q}) or vector(time()))\" $labels.cluster $labels.instance $labels.epoch | query }}, first seen at {{ .Value | humanizeTimestamp }}{{ end }}."
-          next: "broker-trio pair status {{ $labels.node_id }}"
-          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-ha
           panel: "Automatic failover actions"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=354692{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -166,7 +166,7 @@ groups:
         annotations:
           summary: "The master of pair {{ $labels.node_id }} in {{ $labels.cluster }} lacks its floating IP address"
           description: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}{{ $server }} is the master, but that host does not have the address."
-          next: "broker-trio pair status {{ $labels.node_id }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-ha
           panel: "Floating IP address"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=407983{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -181,7 +181,7 @@ groups:
         annotations:
           summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} cannot fail over automatically"
           description: "Automatic failover is configured, but inactive."
-          next: "broker-trio pair status {{ $labels.node_id }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-ha
           panel: "Automatic failover"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=288811{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
@@ -195,8 +195,8 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "The master of {{ $labels.broker_name }} in {{ $labels.cluster }} runs, but its port is unreachable"
-          description: "Most nameservers cannot connect to it: check the firewall and the IP address of its host. Replicas in sync: {{ $value }}. With one, the master runs degraded, so its slave cannot replace it. Next: broker-trio pair status {{ $labels.broker_name }}"
-          next: "broker-trio pair status {{ $labels.broker_name }}"
+          description: "Most nameservers cannot connect to it: check the firewall and the IP address of its host. Replicas in sync: {{ $value }}. With one, the master runs degraded, so its slave cannot replace it. Next: broker-trio pair status {{ $labels.broker_name | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          next: "broker-trio pair status {{ $labels.broker_name | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-ha
           panel: "Unreachable master"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=618643{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"

@@ -20,7 +20,8 @@ from grafana.src.runbooks import PLACEHOLDERS
 def alert_rule(alert: AlertRule) -> str:
     """One alert of a file."""
     commands = "".join(
-        f"          {name}: {quoted(command)}\n" for name, command in page_commands(alert).items()
+        f"          {name}: {quoted(quote_labels(command))}\n"
+        for name, command in page_commands(alert).items()
     )
     return (
         f"      - alert: {alert.name}\n"
@@ -29,7 +30,7 @@ def alert_rule(alert: AlertRule) -> str:
         f"        labels: {{severity: {alert.severity}}}\n"
         "        annotations:\n"
         f"          summary: {quoted(with_names(alert.summary))}\n"
-        f"          description: {quoted(with_names(alert.description))}\n"
+        f"          description: {quoted(with_names(quote_commands(alert.description)))}\n"
         f"{commands}"
         f"          dashboard: {alert.dashboard}\n"
         f"          panel: {quoted(alert.panel)}\n"
@@ -39,6 +40,24 @@ def alert_rule(alert: AlertRule) -> str:
         f"          symptoms: broker-trio runbook {SYMPTOMS}\n"
         f"          symptoms_url: {quoted(runbook_url(SYMPTOMS))}\n"
     )
+
+
+SHELL_WORD: Final = (
+    r"""reReplaceAll "'" `'"'"'` | reReplaceAll `(?s)^.*[^\w@%+=:,./-].*$` "'$0'" """
+)
+"""`shlex.quote` in a Go template. Any client may create a group named `shop|id`."""
+
+
+def quote_labels(command: str) -> str:
+    """Return the template of a command, in which a shell takes each label for one word."""
+    return re.sub(
+        r"(\{\{ \$labels\.\w+ )\}\}", lambda label: f"{label[1]}| {SHELL_WORD}}}}}", command
+    )
+
+
+def quote_commands(description: str) -> str:
+    """Apply `quote_labels` to the command with which a description may end."""
+    return re.sub(r"broker-trio .*", lambda command: quote_labels(command[0]), description)
 
 
 def runbook_url(name: str) -> str:
