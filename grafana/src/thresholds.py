@@ -8,6 +8,7 @@ import json
 import re
 from typing import Final, NamedTuple
 
+from broker_trio.metrics.catalogue import CATALOGUE
 from broker_trio.model.parse.ratios import read_ratio
 from broker_trio.model.parse.sizes import read_size
 from broker_trio.model.parse.times import read_duration
@@ -23,6 +24,8 @@ class Threshold(NamedTuple):
     meaning: str
     derived: tuple[tuple[str, str], ...] = ()
     """Parts of the expression that follow from the threshold, each with its replacement."""
+    may_exceed_whole: bool = False
+    """Whether a ratio may be above 100%."""
 
     @property
     def value(self) -> float:
@@ -62,7 +65,7 @@ THRESHOLDS: Final = {
     ),
     "RetentionEatsUnread": Threshold(
         "ratio", "80%", "age of the oldest unconsumed message, as a share of the oldest message's",
-        (("() 0.8 *", "() THRESHOLD *"),),
+        (("() 0.8 *", "() THRESHOLD *"),), may_exceed_whole=True,
     ),
     "PopLeasesNearLimit": Threshold("ratio", "80%", "used share of leases"),
     "TimersLate": Threshold("duration", "1m", "delay of the oldest due timer"),
@@ -70,7 +73,7 @@ THRESHOLDS: Final = {
     "RouteNotFound": Threshold("ratio", "5%", "share of route requests for unknown topics"),
     "DrillProofOld": Threshold("duration", "90d", "time since a drill passed"),
     "ProxyCallsFailing": Threshold("ratio", "5%", "share of calls that fail"),
-    "ProxySaturated": Threshold("ratio", "90%", "share of a core that the busiest worker uses"),
+    "ProxySaturated": Threshold("ratio", "90%", "share of a core that the busiest worker uses", may_exceed_whole=True),
     "CanaryFailing": Threshold("duration", "25s", "time for which a path has failed"),
     "TlsCertificateExpiring": _days(limits.CERTIFICATE_TICKET_DAYS),
     "TlsCertificateAlmostExpired": _days(limits.CERTIFICATE_PAGE_DAYS),
@@ -99,14 +102,24 @@ def mark_threshold(expr: str, threshold: Threshold) -> str:
     return marked
 
 
+def find_bounds(marked: str, threshold: Threshold) -> dict[str, float]:
+    """Return what a threshold must stay `below` or `above`, or else the alert could never fire."""
+    if histogram := re.search(r"histogram_quantile\(.*?(\w+)_bucket", marked):
+        # A quantile is at most the bound of the last finite bucket.
+        return {"below": CATALOGUE[histogram[1]].buckets[-1]}
+    if threshold.kind != "ratio" or threshold.may_exceed_whole:
+        return {}
+    if "> THRESHOLD" in marked:
+        return {"below": 1}
+    # With 0, an alert on what is left fires only by its forecast, if it has one.
+    return {} if "predict_linear" in marked else {"above": 0}
+
+
 def write_json() -> str:
     expressions = {alert.name: alert.shipped_expr for alert in ALERTS}
-    found = {
-        name: {
-            "kind": one.kind,
-            "default": one.default,
-            "expr": mark_threshold(expressions[name], one),
-        }
-        for name, one in THRESHOLDS.items()
-    }
+    found = {}
+    for name, one in THRESHOLDS.items():
+        marked = mark_threshold(expressions[name], one)
+        bounds = find_bounds(marked, one)
+        found[name] = {"kind": one.kind, "default": one.default, "expr": marked, **bounds}
     return json.dumps(found, indent=1) + "\n"

@@ -14,6 +14,7 @@ import difflib
 import functools
 import json
 import math
+import operator
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -22,7 +23,7 @@ from typing import Any
 
 import yaml
 
-from broker_trio.model.parse.ratios import read_ratio
+from broker_trio.model.parse.ratios import percent_text, read_ratio
 from broker_trio.model.parse.sizes import read_size
 from broker_trio.model.parse.text_files import read_text
 from broker_trio.model.parse.times import read_duration, refuse_ambiguity
@@ -50,11 +51,11 @@ def _list_alert_names() -> list[str]:
 
 
 @functools.cache
-def _load_thresholds() -> dict[str, dict[str, str]]:
+def _load_thresholds() -> dict[str, dict[str, Any]]:
     """Load the alerts that have a threshold to change, by name.
 
     Each has its `kind` (duration, size, ratio or number), its `default`, and its `expr`, in which
-    the word THRESHOLD stands for the number.
+    the word THRESHOLD stands for the number. Some can fire only if that is `below` or `above` a bound.
     """
     return dict(json.loads(Path(shipped_path("grafana/rules/thresholds.json")).read_text()))
 
@@ -91,7 +92,12 @@ def _write_expression(name: str, value: Any) -> str:
     except ValueError:
         advice = f"write one like its default, {threshold['default']}"
         raise ValueError(f"{value!r} is not a {threshold['kind']}; {advice}") from None
-    return threshold["expr"].replace("THRESHOLD", f"{number:.12g}")
+    for side, is_within in (("below", operator.lt), ("above", operator.gt)):
+        if side in threshold and not is_within(number, bound := threshold[side]):
+            limit = percent_text(bound) if threshold["kind"] == "ratio" else f"{bound:g}s"
+            advice = f"write one {side} {limit}, or enabled: false"
+            raise ValueError(f"with {value!r} the alert can never fire; {advice}")
+    return str(threshold["expr"]).replace("THRESHOLD", f"{number:.12g}")
 
 
 def _read_changes(name: str, written: Any) -> Changes:
