@@ -1,8 +1,10 @@
 """What `prometheus_alerts`, `prometheus_rule_files` and Prometheus' durations make of its files."""
 
 import json
+import os
 import re
 import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -231,3 +233,18 @@ def test_no_ticket_swallows_an_alert_that_was_made_a_page(tmp_path: Path) -> Non
             "BrokerNotReady@h": "active",
         }  # fmt: skip
         assert settled(alive.states, expected) == expected
+
+
+@pytest.mark.medium
+def test_ansible_does_not_take_the_manuals_rule_file_for_an_inventory(tmp_path: Path) -> None:
+    manual = (ROOT / "docs/operating/monitoring.md").read_text()
+    (name,) = re.findall(r'prometheus_rule_files: \["\{\{ inventory_dir \}\}/(.*)"\]', manual)
+    (tmp_path / "hosts.yml").write_text("all: {hosts: {mq-1: {}}}")
+    (tmp_path / name).parent.mkdir()
+    (tmp_path / name).write_text("groups: [{name: shop, rules: []}]")
+    done = subprocess.run(
+        [Path(sys.executable).with_name("ansible-inventory"), "-i", tmp_path, "--list"],
+        stdin=subprocess.DEVNULL, capture_output=True, text=True, check=True,
+        env=os.environ | {"LC_ALL": "C.UTF-8"},
+    )  # fmt: skip
+    assert done.stderr == ""

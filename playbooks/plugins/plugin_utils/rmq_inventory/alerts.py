@@ -205,7 +205,7 @@ def own_rule_files(variables: Variables) -> dict[str, str]:
             found[name] = read_text(path)
             _find_groups(yaml.compose(found[name]))
         except OSError as error:
-            advice = "name each file, such as {{ inventory_dir }}/rules/shop.yml"
+            advice = "name each file, such as {{ inventory_dir }}/.rules/shop.yml"
             raise ValueError(f"{path}: {error.strerror}; {advice}") from None
         except (ValueError, yaml.YAMLError) as error:
             cause = " ".join(str(error).split())
