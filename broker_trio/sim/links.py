@@ -32,15 +32,18 @@ class Link:
         self._closed_until = -inf
         self.rejects = False  # new connections are refused, as by a firewall
         self.drops_handshakes = False  # new connections get no response
+        self.size_max = inf  # a larger piece, and so all that follow it, arrive only after `heal`
         self._waiting: dict[Lot, None] = {} if outer is None else outer._waiting
 
     def arrival(self) -> float:
         """The time at which bytes sent now would arrive over an open link."""
         return trio.current_time() + self.entropy.uniform(*(self._outer or self).delay_s)
 
-    def due(self, at: float) -> float:
-        """Return when bytes that would arrive at `at` really do: not before the cut ends."""
-        return max(at if self._outer is None else self._outer.due(at), self._closed_until)
+    def due(self, at: float, size: int = 0) -> float:
+        """Return when `size` bytes that would arrive at `at` really do: not before the cut ends."""
+        if size > self.size_max:
+            return inf
+        return max(at if self._outer is None else self._outer.due(at, size), self._closed_until)
 
     @property
     def is_closed(self) -> bool:
@@ -55,6 +58,7 @@ class Link:
         self._closed_until = -inf
         self.rejects = False
         self.drops_handshakes = False
+        self.size_max = inf
         self._wake()
 
     def _wake(self) -> None:

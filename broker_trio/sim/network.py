@@ -13,7 +13,7 @@ everywhere: processes store peers as IP addresses, scenarios read better with na
 `127.0.0.1` and `localhost` have their usual meaning.
 
 Faults: `cut`, `cut_one_way`, `reject`, `stall`, `heal`, `heal_all`, `set_delay`, `reset`, `kill`,
-`block_ports`, `open_ports`, and `dns`.
+`block_ports`, `open_ports`, `lose_large_packets`, and `dns`.
 links.py says what a cut does to connections, stream.py how the ends notice each other's end.
 
 A *link* is one direction between two hosts. A *cut* link delays all bytes until it is healed, and
@@ -46,8 +46,8 @@ LOOPBACK: Final = "127.0.0.1"
 ANY: Final = "0.0.0.0"  # noqa: S104 -- a name to compare with; nothing is bound
 DNS_TIMEOUT_S: Final = 10.0  # glibc tries twice, for five seconds each
 
-Blocking = Literal["drop", "drop new", "reject"]
-"""What a firewall does. With "drop new", established connections go on."""
+Blocking = Literal["drop", "drop new", "drop data", "reject"]
+"""What a firewall does. "drop new" spares established connections, and "drop data" handshakes."""
 
 
 class PortBlock(NamedTuple):
@@ -310,6 +310,8 @@ class SimNetwork:
                 link.drops_handshakes |= block.how == "drop new"
                 if block.how == "drop":
                     link.close()
+                elif block.how == "drop data":
+                    link.size_max = 0
 
     def connected(
         self, client: tuple[SimHost, str], server: tuple[SimHost, str]
@@ -366,6 +368,13 @@ class SimNetwork:
         if how == "reject":
             self._reset_rejected(self._hosts[target])
         self.trace("net.block_ports", ", ".join(sources) or "all", name)
+
+    def lose_large_packets(self, name: str, size_max: int) -> None:
+        """Lose all that is larger than `size_max` to and from a host, as a wrong MTU does."""
+        for other in self._ips:
+            for link in self._get_links(name, other):
+                link.size_max = size_max
+        self.trace("net.lose_large_packets", name, size_max)
 
     def _reset_rejected(self, host: SimHost) -> None:
         ports = {port for _, port in host.listeners}

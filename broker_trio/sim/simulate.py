@@ -99,9 +99,10 @@ async def _run(seed: int, scenario: Callable[[World], Awaitable[T]]) -> SimResul
             try:
                 value = await scenario(world)
             except BaseException:
-                # Tasks that wait for a hanging disk are shielded, and would never let the run end.
+                # Tasks that are frozen or wait for a hanging disk would never let the run end.
                 for node in world.nodes.values():
                     node.disk.resume()
+                    node.thaw()
                 raise
             world.calm = True  # the kills below are cleanup, and are not listed as faults
             for node in world.nodes.values():

@@ -92,13 +92,16 @@ class Pipe:
     def receive(self) -> bool:
         """Move arrived bytes to the buffer; true if the end of the stream has arrived, too."""
         now = trio.current_time()
-        while self._segments and self.there.due(self._segments[0][0]) <= now:
+        while self._segments and self.arrival_due() <= now:
             self.buffer += self._segments.popleft()[1]
         return not self._segments and self.there.due(self.end_arrival) <= now
 
     def arrival_due(self) -> float:
         """The time at which the next bytes, or the end, arrive."""
-        return self.there.due(self._segments[0][0] if self._segments else self.end_arrival)
+        if not self._segments:
+            return self.there.due(self.end_arrival)
+        arrival, data = self._segments[0]
+        return self.there.due(arrival, len(data))
 
     def reader_closed(self) -> None:
         """Drop all bytes; the writer notices after the travel time."""

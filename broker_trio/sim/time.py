@@ -15,7 +15,9 @@ rescheduled. On any other clock than `jumping_clock` the same waits are cancel s
 In the simulator, only this module and simulate.py use private names of Trio, each with a comment.
 """
 
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Iterable
+from contextvars import ContextVar
 from heapq import heappop, heappush
 from math import inf
 from typing import Any, Final, final
@@ -25,6 +27,7 @@ import trio._core._run as scheduler  # private: see above
 from trio.testing import MockClock
 
 IO_EVERY: Final = 500  # Poll I/O once in this many scheduler rounds; only Ctrl-C needs it.
+PROCESS: Final = ContextVar[str]("process")  # the simulated machine to which a task belongs
 
 
 @final
@@ -166,6 +169,37 @@ def jumping_clock() -> MockClock:
     }.items():
         setattr(clock, name, value)
     return clock
+
+
+@final
+class _RunQueue(deque[trio.lowlevel.Task]):
+    """Trio's queue of runnable tasks, which keeps back the tasks of frozen processes."""
+
+    def __init__(self, tasks: Iterable[trio.lowlevel.Task]) -> None:
+        super().__init__(tasks)
+        self.kept_back: dict[str, list[trio.lowlevel.Task]] = {}
+
+    def append(self, task: trio.lowlevel.Task) -> None:
+        kept_back = self.kept_back.get(task.context.get(PROCESS, ""))
+        if kept_back is None:
+            super().append(task)
+        else:
+            kept_back.append(task)
+
+
+def freeze(process: str) -> None:
+    """Run no task of this process until `thaw`, as after SIGSTOP. Its timeouts expire meanwhile."""
+    runner = scheduler.GLOBAL_RUN_CONTEXT.runner  # Trio has no public way to hold a task back.
+    if not isinstance(runner.runq, _RunQueue):
+        runner.runq = _RunQueue(runner.runq)
+    runner.runq.kept_back.setdefault(process, [])
+
+
+def thaw(process: str) -> None:
+    """Let the tasks of a frozen process run again."""
+    queue = scheduler.GLOBAL_RUN_CONTEXT.runner.runq
+    assert isinstance(queue, _RunQueue), "nothing was frozen"
+    queue.extend(queue.kept_back.pop(process))
 
 
 @final

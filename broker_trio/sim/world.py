@@ -37,6 +37,7 @@ from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.disk_faults import Dead
 from broker_trio.sim.network import SimHost, SimNetwork
 from broker_trio.sim.promises import Cells
+from broker_trio.sim.time import PROCESS, freeze, thaw
 
 TAIL_MAX: Final = 200  # last events, which a failure shows
 STRUCK_MAX: Final = 10_000
@@ -180,6 +181,7 @@ class Node:
         self._stopped.set()
         self._scope = trio.CancelScope()
         self._killed = False
+        self.is_frozen = False
 
     @property
     def running(self) -> bool:
@@ -207,6 +209,7 @@ class Node:
 
     async def _live(self) -> None:
         stopped = self._stopped
+        PROCESS.set(self.name)
         try:
             with self._scope:
                 await self._main(self)
@@ -248,6 +251,19 @@ class Node:
         self.world.network.kill(self.name, power=power)
         self._killed = True
         self._scope.cancel()
+        self.thaw()
+
+    def freeze(self) -> None:
+        """Stop the process as SIGSTOP does. Its machine still completes handshakes."""
+        self.world.strike("frozen", self.name)
+        self.is_frozen = True
+        freeze(self.name)
+
+    def thaw(self) -> None:
+        """Let the process go on, if it is frozen."""
+        if self.is_frozen:
+            self.is_frozen = False
+            thaw(self.name)
 
     async def stopped(self) -> None:
         """Wait until its process has exited."""

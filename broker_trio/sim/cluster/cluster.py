@@ -280,6 +280,7 @@ class SimCluster:
         for node in self.world.nodes.values():
             node.disk.faults.clear()
             node.disk.resume()
+            node.thaw()
             node.disk.slow = 1.0
             node.disk.cold = 0.0
         self.history.healed_at = trio.current_time()
