@@ -68,6 +68,7 @@ class BrokerIdentity(NamedTuple):
     ha_address: str
     store_id: str = ""  # in a pair, nameservers compare it with the master in the epoch record
     floating_address: str = ""  # the pair's floating or balancer address, while it leads here
+    master_address: str = ""  # of the pair's master, if that is another replica and seems to work
 
 
 class NameserverStatus(msgspec.Struct):
@@ -146,9 +147,13 @@ class Registrar:
             link.status.registered = False
             link.wake.set()
 
-    def become(self, broker_id: int, store_id: str) -> None:
-        """Take a new broker id or store id, and register it at all nameservers at once."""
-        self._change(self._identity._replace(broker_id=broker_id, store_id=store_id))
+    def become(self, broker_id: int, store_id: str, master_address: str = "") -> None:
+        """Take a new role, and register it at all nameservers at once."""
+        self._change(
+            self._identity._replace(
+                broker_id=broker_id, store_id=store_id, master_address=master_address
+            )
+        )
 
     def withhold(self, reason: str) -> None:
         """Unregister the broker, and report `reason` as the cause. "" registers it again."""
@@ -324,6 +329,7 @@ class Registrar:
             body_crc32=table.crc,
             store_id=identity.store_id or None,
             floating_addr=identity.floating_address or None,
+            master_addr=identity.master_address or None,
         )
         return Command(RequestCode.REGISTER_BROKER, ext=to_ext(header), body=table.body)
 

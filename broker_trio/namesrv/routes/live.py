@@ -37,6 +37,12 @@ class LiveBroker:
     last_update: float
     store_id: str = ""  # Set only for a replica of a pair.
     floating_addr: str = ""  # The pair's floating address, while this broker's host holds it.
+    master_addr: str = ""  # The pair's master, as a replica names it that is not the master.
+    revision: int = 0  # Of `LiveBrokers`, when one of these two addresses last changed.
+
+    @property
+    def other_addresses(self) -> tuple[str, str]:
+        return (self.floating_addr, self.master_addr)
 
     @property
     def key(self) -> LiveKey:
@@ -52,7 +58,7 @@ class LiveBrokers:
     """The live brokers. A cluster and address have one entry, an entry has one session."""
 
     def __init__(self) -> None:
-        # Counts changes of floating addresses, the only data here that routes show.
+        # Counts changes of `other_addresses`, the only data here that routes show.
         self.revision = 0
         self._brokers: dict[LiveKey, LiveBroker] = {}
         self._by_session: dict[int, dict[LiveKey, None]] = {}
@@ -69,8 +75,11 @@ class LiveBrokers:
     def put(self, live: LiveBroker) -> None:
         """Store a registration. From now on, the entry belongs to the session in `live`."""
         before = self._remove(live.key)
-        if live.floating_addr != (before.floating_addr if before else ""):
+        if live.other_addresses != (before.other_addresses if before else ("", "")):
             self.revision += 1
+            live.revision = self.revision
+        elif before is not None:
+            live.revision = before.revision
         live.timeout_s = min(live.timeout_s, HEARTBEAT_TIMEOUT_S_MAX)
         self._brokers[live.key] = live
         self._by_session.setdefault(live.session_id, {})[live.key] = None
@@ -94,7 +103,7 @@ class LiveBrokers:
     def drop(self, cluster: str, broker_addr: str) -> LiveBroker | None:
         """Remove one address."""
         live = self._remove((cluster, broker_addr))
-        if live is not None and live.floating_addr:
+        if live is not None and any(live.other_addresses):
             self.revision += 1
         return live
 

@@ -61,6 +61,7 @@ class Registration(msgspec.Struct, frozen=True, kw_only=True):
     delete_missing_topics: bool = False
     store_id: str = ""  # Set only for a replica of a pair.
     floating_addr: str = ""  # The pair's floating address, while this broker's host holds it.
+    master_addr: str = ""  # The pair's master, as a replica names it that is not the master.
 
 
 Result = Literal["new", "refresh", "unchanged", "rejected"]
@@ -102,6 +103,8 @@ def check_shape(new: Registration) -> None:
     _check_address("brokerAddr", new.broker_addr)
     if new.floating_addr:
         _check_address("floatingAddr", new.floating_addr)
+    if new.master_addr:
+        _check_address("masterAddr", new.master_addr)
     if len(new.ha_server_addr) > ADDRESS_CHARS_MAX:
         raise refuse(f"haServerAddr is over {ADDRESS_CHARS_MAX} characters (ADDRESS_CHARS_MAX)")
     if new.zone_name is not None and len(new.zone_name) > NAME_CHARS_MAX:

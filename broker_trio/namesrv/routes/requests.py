@@ -170,6 +170,7 @@ class BrokerRequests:
             delete_missing_topics=self._hot.now.delete_topic_with_broker_registration,
             store_id=header.store_id or "",
             floating_addr=header.floating_addr or "",
+            master_addr=header.master_addr or "",
         )
         prepared = yield from self._table.prepare(new, parts)
         yield

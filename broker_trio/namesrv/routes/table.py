@@ -295,6 +295,7 @@ class RouteTable:
             last_update=now,
             store_id=new.store_id,
             floating_addr=new.floating_addr,
+            master_addr=new.master_addr,
         )
         self.live.put(live)
 
@@ -399,7 +400,22 @@ class RouteTable:
 
     def has_master(self, broker_name: str) -> bool:
         data = self.brokers.get(broker_name)
-        return data is not None and MASTER_ID in data.broker_addrs
+        return data is not None and MASTER_ID in self.with_named_master(data).broker_addrs
+
+    def with_named_master(self, broker: BrokerData) -> BrokerData:
+        """The broker's data for clients. If no master is registered, a replica may have named it.
+
+        Of two replicas, the one that named a master last counts: the other may be cut off since.
+        """
+        if MASTER_ID in broker.broker_addrs:
+            return broker
+        replicas = (self.live.get(broker.cluster, one) for one in broker.broker_addrs.values())
+        naming = [live for live in replicas if live is not None and live.master_addr]
+        if not naming:
+            return broker
+        master = max(naming, key=lambda live: live.revision).master_addr
+        slaves = {key: one for key, one in broker.broker_addrs.items() if one != master}
+        return msgspec.structs.replace(broker, broker_addrs={MASTER_ID: master, **slaves})
 
     def wipe_write_perm(self, broker_name: str) -> Slices[int]:
         """Make a broker's topics read-only until it registers them anew; return their number."""
@@ -470,9 +486,10 @@ def no_master(_broker_name: str) -> str | None:
 def speaks_for_topics(new: Registration, addresses: Mapping[int, str]) -> bool:
     """Whether to store this broker's topics: it is the master, or the lowest id without one.
 
-    A slave that is too old to send `enable_acting_master` never qualifies.
+    A slave that is too old to send `enable_acting_master` never qualifies. A replica that names a
+    master stands in for it while that is not registered.
     """
-    if new.broker_id == MASTER_ID:
+    if new.broker_id == MASTER_ID or (new.master_addr and MASTER_ID not in addresses):
         return True
     return new.enable_acting_master is not None and new.broker_id == min(addresses)
 

@@ -32,7 +32,9 @@ def pick_route(
     """
     queues = table.topics.queues_of(topic)
     brokers = [
-        table.brokers[queue.broker_name] for queue in queues if queue.broker_name in table.brokers
+        table.with_named_master(table.brokers[queue.broker_name])
+        for queue in queues
+        if queue.broker_name in table.brokers
     ]
     if not brokers:
         return None
@@ -72,7 +74,8 @@ def with_acting_master(broker: BrokerData, queue: QueueData) -> BrokerData:
 def cluster_info(table: RouteTable) -> tuple[dict[str, BrokerData], dict[str, list[str]]]:
     """All brokers by name, and the broker names of each cluster."""
     clusters = {cluster: sorted(names) for cluster, names in sorted(table.clusters.items())}
-    return dict(sorted(table.brokers.items())), clusters
+    brokers = {name: table.with_named_master(one) for name, one in sorted(table.brokers.items())}
+    return brokers, clusters
 
 
 def topics_of_cluster(table: RouteTable, cluster: str) -> list[str]:

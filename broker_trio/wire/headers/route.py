@@ -26,6 +26,7 @@ class RegisterBrokerRequestHeader(Header, frozen=True, kw_only=True):
     zone_name: str | None = msgspec.field(default=None, name="__ZONE_NAME")
     store_id: str | None = None  # ours: the replica of a pair that registers
     floating_addr: str | None = None  # ours: the pair's shared address, which survives a failover
+    master_addr: str | None = None  # ours: from a replica that is not the master of its pair
 
 
 class RegisterBrokerResponseHeader(Header, frozen=True, kw_only=True):

@@ -61,6 +61,7 @@ BESIDE_THE_TABLE = {
     "versionTimestamp",
     "versionCounter",
     "floatingAddr",
+    "masterAddr",
     "pairAddresses",
     "__ZONE_NAME",
     "__ZONE_MODE",
