@@ -23,6 +23,7 @@ from broker_trio.broker.integrity.other_replica import OtherReplica
 from broker_trio.broker.pair.expired_queues import OlderMasterEnds
 from broker_trio.broker.pair.lease import Lease
 from broker_trio.broker.pair.machine import Machine, Timing
+from broker_trio.broker.pair.registration import PairRegistration
 from broker_trio.broker.pair.replica import PairReplica, PairSettings
 from broker_trio.broker.pair.requests import PairRequests
 from broker_trio.broker.pair.slave_reads import SlaveReads
@@ -42,9 +43,8 @@ from broker_trio.broker.tables.saving import ChangeSaver
 from broker_trio.model.addresses import HA_OFFSET, neighbour
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.pair import DECLARED_LOST, ReplicationLag
+from broker_trio.model.pair import ReplicationLag
 from broker_trio.model.progress import WorkProgress
-from broker_trio.model.route import MASTER_ID
 from broker_trio.remoting.client import RemotingClient, Sign
 from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Route
 from broker_trio.remoting.tls.network import TlsNetwork
@@ -103,6 +103,7 @@ class Pairing:
     autopilot: Autopilot | None
     tables: Tables
     client: RemotingClient
+    registration: PairRegistration
 
     @classmethod
     async def open(
@@ -178,7 +179,10 @@ class Pairing:
             describe_refusal=admission.describe_refusal,
             list_work=list_work,
         )
-        return cls(role, replication, service, requests, clock, autopilot, tables, client)
+        registration = PairRegistration(role, replication.slave, clock)
+        return cls(
+            role, replication, service, requests, clock, autopilot, tables, client, registration
+        )
 
     def join(self, role: BrokerRole, registrar: Registrar, held: HeldPulls) -> None:
         """Make the broker's features, its held pulls and its registration follow the role."""
@@ -186,9 +190,7 @@ class Pairing:
         role.before_pause.append(self.replication.master.hurry_tables)
         self.replica.before_pause.append(role.prepare_pause)
         self.replication.slave.on_source.append(held.wake_all)
-        self.replica.on_change.append(lambda: self._register(registrar))
-        self.replica.on_taken.append(registrar.again)  # nameservers get a switchover's record late
-        self._register(registrar)
+        self.registration.attach(registrar)
 
     @property
     def began_by_switchover(self) -> bool:
@@ -205,20 +207,6 @@ class Pairing:
         is_own_epoch = self.replica.epoch.master == self.replica.store_id
         by_role = SpacePolicy.MASTER if is_own_epoch else SpacePolicy.SLAVE
         return by_role if self.autopilot is None else self.autopilot.choose_space_policy(by_role)
-
-    def _register(self, registrar: Registrar) -> None:
-        """Register as the master while this replica has that role, and else as a slave.
-
-        A master stays registered while it makes its next epoch record. Otherwise a client that
-        asked for the route in that moment would have no master for half a minute.
-        """
-        replica = self.replica
-        state = replica.machine.state
-        store_id = replica.store_id
-        goes_on = state.settled.master == store_id == state.promised.master and not state.fenced
-        is_master = replica.is_master or (goes_on and not replica.machine.must_renew)
-        registrar.withhold(DECLARED_LOST if replica.machine.is_declared_lost else "")
-        registrar.become(MASTER_ID if is_master else replica.settings.replica_id, store_id)
 
     def routes(self) -> tuple[Route[Any], ...]:
         """Return the routes of the requests about the pair."""
@@ -258,5 +246,6 @@ class Pairing:
             *self.replication.services(),
             Lease(self.replica, self.client, self.clock).run,
             OlderMasterEnds(self.replication.slave, self.tables, self.client).run,
+            self.registration.run,
         )
         return always if self.autopilot is None else (*always, self.autopilot.run)

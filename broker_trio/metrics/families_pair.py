@@ -35,6 +35,9 @@ PAIR_FAMILIES: Final = table(
         "order cause"),
     gauge("brokertrio_takeover_armed",
         "1 while automatic failover is enabled on both replicas, not paused and not fenced."),
+    gauge("brokertrio_takeover_cut_off",
+        "1 while too few nameservers hear or reach this replica for it to go on without the "
+        "other one."),
     gauge("brokertrio_floating_address_held",
         "1 while this host holds the pair's floating IP address; absent without one."),
     gauge("brokertrio_balancer_checking",

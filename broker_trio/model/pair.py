@@ -277,7 +277,7 @@ AutomaticVerb = Literal["takeover", "degrade", "restore", "handover", "renew"]
 Cause = Literal[
     "master_dead", "master_silent", "master_disk", "master_idle", "master_stops", "slave_gone",
     "slave_stalled", "slave_stopped", "slave_in_sync", "unfinished_order", "master_full",
-    "master_unreachable",
+    "master_unreachable", "master_unheard", "master_cut_off",
 ]  # fmt: skip
 CAUSES: Final[dict[Cause, tuple[AutomaticVerb, str]]] = {
     "master_dead": ("takeover", "the master's process had died"),
@@ -285,6 +285,8 @@ CAUSES: Final[dict[Cause, tuple[AutomaticVerb, str]]] = {
     "master_disk": ("takeover", "the master's disk hung"),
     "master_idle": ("takeover", "the other replica responded, but had no lease"),
     "master_unreachable": ("takeover", "the master ran, but its port was unreachable"),
+    "master_unheard": ("takeover", "the master ran, but most nameservers did not hear it"),
+    "master_cut_off": ("handover", "the master was cut off from most nameservers"),
     "master_stops": ("handover", "the master was asked to stop"),
     "master_full": ("handover", "the master's disk lacked space or inodes"),
     "slave_gone": ("degrade", "a send waited for a replica that was down"),
@@ -354,7 +356,7 @@ class Hearing(msgspec.Struct, frozen=True):
 
 
 class Reach(msgspec.Struct, frozen=True, kw_only=True):
-    """Says what one server's probes of a replica's client port have found (T13)."""
+    """Says what one server's probes of a replica's client port have found (T2)."""
 
     address: str
     was_reached: bool = False  # at any time since the prober started
@@ -371,20 +373,42 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True):
 class ProbeReport(msgspec.Struct, frozen=True, kw_only=True):
     """Holds the results of a nameserver's *probes*, its attempts to connect to both replicas.
 
-    The nameserver sends it to the master whose lease it confirms, and in its `MemberStatus`.
+    It is a part of the nameserver's `MemberStatus`, also for a pair without automatic failover.
+    Masters before release 0.13 read it in the response to their lease requests.
     """
 
     master: Reach
     slave: Reach
 
-    @property
-    def may_blame_master(self) -> bool:
-        """Return whether a failed probe of the master would be a fault of that master alone."""
-        return self.master.was_reached and not self.slave.is_lost
 
-    def blames_master(self, for_s: float) -> bool:
-        """Return whether the master, but not the slave, has been unreachable for `for_s`."""
-        return self.may_blame_master and self.master.failing_ms >= for_s * 1_000
+class Fitness(StrEnum):
+    """A replica's verdict on whether it can serve (T2), or the first reason why it cannot."""
+
+    ABLE = "can serve"
+    UNHEARD = "unheard"  # by a majority of the nameservers
+    UNREACHED = "unreached"  # a majority hears it, but no majority can also connect to it
+    STALE = "not in sync"  # it may lack acknowledged messages
+    FENCED = "fenced"
+    NO_DISK = "no disk"  # its disk hangs, or has no room for sends
+    UNKNOWN = ""  # as just after its start; also the verdict of a later release
+
+    @classmethod
+    def _missing_(cls, value: object) -> "Fitness":
+        del value
+        return cls.UNKNOWN
+
+
+CUT_OFF: Final = frozenset({Fitness.UNHEARD, Fitness.UNREACHED})
+"""With these verdicts, the network keeps a replica from serving."""
+
+
+class Sighting(msgspec.Struct, frozen=True, kw_only=True):
+    """What a nameserver knows of a replica with automatic failover."""
+
+    heard_ms: AgeMs  # the age of its last report
+    reach: Reach
+    fitness: Fitness  # by that report
+    able_ms: LogCount = -1  # the time since it could serve; -1 if never, or it was cut off since
 
 
 class AutomaticAction(msgspec.Struct, frozen=True):
@@ -415,6 +439,9 @@ class FailoverStatus(msgspec.Struct, frozen=True, kw_only=True):
     passing: bool = False  # after a switchover, this replica still forwards clients' sends
     orders: tuple[AutomaticAction, ...] = ()
     is_due: bool = False  # the replica will fail over as soon as the pause and the cooldown end
+    fitness: Fitness = Fitness.UNKNOWN
+    is_cut_off: bool = False  # the network would keep it from going on without the other replica
+    unanswered: dict[str, str] = {}  # why its peer or a nameserver has not responded for seconds
 
 
 NO_HEADROOM: Final = -1.0
@@ -537,6 +564,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     disk: DiskStatus | None = None  # set by a replica
     hearing: Hearing | None = None  # set by a nameserver
     probes: ProbeReport | None = None  # set by a nameserver, about the master of `record`
+    sightings: dict[StoreId, Sighting] = {}  # set by a nameserver
     floating: FloatingStatus | None = None  # set by a replica with replication.floating_address
     balancer: BalancerStatus | None = None  # set by a replica with balancer.address
     pending: tuple[PendingCount, ...] = ()  # a replica's messages for later delivery, by kind

@@ -6,11 +6,11 @@ goes on without a failed slave.
 rules.py        decides which action a replica takes by itself, and what keeps it from that
 autopilot.py    collects the facts for these rules, and carries out their actions
 survey.py       asks the other replica and the nameservers for their statuses
-reachability.py probes the master's port, and keeps what the nameservers' probes have found
+fitness.py      judges from their responses whether this replica can serve, and the others
 slave_watch.py  measures how long the slave has been silent, or in sync
 disk_probe.py   notices a disk that hangs
 memory.py       keeps on disk what a restart must not forget
-switchover.py   hands the pair to the slave when the master stops or lacks space
+switchover.py   hands the pair to the slave when the master stops or cannot serve
 
-The rules T1 to T13 are in docs/internals/failover-rules.md.
+The rules T1 to T12 are in docs/internals/failover-rules.md.
 """

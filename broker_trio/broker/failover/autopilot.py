@@ -6,21 +6,21 @@ the other its *peer*. An action is one that an operator could also take. Its `ve
     takeover   the slave replaces a failed master
     degrade    the master drops its slave from the in-sync members, and acknowledges without it
     renew      the master starts a new epoch, to supersede an unfinished one
-    handover   the master switches over to its slave, because it stops or its disk is full
+    handover   the master switches over to its slave, because it stops or cannot serve
 
 Each leads to a new *epoch record*, which names the master and the in-sync replicas under a higher
 number, its epoch. The record is a *proposal* until its master has a *lease* (a time-limited right
 to write) for it, and then *in force*, or *settled*. To *restore* a slave is to count it as in sync
 again. The *survey* polls the peer and the nameservers for their statuses. Facts flow like this:
 
-    survey, probes, slave watch, memory ─▶ Situation ─▶ rules.choose_action ─▶ replica.propose
+    survey, fitness, slave watch, memory ─▶ Situation ─▶ rules.choose_action ─▶ replica.propose
 
 One task decides, after each response of the survey and each change of the replica. It may
 wait for a disk that hangs, so everything that other servers ask of this replica is computed when
 they ask. In a status, `kept` is the replica's state on disk, and `takeover` that of its autopilot.
 An action is *barred* during the cooldown after the last one of its kind.
 
-T1 to T13 are the rules of automatic failover in docs/internals/failover-rules.md.
+T1 to T12 are the rules of automatic failover in docs/internals/failover-rules.md.
 """
 
 from collections import Counter, deque
@@ -29,14 +29,13 @@ from typing import Final, NamedTuple, Protocol, final
 import structlog
 import trio
 
-from broker_trio.broker.failover import rules
+from broker_trio.broker.failover import fitness, rules
 from broker_trio.broker.failover.disk_probe import DiskProbe
 from broker_trio.broker.failover.memory import FailoverMemory
-from broker_trio.broker.failover.reachability import Reachability
 from broker_trio.broker.failover.rules import BEAT_S, LOST_S, FailoverSettings, Intent, Situation
 from broker_trio.broker.failover.slave_watch import SlaveWatch
 from broker_trio.broker.failover.survey import FRESH_S, URGENT_S, Survey
-from broker_trio.broker.failover.switchover import switch_over
+from broker_trio.broker.failover.switchover import POLL_S, switch_over
 from broker_trio.broker.pair.machine import NEVER, EpochPurpose, EpochRequest
 from broker_trio.broker.pair.replica import SILENT_BEATS, PairLog, PairReplica
 from broker_trio.broker.pair.stream.streams import Replication
@@ -45,13 +44,14 @@ from broker_trio.model.pair import (
     ACTION_TEXTS,
     AGE_MS_MAX,
     CAUSES,
+    CUT_OFF,
     NO_EPOCH,
     AutomaticAction,
     AutomaticVerb,
     Cause,
     Epoch,
     FailoverStatus,
-    ProbeReport,
+    Fitness,
     Vitals,
     why_other_should_lead,
 )
@@ -62,11 +62,13 @@ from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.retention import Retention
 from broker_trio.store.space import SpacePolicy
 from broker_trio.timeline.recorder import record_event
+from broker_trio.wire.bodies.pair import ReplicaReport
 
 ACTIONS_KEPT: Final = 8
 SLAVE_READY_S: Final = 2.0  # how long a stopping master waits for a slave to hand over to
 STOPPING_S: Final = 10.0  # how long a slave's report that it is stopping stays valid
-DUE_S: Final = 3.0  # how long a slave's report that it is about to take over stays valid
+PROOF_S: Final = 1.5  # how long a probe proves that this replica is reached, for an action
+SUCCEEDING_S: Final = 2.0  # how long a slave waits for that proof before a switchover
 PURPOSES: Final[dict[AutomaticVerb, EpochPurpose]] = {
     "takeover": "promote",
     "degrade": "degrade",
@@ -118,16 +120,14 @@ class Autopilot:
         now = clock.monotonic()
         idle_s = SILENT_BEATS * replica.machine.timing.heartbeat_s
         self._client = RemotingClient(through(network), sign=sign)
-        self._survey = Survey(replica.settings, clock, self._note_survey)
-        self._reachability = Reachability(
-            replica.settings.peer, network.plain, clock, self._may_take_over
-        )
+        self._survey = Survey(replica.settings, clock, self._note_survey, self._build_report)
         self._disk = DiskProbe(disk, commit_log, clock)
         self._slave = SlaveWatch(replication.followers, replication.acks, idle_s, now)
         self.memory = FailoverMemory(disk, clock)
         self._retention = retention
         retention.deleted_ms = max(retention.deleted_ms, self.memory.deleted_ms)
         self._is_leaving_full_disk = False
+        self._is_succeeding = False
         self._switchover_barred_until = NEVER
         self.counts: Counter[tuple[AutomaticVerb, Cause]] = Counter()
         self.is_stopping = False
@@ -137,10 +137,12 @@ class Autopilot:
         self._changed_at = now
         self._master_seen_at = now
         self._polled_at = now
+        self._awake_since = now  # since when this process has run without a stall, and listened
         self._not_outranked_at = now
+        self._not_ahead_at = now
+        self._not_behind_at = now
         self._peer_paused_until = NEVER
         self._peer_stopping_until = NEVER
-        self._peer_due_until = NEVER
         self._peer_left: Cause | None = None
         self._is_withheld = False  # whether the rules have kept a proposal from being sent
         self._last_refusal = ""
@@ -160,7 +162,6 @@ class Autopilot:
         """Decide until cancelled. Raises `StoreFailed`."""
         async with self._client, trio.open_nursery() as nursery:
             nursery.start_soon(self._survey.run, self._client)
-            nursery.start_soon(self._reachability.run)
             nursery.start_soon(self._disk.run)
             nursery.start_soon(self.memory.run)
             task_status.started()
@@ -168,7 +169,9 @@ class Autopilot:
                 self._news = trio.Event()
                 situation = self._update_situation(self._clock.monotonic())
                 intent = rules.choose_action(situation)
-                if not intent.obstacle:
+                if not intent.obstacle and intent.verb == "handover":
+                    self._begin_switchover(intent.cause, situation, nursery)
+                elif not intent.obstacle:
                     await self._carry_out(intent, situation)
                 # The next send will make this master degrade, and must not wait for a full beat.
                 misses_slave = situation.slave_silent_s > 0 or self._peer_left is not None
@@ -192,8 +195,6 @@ class Autopilot:
             return
         self._peer_paused_until = sent + theirs.paused_ms / 1_000
         self._peer_stopping_until = sent + STOPPING_S if theirs.stopping else NEVER
-        if theirs.is_due:  # The slave cannot connect to this master, and is about to replace it.
-            self._peer_due_until = sent + DUE_S
         # With `_peer_left` set, a master degrades without waiting for the slave's timeout. It is
         # cleared once the peer responds with a working disk, and is not stopping.
         if theirs.stopping:
@@ -222,9 +223,12 @@ class Autopilot:
     def _update_situation(self, now: float) -> Situation:
         """Advance the timers, and tell the other parts of the broker what follows from them."""
         machine = self._machine
-        if now - self._polled_at > LOST_S and not machine.leads:
+        has_stalled = now - self._polled_at > LOST_S
+        if has_stalled and not machine.leads:
             # This slave's own process has stalled, which must not count as the master's silence.
             self._master_seen_at = now
+        if has_stalled or self._replica.listener is None or self.is_stopping:
+            self._awake_since = now
         self._polled_at = now
         self._slave.poll(now)
         if self._replication.followers.candidates() and now >= self._peer_stopping_until:
@@ -237,15 +241,8 @@ class Autopilot:
             self.memory.barred_until = NEVER  # The slave has kept up, which ends the cooldown (T7).
         if self._find_rival_epoch(now) <= machine.state.promised:  # No rival epoch is above ours.
             self._not_outranked_at = now
-        situation = self.describe_situation(now)
-        # The nameservers' statuses are needed by a slave that may have lost its master, and by a
-        # replica with a proposal.
-        is_lost = not situation.leads and (
-            situation.peer_refuses
-            or situation.master_lost_s > 2 * BEAT_S
-            or situation.peer_unreachable_s >= 0
-        )
-        self._survey.need_nameservers(needed=is_lost or situation.state.proposed is not None)
+        situation = self._update_comparison(self.describe_situation(now), now)
+        self._survey.need_nameservers(needed=self._may_act_soon(situation))
         may_degrade = situation.leads and not rules.against_degrading(situation)
         self._replication.acks.expects_degrade = may_degrade
         self._replication.markers.expects_degrade = may_degrade
@@ -253,6 +250,48 @@ class Autopilot:
         if self._is_withheld and self.may_announce():  # A proposal that was held back may go out.
             self._replica.wake()
         return situation
+
+    def _update_comparison(self, situation: Situation, now: float) -> Situation:
+        """T3: measure for how long this replica has been ahead of its rivals, or behind one."""
+        is_unsure = self._awake_since == now  # It is starting or stopping, or has just stalled.
+        if is_unsure or self._machine.is_master or not rules.is_ahead(situation):
+            self._not_ahead_at = now
+        if is_unsure or not rules.is_behind(situation):
+            self._not_behind_at = now
+        return situation._replace(
+            ahead_s=now - self._not_ahead_at, behind_s=now - self._not_behind_at
+        )
+
+    def _may_act_soon(self, situation: Situation) -> bool:
+        """Return whether an action may be near, which needs fresh statuses and new probes."""
+        if situation.state.proposed is not None or self._is_succeeding:
+            return True
+        if situation.leads:
+            has_left = situation.slave_left is not None and situation.state.settled.min == 2
+            return has_left or self.misses_slave() or situation.outranked_s > 0
+        return (
+            situation.peer_refuses or situation.master_lost_s > 2 * BEAT_S or situation.ahead_s > 0
+        )
+
+    def _build_report(self, probe_within_s: float) -> ReplicaReport | None:
+        """T2: return what the nameservers are told, once there is a port that they can probe."""
+        listener = self._replica.listener
+        if listener is None:
+            return None
+        return ReplicaReport(
+            store_id=self._machine.store_id,
+            address=self._replica.settings.address,
+            fitness=rules.judge_fitness(self.describe_situation(self._clock.monotonic())),
+            probe_within_ms=_to_bounded_ms(probe_within_s),
+            is_backlogged=listener.is_backlogged(),
+        )
+
+    def _judge_network(self, responses: list[fitness.AgedStatus], now: float) -> Fitness:
+        """T2: judge this replica's connections. Its own start, stall or stop is not a cut."""
+        machine = self._machine
+        found = fitness.judge_network(machine.store_id, responses, len(machine.nameservers))
+        is_awake = now - self._polled_at <= LOST_S and now - self._awake_since >= fitness.HEARD_S
+        return found if is_awake or found not in CUT_OFF else Fitness.UNKNOWN
 
     def _find_rival_epoch(self, now: float) -> Epoch:
         """Return the highest epoch that keeps a peer from accepting ours, and is not in force.
@@ -284,6 +323,9 @@ class Autopilot:
         # A refused connection counts only if it was tried after the master was last seen. An
         # earlier refusal may be from just before the peer became the master.
         peer_refuses = peer.refused and peer.sent >= self._master_seen_at
+        responses = self._survey.list_responses(now)
+        proof_s = min(self._survey.needed_s(now), PROOF_S)
+        rivals = [one for one in machine.state.settled.members if one != machine.store_id]
         return Situation(
             settings=self._settings,
             state=machine.state,
@@ -297,18 +339,23 @@ class Autopilot:
             paused_s=max(self.memory.paused_until, self._peer_paused_until, now) - now,
             barred_s=self.memory.barred_until - now,
             outranked_s=self._polled_at - self._not_outranked_at,
+            network=self._judge_network(responses, now),
+            is_reached_anew=fitness.is_reached_within(
+                proof_s, machine.store_id, responses, len(machine.nameservers)
+            ),
+            rivals=tuple(fitness.judge_rival(one, peer.status, responses) for one in rivals),
+            ahead_s=self._polled_at - self._not_ahead_at,
+            behind_s=self._polled_at - self._not_behind_at,
             nameservers=self._survey.nameservers(now),
             peer=peer.status,
             peer_is_auto=self.memory.peer_is_auto,
             peer_refuses=peer_refuses,
             master_lost_s=now - self._master_seen_at,
-            peer_unreachable_s=self._reachability.peer_unreachable_s(now),
-            probes=self._reachability.list_reports(now),
-            is_peer_due=now < self._peer_due_until,
             slave_silent_s=self._measure_slave_silence(now),
             slave_left=None if self._replication.followers.candidates() else self._peer_left,
             send_waits=self._replication.acks.send_waits
             or self._replication.markers.is_change_waiting(),
+            inherited_waits=self._replication.acks.inherited_waits,
             disk=self._retention.describe_disk(),
             is_slave_in_sync=self._is_slave_in_sync(now),
             switchover_barred_s=self._switchover_barred_until - now,
@@ -336,11 +383,8 @@ class Autopilot:
     # -- actions ----------------------------------------------------------------------------------
 
     async def _carry_out(self, intent: Intent, situation: Situation) -> None:
-        """Take the action. Each but a switchover proposes an epoch above all that were seen."""
+        """Take the action: propose an epoch above all that were seen."""
         now = self._clock.monotonic()
-        if intent.verb == "handover":
-            await self._leave_full_disk(situation, now)
-            return
         seen = [one.record.epoch for one in situation.nameservers if one.record is not None]
         above = max(epoch.counter for epoch in (self._find_rival_epoch(now), *seen))
         if intent.verb == "renew":
@@ -359,25 +403,32 @@ class Autopilot:
             return
         self.note(intent.verb, intent.cause)
         # After a takeover the old master counts as gone, so that the new one can degrade at once.
-        # One that was only unreachable is alive, and attaches over its own connection in a moment.
-        if intent.verb == "takeover" and intent.cause != "master_unreachable":
+        # One that was only cut off is alive, and may attach over its own connection in a moment.
+        is_alive = intent.cause in {"master_unreachable", "master_unheard"}
+        if intent.verb == "takeover" and not is_alive:
             self._peer_left = "slave_gone"
         elif intent.cause == "slave_stalled":
             self._slave.note_stall(now)
 
-    async def _leave_full_disk(self, situation: Situation, now: float) -> None:
-        """T12: switch over to the slave, because this master's disk is full.
+    def _begin_switchover(self, cause: Cause, situation: Situation, nursery: trio.Nursery) -> None:
+        """Hand over to the slave, because this master is cut off (T3) or its disk is full (T12).
 
-        Even a failed attempt blocks the next for `BARRED_S`, because each one delays sends.
+        Even a failed attempt blocks the next for `BARRED_S`, because each one delays sends. It has
+        a task of its own, so that this replica keeps judging itself meanwhile.
         """
-        reason = why_other_should_lead(situation.disk, situation.peer_disk)
-        log.warning("pair.leaving_full_disk", reason=reason)
-        self._switchover_barred_until = now + rules.BARRED_S
-        self._is_leaving_full_disk = True
+        if cause == "master_full":
+            reason = why_other_should_lead(situation.disk, situation.peer_disk)
+            log.warning("pair.leaving_full_disk", reason=reason)
+        else:
+            log.warning("pair.leaving_cut_off", reason=situation.network)
+        self._switchover_barred_until = self._clock.monotonic() + rules.BARRED_S
+        self._is_leaving_full_disk = cause == "master_full"
+        nursery.start_soon(self._switch_over, cause)
+
+    async def _switch_over(self, cause: Cause) -> None:
+        now = self._clock.monotonic()
         try:
-            await switch_over(
-                self._replica, self._replication, self._log, self._client, now, for_space=True
-            )
+            await switch_over(self._replica, self._replication, self._log, self._client, now, cause)
         finally:
             self._is_leaving_full_disk = False
 
@@ -427,7 +478,10 @@ class Autopilot:
         if not self._has_partner(situation):
             return
         if situation.leads and replication.followers.poll(situation.log_end, now):
-            await switch_over(self._replica, replication, self._log, self._client, now)
+            if obstacle := rules.against_successor(situation):
+                log.warning("pair.not_handed_over", reason=obstacle)
+            else:
+                await self._switch_over("master_stops")
         if not self._machine.leads:
             await trio.sleep(2 * BEAT_S)
 
@@ -497,14 +551,38 @@ class Autopilot:
             slave_lacks=lacks if end >= 0 else 0,
         )
 
+    async def against_succeeding(self) -> str:
+        """T4: return why this slave must refuse its master's switchover, or "".
+
+        The master knows this slave's verdict, but that may be some seconds older than a cut.
+        """
+        self._is_succeeding = True
+        self._survey.need_nameservers(needed=True)
+        deadline = self._clock.monotonic() + SUCCEEDING_S
+        try:
+            while True:
+                now = self._clock.monotonic()
+                situation = self.describe_situation(now)
+                obstacle = rules.against_harming(situation)
+                if not obstacle or situation.network in CUT_OFF or now >= deadline:
+                    return obstacle
+                await trio.sleep(POLL_S)
+        finally:
+            self._is_succeeding = False
+
+    def find_other_master(self) -> str:
+        """Return the address of the master for routes, or "" if it is this replica or unknown."""
+        machine = self._machine
+        now = self._clock.monotonic()
+        leased_at = max(self._changed_at, machine.leased_at(now))
+        if machine.leads and now - leased_at < machine.timing.lease_s:
+            return ""
+        return rules.find_other_master(self.describe_situation(now), self._replica.settings.peer)
+
     def misses_slave(self) -> bool:
-        """T13: return whether this master may soon want to degrade."""
+        """Return whether this master may soon want to degrade."""
         needs_slave = self._machine.state.settled.min == 2
         return needs_slave and self._measure_slave_silence(self._clock.monotonic()) > BEAT_S
-
-    def note_probes(self, nameserver: str, report: ProbeReport) -> None:
-        """T13: note what a nameserver's probes of this master have found."""
-        self._reachability.note_report(nameserver, report)
 
     def status(self) -> FailoverStatus:
         """Return what this replica would do by itself, and what it has done."""
@@ -532,6 +610,9 @@ class Autopilot:
             passing=self._machine.has_switched_over and self._forwarding.is_needed(),
             orders=tuple(self._actions),
             is_due=self._may_take_over() and rules.is_due(situation),
+            fitness=rules.judge_fitness(situation),
+            is_cut_off=rules.is_cut_off(situation),
+            unanswered=self._survey.list_unanswered(now),
         )
 
 

@@ -1,36 +1,34 @@
 """Decides which failover action a replica takes by itself. Does no I/O.
 
-A *replica* is the master or the slave of a pair, and its *peer* is the other one. Each evaluates
-these rules several times a second, on what it knows at that moment:
+Each replica evaluates these rules several times a second, on what it knows at that moment:
 
     Situation ─▶ choose_action ─▶ Intent         carried out if it names no obstacle
               └▶ against_announcing              checked each time before a proposal is sent
 
-These rules, T1 to T13 of docs/internals/failover-rules.md, only choose the moment. The state
+These rules, T1 to T12 of docs/internals/failover-rules.md, only choose the moment. The state
 machine makes every action harmless to acknowledged messages, so a mistake here costs time or a
-needless change of master. Each `against_…` function returns the first obstacle in words for the
-operator, or "" if there is none.
+needless change of master. They follow from one question, which fitness.py answers: who can serve?
+
+    this replica   its rival                  result
+    can            can                        the master stays                            T3
+    can            cannot                     this one becomes or stays the master        T3
+    cannot         can, or lately could       this one yields: it takes no action         T4
+    cannot         cannot                     no evidence: only a lost master is replaced T3
+
+A replica's *rivals* are the other members of its epoch record. Each `against_…` function returns
+the first obstacle in words for the operator, or "" if there is none.
 
 The verb "takeover" is an automatic failover, and "handover" a switchover. "degrade" lets the master
 acknowledge without its slave, and "renew" starts a new epoch with the same master. autopilot.py
 builds the `Situation`, and carries out the `Intent`.
-
-Each action creates an epoch record, which names the master and the in-sync members. A replica's
-`state` has its *proposed* record, which has no lease yet, and its *settled* one, the last that was
-in force. A record's `min` is the number of copies that SEND_OK needs, and its `floor` the oldest
-epoch whose members are sure to have every acknowledged message. A nameserver *hears* a master while
-that master's lease requests arrive, and report a working disk and a fresh lease. A *lease* is the
-master's time-limited right to write.
-
-A `MemberStatus` is what the peer or a nameserver last reported. Of the peer, `kept` is its `state`,
-and `takeover` the state of its automatic failover. Of a nameserver, `record` is the epoch record
-that it holds, `forgot` says that it has lost its records, `hearing.owners` has what it heard from
-each master, and `probes` whether it can connect to the replicas' ports.
 """
 
+from math import inf
 from typing import Final, NamedTuple
 
+from broker_trio.broker.failover.fitness import Rival
 from broker_trio.model.pair import (
+    CUT_OFF,
     NO_EPOCH_RECORD,
     RELIEF_RATIO,
     AutomaticVerb,
@@ -38,9 +36,10 @@ from broker_trio.model.pair import (
     DiskStatus,
     DurableState,
     EpochRecord,
+    Fitness,
     HeardMaster,
     MemberStatus,
-    ProbeReport,
+    Reach,
     is_member,
     majority,
     why_other_should_lead,
@@ -52,28 +51,18 @@ CLOSED_S: Final = 2 * BEAT_S  # A live master whose connection closed has reconn
 LOST_S: Final = 1.0  # A slave that has seen no working master for this time has lost it.
 SLAVE_SILENT_S: Final = 2.0
 IN_SYNC_S: Final = 10.0  # The cooldown ends early once the slave has kept up for this time.
-BARRED_S: Final = 60.0  # the cooldown after a failover, or after a switchover for space
-UNREACHABLE_MARGIN_S: Final = 2.0  # a master that is silent too is replaced sooner, by T3
-VOTING_MARGIN_S: Final = 12.0
+BARRED_S: Final = 60.0  # the cooldown after a failover, or after a master's try to hand over
+RESTART_S: Final = 60.0  # A replica that could serve this recently may be only restarting.
+HANDOVER_MARGIN_S: Final = 2.0  # A master that is cut off gets this long to hand over by itself.
 
 
 class FailoverSettings(NamedTuple):
     """Holds the settings of the rules. A `lag_max_messages` below 0 means that none is set."""
 
-    after_s: float = 3.0  # how long a master may be silent before it is replaced
+    after_s: float = 3.0  # how long a master may be silent or cut off before it is replaced
     may_degrade: bool = True
     lag_max_messages: int = -1
     slave_silent_s: float = SLAVE_SILENT_S
-
-    @property
-    def unreachable_s(self) -> float:
-        """Return for how long probes must fail before they count against a master."""
-        return self.after_s + UNREACHABLE_MARGIN_S
-
-    @property
-    def voting_s(self) -> float:
-        """Return the time within which a slave replaces an unreachable master, if it can."""
-        return self.after_s + VOTING_MARGIN_S
 
 
 class Situation(NamedTuple):
@@ -92,17 +81,21 @@ class Situation(NamedTuple):
     barred_s: float = 0.0  # time left of the cooldown after the last failover
     outranked_s: float = 0.0  # how long another server has held a higher epoch that is not in force
 
+    network: Fitness = Fitness.UNKNOWN  # whether a majority of the nameservers hears and reaches it
+    is_reached_anew: bool = False  # by a majority, since it began to consider an action
+    rivals: tuple[Rival, ...] = ()
+    ahead_s: float = 0.0  # how long `is_ahead` has been true
+    behind_s: float = 0.0  # how long `is_behind` has been true
+
     nameservers: tuple[MemberStatus, ...] = ()
     peer: MemberStatus | None = None
     peer_is_auto: bool = True
     peer_refuses: bool = False  # the other replica's host refused a new connection
     master_lost_s: float = 0.0  # the time since this slave last saw a working master
-    peer_unreachable_s: float = -1.0  # how long our probes have failed; negative if they succeed
-    probes: tuple[ProbeReport, ...] = ()  # what the nameservers' probes of this master found
-    is_peer_due: bool = False  # the slave has lately said that it is about to take over
     slave_silent_s: float = 0.0
     slave_left: Cause | None = None  # why it is known that waiting for the slave is useless
     send_waits: bool = False  # a send or a change of a table waits for the slave's copy
+    inherited_waits: bool = False  # so do the last messages of an earlier epoch
 
     disk: DiskStatus | None = None
     is_slave_in_sync: bool = False
@@ -127,6 +120,7 @@ def choose_action(situation: Situation) -> Intent:
     There is always an intent, and in a healthy pair it has an obstacle. The first case decides:
 
         a slave, also one whose switchover is only proposed          "takeover"
+        a master that is cut off, while its slave can serve          "handover"
         a master below an unfinished higher epoch for `LOST_S`       "renew"
         a replica with a proposal                                    its verb, with an obstacle
         a master with a disk problem that cannot degrade now         "handover"
@@ -142,8 +136,11 @@ def choose_action(situation: Situation) -> Intent:
             or against_failover(situation)
         )
         return Intent("takeover", name_master_fault(situation), obstacle)
+    if situation.behind_s > 0 and proposed is None:
+        return Intent("handover", "master_cut_off", _against_giving_way(situation))
     if situation.outranked_s >= LOST_S and not is_failover(state):
-        return Intent("renew", "unfinished_order", against_any_action(situation))
+        obstacle = against_any_action(situation) or against_harming(situation)
+        return Intent("renew", "unfinished_order", obstacle)
     if proposed is not None:
         obstacle = against_announcing(situation) or f"epoch {proposed.epoch} waits for its lease"
         verb: AutomaticVerb = "takeover" if is_failover(state) else "renew"
@@ -180,14 +177,152 @@ def against_any_action(situation: Situation) -> str:
     return ""
 
 
-# -- taking over ---------------------------------------------------------------------------------
+# -- who can serve -------------------------------------------------------------------------------
+
+
+def judge_fitness(situation: Situation) -> Fitness:
+    """T2: return whether this replica can serve."""
+    state = situation.state
+    disk = situation.disk
+    if situation.network in CUT_OFF:
+        return situation.network
+    if _is_stale(situation):
+        return Fitness.STALE
+    if state.fenced:
+        return Fitness.FENCED
+    is_full = disk is not None and (disk.send_headroom < 0 or disk.is_exhausted)
+    if is_full or situation.disk_silent_s >= situation.settings.after_s:
+        return Fitness.NO_DISK
+    return situation.network
+
+
+def _is_stale(situation: Situation) -> bool:
+    """Return whether this store is no member, by its own record, its peer's or a majority's."""
+    state = situation.state
+    records = [one.record for one in situation.nameservers if one.record is not None]
+    count = sum(_proves_stale(record, state) for record in records)
+    return (
+        not is_member(state.store_id, state.settled)
+        or bool(_against_stale_log(situation))
+        or count >= majority(situation.nameserver_count)
+    )
+
+
+def is_behind(situation: Situation) -> bool:
+    """T3: return whether this replica is cut off, while a rival can serve."""
+    is_any_able = any(one.fitness is Fitness.ABLE for one in situation.rivals)
+    return is_any_able and situation.network in CUT_OFF
+
+
+def is_ahead(situation: Situation) -> bool:
+    """T3: return whether this replica can serve, while its rivals are cut off.
+
+    A master that gives no verdict, as before release 0.13, is judged by the nameservers' findings.
+    """
+    if not situation.rivals or judge_fitness(situation) is not Fitness.ABLE:
+        return False
+    if all(one.fitness in CUT_OFF for one in situation.rivals):
+        return True
+    if any(one.fitness is not Fitness.UNKNOWN for one in situation.rivals):
+        return False
+    count = sum(_has_lost_touch(one, situation) for one in situation.nameservers)
+    return count >= majority(situation.nameserver_count)
+
+
+def _has_lost_touch(nameserver: MemberStatus, situation: Situation) -> bool:
+    reach = _find_master_reach(nameserver, situation)
+    return hears_master(nameserver, situation) is False or (reach is not None and reach.is_lost)
+
+
+def _find_master_reach(nameserver: MemberStatus, situation: Situation) -> Reach | None:
+    """Return what a nameserver's probes of the master have found, if that is another replica."""
+    record = nameserver.record
+    if record is None or record.master == situation.state.store_id or nameserver.probes is None:
+        return None
+    return nameserver.probes.master
+
+
+def _rival_able_s(situation: Situation) -> float:
+    return min((one.able_s for one in situation.rivals), default=inf)
+
+
+def against_harming(situation: Situation) -> str:
+    """T4: forbid acting against a rival that can serve or is restarting, unless this one can serve.
+
+    The probes that prove it must be new. Otherwise a replica would act on what was true before the
+    very fault that has silenced its rival.
+    """
+    if situation.is_reached_anew or _rival_able_s(situation) >= RESTART_S:
+        return ""
+    return "no majority of the nameservers has just reached it, and the other replica may serve"
+
+
+def is_cut_off(situation: Situation) -> bool:
+    """Return whether the network would keep this replica from going on without the other."""
+    must_yield = situation.network is Fitness.UNREACHED and _rival_able_s(situation) < RESTART_S
+    return must_yield or situation.network is Fitness.UNHEARD
+
+
+def find_other_master(situation: Situation, peer_address: str) -> str:
+    """Return the address of another replica that may be a working master, or "".
+
+    A replica that is cut off from its peer and from most nameservers cannot tell whether that peer
+    is dead. It names the peer, since the only sends that can still succeed are those to it.
+    """
+    peer = situation.peer
+    if peer is not None:
+        return peer.address if is_working_master(peer, situation.settings) else ""
+    heard = [hears_master(one, situation) for one in situation.nameservers]
+    for nameserver, hears in zip(situation.nameservers, heard, strict=True):
+        if hears and (reach := _find_master_reach(nameserver, situation)):
+            return reach.address
+    count = situation.nameserver_count
+    may_be_heard = count - heard.count(False) >= majority(count)
+    is_sole_member = situation.state.settled.members == (situation.state.store_id,)
+    is_in_doubt = situation.network is Fitness.UNHEARD and may_be_heard and not is_sole_member
+    return peer_address if is_in_doubt else ""
+
+
+# -- a change of master ---------------------------------------------------------------------------
+
+
+def _against_giving_way(situation: Situation) -> str:
+    """T3: require that this master has been behind for a while, and its slave is ready."""
+    if situation.behind_s < situation.settings.after_s:
+        return "it has only just been cut off"
+    return against_any_action(situation) or _against_switching_over(situation)
+
+
+def _against_switching_over(situation: Situation) -> str:
+    """Return why the slave cannot take over at once."""
+    peer = situation.peer
+    if peer is None:
+        return "the slave does not respond"
+    if situation.is_stopping or situation.slave_left or (peer.takeover and peer.takeover.stopping):
+        return "a replica is stopping"
+    if peer.kept is not None and peer.kept.fenced:
+        return "the slave is fenced"
+    if not situation.is_slave_in_sync or not has_working_disk(peer, LOST_S):
+        return "the slave is not in sync"
+    if situation.switchover_barred_s > 0:
+        barred_s = situation.switchover_barred_s
+        return f"the last switchover blocks another for {barred_s:.0f} s"
+    return against_successor(situation)
+
+
+def against_successor(situation: Situation) -> str:
+    """T4: forbid a switchover to a slave that is cut off, from a master that is not."""
+    is_slave_cut_off = any(one.fitness in CUT_OFF for one in situation.rivals)
+    if is_slave_cut_off and situation.network is Fitness.ABLE:
+        return "the slave is cut off from most nameservers"
+    return ""
 
 
 def against_failover(situation: Situation) -> str:
     """Return what forbids a failover.
 
-    This store must hold all acknowledged messages (T1), and the master must be silent (T3) or
-    unreachable (T13). In an asynchronous pair, the lag must be within its limit.
+    This store must hold all acknowledged messages (T1), and the master must be lost, or have stayed
+    behind (T3). In an asynchronous pair, the lag must be within its limit.
     """
     state = situation.state
     settled = state.settled
@@ -200,13 +335,15 @@ def against_failover(situation: Situation) -> str:
         return "the pair is asynchronous, and replication.takeover_lag_max_messages is not set"
     if obstacle := _against_stale_log(situation):
         return obstacle
-    if not _has_lost_master(situation) and not _cannot_connect(situation):
-        return "the master is healthy"
-    if obstacle := against_epoch_records(situation):
-        return obstacle
-    if obstacle := (against_votes if _cannot_connect(situation) else against_hearing)(situation):
-        return obstacle
-    return against_lag(situation) if is_async else ""
+    has_stayed_ahead = _has_stayed_ahead(situation)
+    if not has_stayed_ahead and not _has_lost_master(situation):
+        return "the master may still hand over" if situation.ahead_s else "the master is healthy"
+    return (
+        against_epoch_records(situation)
+        or ("" if has_stayed_ahead else against_hearing(situation))
+        or against_harming(situation)
+        or (against_lag(situation) if is_async else "")
+    )
 
 
 def _has_lost_master(situation: Situation) -> bool:
@@ -214,8 +351,8 @@ def _has_lost_master(situation: Situation) -> bool:
     return not was_just_seen and not is_working_master(situation.peer, situation.settings)
 
 
-def _cannot_connect(situation: Situation) -> bool:
-    return situation.peer_unreachable_s >= situation.settings.unreachable_s
+def _has_stayed_ahead(situation: Situation) -> bool:
+    return situation.ahead_s >= situation.settings.after_s + HANDOVER_MARGIN_S
 
 
 def _against_stale_log(situation: Situation) -> str:
@@ -263,29 +400,6 @@ def against_hearing(situation: Situation) -> str:
     return ""
 
 
-def against_votes(situation: Situation) -> str:
-    """T13: require that a majority of all nameservers cannot reach or hear the master."""
-    needed = majority(situation.nameserver_count)
-    is_lost = _has_lost_master(situation)
-    count = sum(
-        _blames_master(one, situation) or (is_lost and hears_master(one, situation) is False)
-        for one in situation.nameservers
-    )
-    if count < needed:
-        return (
-            f"it cannot connect to the master, and {count} of {situation.nameserver_count} "
-            f"nameservers have lost contact with that too, {needed} are needed"
-        )
-    return ""
-
-
-def _blames_master(nameserver: MemberStatus, situation: Situation) -> bool:
-    record = nameserver.record
-    if record is None or record.master == situation.state.store_id or nameserver.probes is None:
-        return False
-    return nameserver.probes.blames_master(situation.settings.unreachable_s)
-
-
 def hears_master(nameserver: MemberStatus, situation: Situation) -> bool | None:
     """T2: return whether a nameserver hears another master, or None if it has no opinion.
 
@@ -314,9 +428,13 @@ def against_lag(situation: Situation) -> str:
         heard for one in situation.nameservers for heard in _list_other_masters(one, situation)
     ]
     last = min(reports, key=lambda heard: heard.asked_ms, default=None)
-    if last is None or not 0 <= last.vitals.slave_end <= situation.log_end:
+    vitals = None if last is None else last.vitals
+    # A master that the nameservers do not hear may still acknowledge, and knows the lag better.
+    if situation.peer is not None and situation.peer.takeover is not None:
+        vitals = situation.peer.takeover.vitals or vitals
+    if vitals is None or not 0 <= vitals.slave_end <= situation.log_end:
         return "it is unknown how many messages it lacks"
-    lacks = last.vitals.slave_lacks
+    lacks = vitals.slave_lacks
     limit = situation.settings.lag_max_messages
     if lacks > limit:
         return f"it lacks {lacks} messages, limit {limit} (replication.takeover_lag_max_messages)"
@@ -337,17 +455,17 @@ def _against_repeating(situation: Situation) -> str:
 def name_master_fault(situation: Situation) -> Cause:
     """Return why this replica takes over, or would. The cause says what ails the master.
 
-    "master_unreachable"   it takes no new connections, but still works or is blamed by a nameserver
+    "master_unheard"       it runs, but most nameservers do not hear it
+    "master_unreachable"   it runs, but too few nameservers can connect to it
     "master_dead"          it sends no status, and its host refuses connections
     "master_silent"        it sends no status, and no refusal comes either
     "master_disk"          it sends a status, but its disk hangs
     "master_idle"          it sends a status and its disk works, so only its lease can be at fault
     """
-    if _cannot_connect(situation) and (
-        not _has_lost_master(situation)
-        or any(_blames_master(one, situation) for one in situation.nameservers)
-    ):
-        return "master_unreachable"
+    is_heard = bool(against_hearing(situation))
+    if situation.ahead_s > 0 and (is_heard or not _has_lost_master(situation)):
+        says_unheard = any(one.fitness is Fitness.UNHEARD for one in situation.rivals)
+        return "master_unreachable" if is_heard and not says_unheard else "master_unheard"
     if situation.peer is None:
         return "master_dead" if situation.peer_refuses else "master_silent"
     return "master_idle" if has_working_disk(situation.peer, LOST_S) else "master_disk"
@@ -378,43 +496,20 @@ def _against_dropping_slave(situation: Situation) -> str:
         and situation.slave_silent_s < situation.settings.slave_silent_s
     ):
         return "the slave acknowledges"
-    if not situation.send_waits:
+    # A replica that has outwaited a better one may be unreachable for clients too. It bars the
+    # other only for a client's request, which proves that this is of use.
+    is_last_resort = situation.network in CUT_OFF and _rival_able_s(situation) < inf
+    if not situation.send_waits and (is_last_resort or not situation.inherited_waits):
         return "no send waits"
-    if situation.slave_left is None and may_be_replaced(situation):
-        return (
-            "its port seems unreachable, and the slave could not take over from a degraded master"
-        )
-    return ""
-
-
-def may_be_replaced(situation: Situation) -> bool:
-    """T13: return whether the slave's silence may be a symptom of this master's blocked port.
-
-    A nameserver *votes* against a master to which it cannot connect. While a majority may still do
-    so, the master must not degrade, because its slave could then no longer replace it.
-    """
-    if situation.is_peer_due:
-        return True
-    voting_s = situation.settings.voting_s
-    if situation.slave_silent_s >= voting_s:
-        return False
-
-    def may_vote(report: ProbeReport) -> bool:
-        if report.master.failing_ms >= 0:
-            return report.master.failing_ms < voting_s * 1_000
-        return report.master.probed_ms > situation.slave_silent_s * 1_000
-
-    votes = sum(one.may_blame_master and may_vote(one) for one in situation.probes)
-    return votes >= majority(situation.nameserver_count)
+    return against_harming(situation)
 
 
 def is_due(situation: Situation) -> bool:
-    """T13: return whether this slave will replace its unreachable master.
+    """Return whether only a cooldown (T7) or a pause (T9) keeps this slave from taking over.
 
-    Only the cooldown after a failover (T7) or an operator's pause (T9) can still delay that.
+    A master of a release before 0.13 does not degrade while its slave says so.
     """
-    is_able = not situation.state.fenced and situation.disk_silent_s < situation.settings.after_s
-    return is_able and _cannot_connect(situation) and not against_failover(situation)
+    return _has_stayed_ahead(situation) and not against_failover(situation)
 
 
 # -- a full disk ----------------------------------------------------------------------------------
@@ -436,18 +531,9 @@ def _against_leaving(situation: Situation) -> str:
         return "the other replica does not report its disk"
     if not why_other_should_lead(situation.disk, peer.disk):
         return "the other replica has no room either"
-    if situation.is_stopping or situation.slave_left or (peer.takeover and peer.takeover.stopping):
-        return "a replica is stopping"
-    if peer.kept is not None and peer.kept.fenced:
-        return "the slave is fenced"
-    if not situation.is_slave_in_sync or not has_working_disk(peer, LOST_S):
-        return "the slave is not in sync"
-    if not situation.is_confirmed:
-        return "no majority of the nameservers is in contact with it"
-    if situation.switchover_barred_s > 0:
-        barred_s = situation.switchover_barred_s
-        return f"the last switchover for space blocks another for {barred_s:.0f} s"
-    return ""
+    if obstacle := _against_switching_over(situation):
+        return obstacle
+    return "" if situation.is_confirmed else "no majority of the nameservers is in contact with it"
 
 
 def choose_space_policy(situation: Situation) -> SpacePolicy:
@@ -480,6 +566,7 @@ def against_announcing(situation: Situation) -> str:
     master, as after a restart, must not depose a peer that has taken over meanwhile:
 
         the peer has manual failover   it is sent
+        the peer has stayed cut off    it is sent if this replica can serve (T3)
         the peer responds              it is sent unless the peer is a working master
         the peer is silent             it is sent if a majority of the nameservers responds, and
                                        none of them hears another master
@@ -490,6 +577,8 @@ def against_announcing(situation: Situation) -> str:
         return against_any_action(situation) or against_failover(situation)
     if not situation.peer_is_auto:
         return ""
+    if _has_stayed_ahead(situation):
+        return against_any_action(situation)
     if peer is not None and peer.kept is not None:
         theirs = peer.kept
         # A peer with a proposal of its own counts as the master only if it already was one, in a

@@ -1,8 +1,9 @@
-"""Keeps fresh statuses of the other replica and, while they matter, of the nameservers.
+"""Keeps fresh statuses of the other replica and of the nameservers.
 
-Automatic failover (autopilot.py) decides from these responses to PAIR_STATUS. The nameservers
-matter while a slave misses its master, or while a proposed change of roles waits for their consent.
-A status with `witness` set is a nameserver's.
+Automatic failover (autopilot.py) decides from these responses to PAIR_STATUS. Each request to a
+nameserver also reports whether this replica can serve, and has its port probed. The nameservers are
+asked once a second, and more often while an action may be near. A status with `witness` set is a
+nameserver's.
 
 Each address has its own task, so one that hangs delays no other. The survey drops a connection that
 times out. So it cannot use the connections on which the broker registers, because a nameserver
@@ -15,19 +16,23 @@ from typing import Final, NamedTuple, final
 import msgspec
 import trio
 
+from broker_trio.broker.failover.fitness import HEARD_S, AgedStatus
 from broker_trio.broker.failover.rules import BEAT_S
 from broker_trio.broker.pair.machine import NEVER
 from broker_trio.broker.pair.replica import PairSettings
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
-from broker_trio.model.pair import MemberStatus
+from broker_trio.model.pair import TEXT_CHARS_MAX, MemberStatus
 from broker_trio.remoting.client import RemotingClient, Unreachable
+from broker_trio.runtime.addresses.probes import RETRY_S
 from broker_trio.runtime.seams import Clock
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command, Serialize
 
 FRESH_S: Final = 1.0  # how long a response is waited for, and how long it counts
 URGENT_S: Final = 0.05  # the polling interval in the first second after nameservers are needed
+ROUTINE_S: Final = 1.0  # the interval while they are not needed
+ROUTINE_PROBE_S: Final = 1.5  # so that every second routine request starts a probe
 
 
 class Surveyed(NamedTuple):
@@ -36,20 +41,30 @@ class Surveyed(NamedTuple):
     sent: float = NEVER
     status: MemberStatus | None = None
     refused: bool = False  # the host refused the connection, so no process listens there
+    problem: str = ""
 
 
 @final
 class Survey:
-    """Polls statuses, and calls `on_response` after each outcome."""
+    """Polls statuses, and calls `on_response` after each outcome.
+
+    `build_report` gets the age in seconds beyond which a nameserver is to probe again.
+    """
 
     def __init__(
-        self, settings: PairSettings, clock: Clock, on_response: Callable[[], None]
+        self,
+        settings: PairSettings,
+        clock: Clock,
+        on_response: Callable[[], None],
+        build_report: Callable[[float], bodies.ReplicaReport | None],
     ) -> None:
         self._settings = settings
         self._clock = clock
         self._on_response = on_response
+        self._build_report = build_report
         self._nameservers = tuple(dict.fromkeys(settings.nameservers))
         self._last = dict.fromkeys((settings.peer, *self._nameservers), Surveyed())
+        self._last_answered = dict.fromkeys(self._last, Surveyed(clock.monotonic()))
         self._needed = trio.Event()
         self._needed_since = NEVER
 
@@ -66,13 +81,34 @@ class Survey:
         last = self._last[address]
         return last if now - last.sent < FRESH_S else Surveyed()
 
+    def list_responses(self, now: float) -> list[AgedStatus]:
+        """Return the last status of each nameserver that hears this replica."""
+        answered = (self._last_answered[address] for address in self._nameservers)
+        return [
+            AgedStatus(now - one.sent, one.status)
+            for one in answered
+            if one.status is not None and one.status.witness and now - one.sent < HEARD_S
+        ]
+
+    def list_unanswered(self, now: float) -> dict[str, str]:
+        """Return the problem with each address that has not responded for `HEARD_S`."""
+        return {
+            address: last.problem[:TEXT_CHARS_MAX]
+            for address, last in self._last.items()
+            if last.problem and now - self._last_answered[address].sent >= HEARD_S
+        }
+
     def need_nameservers(self, *, needed: bool) -> None:
-        """Start or stop asking the nameservers."""
+        """Ask the nameservers often and for new probes, or return to the routine."""
         if needed and not self._needed.is_set():
             self._needed_since = self._clock.monotonic()
             self._needed.set()
         elif not needed and self._needed.is_set():
             self._needed = trio.Event()
+
+    def needed_s(self, now: float) -> float:
+        """Return for how long the nameservers have been needed; 0 if they are not."""
+        return now - self._needed_since if self._needed.is_set() else 0.0
 
     async def run(self, client: RemotingClient) -> None:
         """Ask until cancelled."""
@@ -85,22 +121,30 @@ class Survey:
 
     async def _poll_nameserver(self, client: RemotingClient, address: str) -> None:
         while True:
-            await self._needed.wait()
-            await self._poll(client, address)
-            is_urgent = self._clock.monotonic() - self._needed_since < FRESH_S
-            await trio.sleep(URGENT_S if is_urgent else BEAT_S)
+            needed_s = self.needed_s(self._clock.monotonic())
+            probe_s = min(needed_s, RETRY_S) if self._needed.is_set() else ROUTINE_PROBE_S
+            await self._poll(client, address, self._build_report(probe_s))
+            if self._needed.is_set():
+                await trio.sleep(URGENT_S if needed_s < FRESH_S else BEAT_S)
+            else:
+                with trio.move_on_after(ROUTINE_S):
+                    await self._needed.wait()
 
-    async def _poll(self, client: RemotingClient, address: str) -> None:
+    async def _poll(
+        self, client: RemotingClient, address: str, report: bodies.ReplicaReport | None = None
+    ) -> None:
         """Ask once. A failure is an outcome like any other: the rules name it as an obstacle."""
         sent = self._clock.monotonic()
-        naming = bodies.Naming(broker_name=self._settings.broker_name)
+        naming = bodies.Naming(broker_name=self._settings.broker_name, report=report)
         try:
             with trio.fail_after(FRESH_S):
                 found = Surveyed(sent, await ask(client, address, RequestCode.PAIR_STATUS, naming))
+            self._last_answered[address] = found
         except Unreachable as error:
-            found = Surveyed(sent, refused=isinstance(error.__cause__, ConnectionRefusedError))
-        except (Refused, RemoteProtocolError, trio.TooSlowError):
-            found = Surveyed(sent)
+            is_refused = isinstance(error.__cause__, ConnectionRefusedError)
+            found = Surveyed(sent, refused=is_refused, problem=str(error))
+        except (Refused, RemoteProtocolError, trio.TooSlowError) as error:
+            found = Surveyed(sent, problem=str(error) or f"no response within {FRESH_S:g} s")
             await client.drop(address)
         self._last[address] = found
         self._on_response()

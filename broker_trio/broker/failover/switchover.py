@@ -1,7 +1,7 @@
-"""Makes the slave the master without losing a message, when the master stops or lacks space.
+"""Makes the slave the master without losing a message, when the master stops or cannot serve.
 
-autopilot.py calls this on the master, under rules T8 and T12 of docs/internals/failover-rules.md.
-The master pauses its writes, waits until the slave has everything, and sends the slave the command
+autopilot.py calls this on the master, under the rules T3, T8 and T12 of automatic failover. The
+master pauses its writes, waits until the slave has everything, and sends the slave the command
 "handover", which is the name of a switchover on the wire.
 """
 
@@ -15,7 +15,7 @@ from broker_trio.broker.pair.replica import PairLog, PairReplica
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
-from broker_trio.model.pair import PairState
+from broker_trio.model.pair import Cause, PairState
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.wire.bodies import pair as bodies
 
@@ -31,8 +31,7 @@ async def switch_over(
     commit_log: PairLog,
     client: RemotingClient,
     now: float,
-    *,
-    for_space: bool = False,
+    cause: Cause,
 ) -> None:
     """Pause writes, and make the slave the master. After a failure, resume writing here."""
     name = replica.settings.broker_name
@@ -49,7 +48,8 @@ async def switch_over(
                 verb="handover",
                 end=commit_log.max_offset,
                 automatic=True,
-                for_space=for_space,
+                for_space=cause == "master_full",
+                is_cut_off=cause == "master_cut_off",
             )
             status = await ask(client, peer, RequestCode.PAIR_ORDER, action)
             while status.state != PairState.MASTER:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from broker_trio.broker.failover.rules import is_cut_off
 from broker_trio.broker.forwarding.forwarder import SendForwarder
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.pairing import Pairing
@@ -38,6 +39,7 @@ def pair_samples(pairing: Pairing, log_end: int, now: float, wall_ms: int) -> It
         # has fenced this replica, which forbids it to become the master.
         is_armed = found.peer_is_auto and not found.paused_s and not found.state.fenced
         yield sample("brokertrio_takeover_armed", float(is_armed))
+        yield sample("brokertrio_takeover_cut_off", float(is_cut_off(found)))
         epochs = {action.cause: action.epoch for action in autopilot.status().orders}
         for cause, (verb, _) in CAUSES.items():
             count = autopilot.counts[verb, cause]

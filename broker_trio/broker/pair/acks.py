@@ -243,11 +243,17 @@ class Acks:
         """Return whether a send or a transaction commit is not confirmed yet.
 
         Automatic failover lets a master run degraded only while something waits (rule T5).
-        The previous master's last messages count too. It may have acknowledged them just before it
-        died, and no consumer sees them until they are confirmed again.
         """
-        awaited_end = max(self._commit_end, self._inherited_end)
-        return self.waiting_count > 0 or awaited_end > self._store.confirm_offset
+        return self.waiting_count > 0 or self._commit_end > self._store.confirm_offset
+
+    @property
+    def inherited_waits(self) -> bool:
+        """Return whether the previous master's last messages are not confirmed yet.
+
+        It may have acknowledged them just before it died, and no consumer sees them until they are
+        confirmed again.
+        """
+        return self._inherited_end > self._store.confirm_offset
 
     def oldest_wait_s(self, now: float) -> float:
         """Return how long the oldest waiter has waited, or 0 if there is none."""

@@ -297,7 +297,7 @@ class Lease:
         return await self._announce(target, record)
 
     def _build_probe_request(self) -> bodies.ProbeRequest | None:
-        """Ask a nameserver to test whether it can connect to the replicas' client ports (T13).
+        """Ask a nameserver to test whether it can connect to the replicas' client ports.
 
         Return None while this broker is still starting, and has no port to probe.
         """
@@ -354,8 +354,6 @@ class Lease:
         machine = self._replica.machine
         now = self._clock.monotonic()
         if target.is_nameserver:
-            if verdict.probes is not None and self._replica.automation is not None:
-                self._replica.automation.note_probes(target.address, verdict.probes)
             machine.nameserver_confirmed(target.address, epoch, sent, now)
         else:
             machine.member_confirmed(verdict.store_id, epoch, sent, now)

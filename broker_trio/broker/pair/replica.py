@@ -49,7 +49,6 @@ from broker_trio.model.pair import (
     FailoverStatus,
     FloatingStatus,
     MemberStatus,
-    ProbeReport,
     ReplicationLag,
     StoreId,
     Vitals,
@@ -145,7 +144,9 @@ class Automation(Protocol):
 
     def misses_slave(self) -> bool: ...
 
-    def note_probes(self, nameserver: str, report: ProbeReport) -> None: ...
+    def find_other_master(self) -> str: ...
+
+    async def against_succeeding(self) -> str: ...
 
     def status(self) -> FailoverStatus: ...
 

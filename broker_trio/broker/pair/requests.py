@@ -33,7 +33,7 @@ from broker_trio.broker.pair.replica import PairLog, PairReplica
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.message import PendingCount
-from broker_trio.model.pair import LEADING, state_name
+from broker_trio.model.pair import LEADING, Cause, state_name
 from broker_trio.model.progress import WorkProgress
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock
@@ -43,6 +43,8 @@ from broker_trio.wire.bodies import pair as bodies
 log = structlog.get_logger()
 
 CATCH_UP_S: Final = 10.0  # how long a switchover waits for the paused master's last bytes
+# A status fills a whole packet, so that a replica whose large packets get lost cannot look healthy.
+STATUS_BYTES_MIN: Final = 1_500
 ACTIONS: Final = {
     "handover": "switchover of",
     "pause": "pause sends for a switchover of",
@@ -63,6 +65,13 @@ def describe_action(action: bodies.PairAction) -> str:
     if action.risk is not None:
         text += f"; {action.risk.operator} accepts the risk: {action.risk.reason}"
     return text
+
+
+def name_switchover_cause(action: bodies.PairAction) -> Cause:
+    """Return why a master asks its slave to take over."""
+    if action.is_cut_off:
+        return "master_cut_off"
+    return "master_full" if action.for_space else "master_stops"
 
 
 @final
@@ -136,7 +145,8 @@ class PairRequests:
         status = msgspec.structs.replace(
             status, pending=self._count_pending(), refusal=refusal, work=self._list_work()
         )
-        return Response(body=bodies.encode(status))
+        body = bodies.encode(status)
+        return Response(ext={"padding": "-" * (STATUS_BYTES_MIN - len(body))}, body=body)
 
     def act(self, request: Request, _header: object) -> Later:
         """PAIR_ORDER: run the command and respond with the new status, or refuse it."""
@@ -195,11 +205,13 @@ class PairRequests:
             await self._catch_up(action.end)
             if automation is not None and automation.is_stopping:
                 raise refuse("it is stopping")
+        if action.automatic and automation and (obstacle := await automation.against_succeeding()):
+            raise refuse(obstacle)
         record = await replica.propose(self._build_request(purpose, action))
         replica.requested_epoch = record.epoch
-        # The old master itself asked for this switchover, because it stops or its disk is full.
+        # The old master itself asked for this switchover, because it stops or cannot serve.
         if action.automatic and automation is not None:
-            automation.note("handover", "master_full" if action.for_space else "master_stops")
+            automation.note("handover", name_switchover_cause(action))
         # In a forced promotion, the operator declared the other host off. That rules out a second
         # master, so this one needs no lease.
         if action.unleased:

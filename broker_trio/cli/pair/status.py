@@ -44,7 +44,7 @@ from broker_trio.ops.text import one_line, time_text
 # "handover" is a switchover to the slave, and "degraded" means acknowledging with one copy.
 DEEDS: Final = {
     "takeover": "take over",
-    "handover": "hand over because of its disk",
+    "handover": "hand over to its slave",
     "degrade": "run degraded",
     "restore": "count its slave as in sync again",
     "renew": "renew its epoch record",

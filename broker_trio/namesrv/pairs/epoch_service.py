@@ -6,7 +6,7 @@ names and logs, this role of a nameserver is called `witness`.
 
     26001 PAIR_CONFIRM   a master asks for its lease: granted if its epoch is the one on disk
     26002 PAIR_RECORD    a replica sends a new record: checked, written and fsynced
-    26003 PAIR_STATUS    reports a pair's record, and what was last heard from its master
+    26003 PAIR_STATUS    reports a pair's record, and what was last heard from its replicas
     26005 PAIR_ADOPT     an operator supplies the records after their loss
 
     witness.cbor    all records, replaced as a whole; without it the nameserver has lost them
@@ -32,12 +32,13 @@ from broker_trio.namesrv.config import WitnessSection
 from broker_trio.namesrv.pairs.epoch_table import EpochTable, Known, highest
 from broker_trio.namesrv.pairs.hearing import HeardMasters
 from broker_trio.namesrv.pairs.probing import ReplicaProbes
+from broker_trio.namesrv.pairs.sightings import Sightings
 from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store import snapshot
-from broker_trio.wire.access.rights import ADMINISTRATORS, GET_CLUSTER, SERVERS
+from broker_trio.wire.access.rights import ADMINISTRATORS, CLUSTER_WORK, GET_CLUSTER, SERVERS
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command, Serialize
 
@@ -62,6 +63,7 @@ class EpochService:
         probes: ReplicaProbes | None = None,
     ) -> None:
         self._probes = probes
+        self._sightings = None if probes is None else Sightings(probes)
         self._routes = routes
         self._clock = clock
         self._disk = disk
@@ -195,9 +197,14 @@ class EpochService:
             kept = self.epoch_table.kept
             known = bodies.Table(forgot=kept is None, records=kept.records if kept else {})
             return Response(body=bodies.encode(known))
-        if self._probes is not None:
-            self._probes.hurry(asked.broker_name)
-        return Response(body=bodies.encode(self._describe_status(asked.broker_name)))
+        name = asked.broker_name
+        if asked.report is not None:
+            request.require(CLUSTER_WORK)  # A report starts probes, and can cause a failover.
+            if self._sightings is not None and self.epoch_table.record(name):
+                self._sightings.note(name, asked.report, self._clock.monotonic())
+        elif self._probes is not None:
+            self._probes.hurry(name)
+        return Response(body=bodies.encode(self._describe_status(name)))
 
     def report_probes(self, name: str) -> ProbeReport | None:
         """Return a pair's probe results; None unless its current master has requested probes."""
@@ -208,6 +215,7 @@ class EpochService:
     def _describe_status(self, name: str) -> MemberStatus:
         epoch_table = self.epoch_table
         routes = self._routes
+        now = self._clock.monotonic()
         return MemberStatus(
             broker_name=name,
             witness=True,
@@ -215,8 +223,9 @@ class EpochService:
             record=epoch_table.record(name),
             is_drained=routes is not None and name in routes.wiped,
             lacks_master=routes is not None and not routes.has_master(name),
-            hearing=self.heard.report(name, self._clock.monotonic()),
+            hearing=self.heard.report(name, now),
             probes=self.report_probes(name),
+            sightings={} if self._sightings is None else self._sightings.describe(name, now),
         )
 
     def adopt(self, request: Request, _header: object) -> Later:

@@ -1,11 +1,9 @@
 """Probes the replicas of each pair, so that a master which nobody can connect to is noticed.
 
-A *probe* opens a TCP connection to a replica's client port, and closes it. A slave reads the
-results in this nameserver's status, and may then replace its master (rule T13 of
-docs/internals/failover-rules.md).
+A *probe* opens a TCP connection to a replica's client port, and closes it.
 
-There is no timer: each lease request of a master starts the probes that are due. So only pairs that
-have a master are probed, and only at the addresses that the master names.
+There is no timer: each lease request of a master starts the probes that are due, and so does each
+report of a replica (sightings.py). So only addresses that a running replica names are probed.
 """
 
 from dataclasses import dataclass
@@ -20,8 +18,8 @@ from broker_trio.runtime.seams import Clock, Network
 from broker_trio.wire.bodies.pair import ProbeRequest
 
 ROUTINE_S: Final = 10.0
-PROBES_MAX: Final = 512  # Concurrent probes. Any more wait for a later lease request.
-OVERLOADED: Final = "the master is slow to accept its connections"
+PROBES_MAX: Final = 512  # Concurrent probes. Any more wait for a later request.
+OVERLOADED: Final = "it is slow to accept its connections"
 
 
 @dataclass
@@ -78,7 +76,7 @@ class ReplicaProbes:
         for port in pair.ports:
             is_urgent = request.misses_slave or report.master.is_lost or port.is_wanted
             if now - port.ended_at >= (RETRY_S if is_urgent else ROUTINE_S):
-                self._start_probe(port)
+                self.start_probe(port)
         return report
 
     def _build_pair(self, name: str, store_id: str, request: ProbeRequest) -> ProbedPair:
@@ -86,13 +84,18 @@ class ReplicaProbes:
         before = self._pairs.get(name)
         known = {} if before is None else {port.probe.address: port for port in before.ports}
         master, slave = (
-            known.get(address) or ProbedPort(PortProbe(address, self._network, self._clock))
+            known.get(address) or self.add_port(address)
             for address in (request.address, request.peer)
         )
         return ProbedPair(store_id, master, slave)
 
-    def _start_probe(self, port: ProbedPort) -> None:
-        if self._nursery is not None and self._under_way < PROBES_MAX:
+    def add_port(self, address: str) -> ProbedPort:
+        """Return a port that was never probed."""
+        return ProbedPort(PortProbe(address, self._network, self._clock))
+
+    def start_probe(self, port: ProbedPort) -> None:
+        """Probe a port, unless that is going on, or too many probes are."""
+        if self._nursery is not None and port.ended_at < inf and self._under_way < PROBES_MAX:
             self._under_way += 1
             port.ended_at = inf
             port.is_wanted = False

@@ -1,7 +1,7 @@
 """Finds out whether this host can open a TCP connection to a server, and for how long it could not.
 
-A slave probes its master's client port, and the nameservers probe those of both. Automatic failover
-uses the results to replace a master that runs but cannot be reached.
+The nameservers probe the client ports of a pair's replicas. Automatic failover uses the results to
+replace a master that runs but cannot be reached.
 
 A probe sends no byte. The server's kernel completes the handshake, so a process that is busy, or
 that has stopped reading its connections, passes. A probe that fails for a reason of this host or of

@@ -27,10 +27,13 @@ import msgspec
 
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.pair import (
+    STORE_ID_CHARS,
     SUSPEND_S_MAX,
     TEXT_CHARS_MAX,
+    AgeMs,
     Epoch,
     EpochRecord,
+    Fitness,
     MemberStatus,
     ProbeReport,
     Risk,
@@ -59,14 +62,13 @@ ProbedAddress = Annotated[str, msgspec.Meta(max_length=TEXT_CHARS_MAX + len("[]:
 class ProbeRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Asks a nameserver to test whether it can connect to the client ports of both replicas.
 
-    A master adds it to its `ConfirmRequest`. The results show automatic failover which replica is
-    unreachable if the two lose contact.
+    A master adds it to its `ConfirmRequest`. The results are for `pair status`, for alerts, and for
+    the automatic failover of a replica of a release before 0.13.
     """
 
     address: ProbedAddress  # host:port of the master
     peer: ProbedAddress  # host:port of its slave
-    # The slave has fallen silent, so the nameserver probes more often. Before the master goes on
-    # without its slave, it needs to know that it is not the unreachable one itself.
+    # The slave has fallen silent, perhaps because the master is unreachable: probe more often.
     misses_slave: bool = False
     is_backlogged: bool = False  # its kernel may drop handshakes, because it accepts too slowly
 
@@ -106,6 +108,16 @@ class EpochRecordResponse(msgspec.Struct, frozen=True, kw_only=True):
     probes: ProbeReport | None = None  # results for a `ProbeRequest`, from a nameserver that agrees
 
 
+class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):
+    """Tells a nameserver whether a replica can serve, and has it probe that replica's port."""
+
+    store_id: Annotated[StoreId, msgspec.Meta(max_length=STORE_ID_CHARS)]
+    address: ProbedAddress
+    fitness: Fitness
+    probe_within_ms: AgeMs  # a new probe is wanted if the last one began before that
+    is_backlogged: bool = False  # as in `ProbeRequest`
+
+
 class Naming(msgspec.Struct, frozen=True, kw_only=True):
     """Asks a replica or a nameserver for the status of the pair that it names.
 
@@ -115,6 +127,7 @@ class Naming(msgspec.Struct, frozen=True, kw_only=True):
 
     broker_name: str
     table: bool = False  # A nameserver then responds with a `Table` of all pairs instead.
+    report: ReplicaReport | None = None  # from a replica with automatic failover, to a nameserver
 
 
 class Table(msgspec.Struct, frozen=True, kw_only=True):
@@ -128,7 +141,7 @@ class PairAction(msgspec.Struct, frozen=True, kw_only=True):
     """Tells a replica to do one step of a failover command, which `verb` names.
 
     The CLI sends it for an operator. A master sends "handover" to its slave by itself, when it
-    stops or its disk is full. The replica responds with its new status, or refuses with an error.
+    stops or cannot serve. The replica responds with its new status, or refuses with an error.
 
         promote    become the master, after the old one was lost
         force      become the master with one copy, even if acknowledged messages are lost
@@ -152,7 +165,9 @@ class PairAction(msgspec.Struct, frozen=True, kw_only=True):
     risk: Risk | None = None  # the operator who has accepted a possible loss, and the reason
     unleased: bool = False  # for "force": the other host was declared off, so write without a lease
     automatic: bool = False  # for "handover": the sender is the master, and not the CLI
-    for_space: bool = False  # with `automatic`: the master's disk is full; otherwise it is stopping
+    # With `automatic`, these two say why. Without either, the master is stopping.
+    for_space: bool = False  # its disk is full
+    is_cut_off: bool = False  # from most nameservers
     for_ms: Annotated[int, msgspec.Meta(ge=0, le=SUSPEND_S_MAX * 1_000)] = 0
 
 

@@ -153,6 +153,7 @@ async def test_only_a_replica_passes_on_and_only_sends_over_one_hop(world: World
 async def test_a_hold_is_bounded(world: World, monkeypatch, limit, value):
     """Too many sends are busy, old ones are refused, and after that none waits in vain."""
     monkeypatch.setattr(held, limit, value)
+    world.network.chunked = 0.0  # A send that is read later would wait in its connection instead.
     pair = await auto_pair(world)
     old = await OldRoute.to(pair, "a")
     end = await pair.send_action("a", "pause")

@@ -170,18 +170,18 @@ async def test_wait_is_blamed_on_the_slave_only_while_it_lacks_the_message(autoj
 @pytest.mark.parametrize("steps_down", [False, True])
 async def test_unconfirmed_message_waits_until_it_is_copied_or_the_role_ends(kind, steps_down):
     master = Master(inherited=10 * (kind == "inherited"))
-    assert master.acks.send_waits == (kind == "inherited")
+    assert (master.acks.send_waits, master.acks.inherited_waits) == (False, kind == "inherited")
     master.log.max_offset = 10
     if kind == "send":
         master.send(10)
     elif kind == "commit":
         master.acks.note_commit()
-    assert master.acks.send_waits
+    assert master.acks.send_waits != master.acks.inherited_waits
     if steps_down:
         master.change(leads=False, is_master=False)
     else:
         master.copy(10, 10)
-    assert not master.acks.send_waits
+    assert (master.acks.send_waits, master.acks.inherited_waits) == (False, False)
     assert master.results == [(SLAVE_LATE if steps_down else OK, 1)] * (kind == "send")
 
 
