@@ -13,6 +13,7 @@ verify   the slave is in sync, but a store has damage or has lost messages
 blocked  the slave is in sync, but the master refuses sends, or no route leads to it
 drained  the slave is in sync, but an operator has taken the pair out of producers' routes
 apply    the slave is in sync, but the master's `replication.mode` is not in effect
+reconnect  the slave is in sync, but a cut would stop a failover, or a nameserver lacks the route
 recover  most nameservers are silent, and the pair needs them
 
 An *epoch record* states the pair's master, its `members` (the one or two stores that are in sync)
@@ -33,12 +34,14 @@ it has lost its records.
 from typing import NamedTuple
 
 from broker_trio.client.admin.integrity.damage import describe_damage
+from broker_trio.client.admin.pairs.cuts import describe_cut, list_routeless, loses_data
 from broker_trio.client.admin.pairs.stores import has_new_store
 from broker_trio.client.admin.pairs.view import (
     PairView,
     against_promoting,
     is_lost,
     is_master_shut_off,
+    is_unheard,
     kept_of,
     label,
     label_of_peer,
@@ -48,6 +51,7 @@ from broker_trio.client.admin.pairs.view import (
     role_text,
     successor,
     who_cannot_connect,
+    who_cannot_hear,
     who_sees_master,
 )
 from broker_trio.model.pair import (
@@ -65,6 +69,8 @@ from broker_trio.model.parse.sizes import size_text
 NO_MASTER = "no master holds a lease"
 UNREACHABLE = "the master is unreachable from here"
 PORT_UNREACHABLE = "the master's port is unreachable"
+REPAIR = "check the firewall and the address of its host"
+UNHEARD = "the master is cut off from the nameservers"
 
 
 class Instruction(NamedTuple):
@@ -91,7 +97,7 @@ class Instruction(NamedTuple):
         would block the playbook that shortens the retention, and damage would block an upgrade or a
         rebuild.
         """
-        return self.verb in {"ok", "free", "verify", "blocked", "drained", "apply"}
+        return self.verb in {"ok", "free", "verify", "blocked", "drained", "apply", "reconnect"}
 
 
 class PairVerdict(NamedTuple):
@@ -114,7 +120,7 @@ class PairVerdict(NamedTuple):
 
 def verdict(view: PairView) -> PairVerdict:
     """Return the master of a pair, what is wrong with it, and what to do now."""
-    found = _judge_port(view) or _judge_roles(view)
+    found = _name_cut(view, _judge_connections(view) or _judge_roles(view))
     damage = "; ".join(
         f"{view.describe(view.replicas[address])} {problem}"
         for address, report in view.integrity.items()
@@ -128,13 +134,44 @@ def verdict(view: PairView) -> PairVerdict:
     return PairVerdict(found.owner, found.problem or "its stores need attention", todo)
 
 
-def _judge_port(view: PairView) -> PairVerdict | None:
-    """Judge a master that most nameservers cannot connect to, even if it responds to us."""
+def _judge_connections(view: PairView) -> PairVerdict | None:
+    """Judge a master that is cut off from most nameservers, even if it responds to us."""
+    owner = "" if view.owner is None else label(view.owner)
+    if is_master_shut_off(view) and (fact := who_cannot_hear(view)):
+        return PairVerdict(owner, UNHEARD, _advise_on_cut_off_master(view, fact))
     fact = who_cannot_connect(view)
     if not fact:
         return None
-    owner = "" if view.owner is None else label(view.owner)
-    return PairVerdict(owner, PORT_UNREACHABLE, _advise_on_unreachable_port(view, fact))
+    if not is_master_shut_off(view):
+        text = f"{fact}; its slave still replicates: {REPAIR}, or switch over from there"
+        return PairVerdict(owner, PORT_UNREACHABLE, Instruction("blocked", text))
+    return PairVerdict(
+        owner, PORT_UNREACHABLE, _advise_on_cut_off_master(view, f"{fact}, nor can its slave")
+    )
+
+
+def _name_cut(view: PairView, found: PairVerdict) -> PairVerdict:
+    """Add the cuts of the network to a verdict, and drop a command that they would defeat."""
+    problem = found.problem
+    todo = found.instruction
+    cut_off = [one for one in view.replicas.values() if one.takeover and one.takeover.is_cut_off]
+    if todo.verb == "ok" and (routeless := list_routeless(view)):
+        problem = problem or "a nameserver has no route to it"
+        text = f"{todo.text}; clients that ask {', '.join(routeless)} lose their route to it"
+        todo = todo._replace(verb="reconnect", text=text)
+    if todo.verb in {"ok", "reconnect"} and cut_off:
+        names = " and ".join(map(view.describe, cut_off))
+        problem = problem or "it could not fail over"
+        text = f"{todo.text}; {names} could not go on alone, for lack of most nameservers"
+        todo = todo._replace(verb="reconnect", text=text)
+    words = todo.command.split()
+    is_doomed = any(label(one) in words and is_unheard(view, one) for one in view.replicas.values())
+    if todo.verb in {"promote", "finish", "degrade"} and is_doomed:
+        futile = Instruction("wait", f"{problem}, and no command helps without the nameservers")
+        todo = _advise_on_replacing(view, f"{problem}: wait for a repair") or futile
+    if cut := describe_cut(view):
+        todo = todo._replace(text=f"{todo.text}; repair the network: {cut}")
+    return PairVerdict(found.owner, problem, todo)
 
 
 def _judge_roles(view: PairView) -> PairVerdict:
@@ -400,26 +437,35 @@ def lag_text(name: str, lag: ReplicationLag) -> str:
 # -- there is no master ---------------------------------------------------------------------------
 
 
-def _advise_on_unreachable_port(view: PairView, fact: str) -> Instruction:
-    """Advise on a master that runs, but to which most nameservers cannot connect.
+def _advise_on_cut_off_master(view: PairView, fact: str) -> Instruction:
+    """Advise on a master that runs, but is cut off from its slave and from most nameservers.
 
-    - Its slave still replicates: "blocked". Repair the network, or switch over.
-    - Its slave is cut off too, and passes all safety checks: "promote" that slave.
-    - No replica can safely replace it: "wait" for the repair.
+    - Its slave passes all safety checks, and most nameservers hear it: "promote" that slave.
+    - The master needs a slave, and most nameservers hear the master: "degrade" it.
+    - Otherwise "wait" for the repair.
     """
-    repair = "check the firewall and the address of its host"
-    if not is_master_shut_off(view):
-        text = f"{fact}; its slave still replicates: {repair}, or switch over from there"
-        return Instruction("blocked", text)
-    best = successor(view)
-    if best is not None and best is not view.owner and not against_promoting(view, best):
-        text = f"{fact}, nor can its slave: {repair}, or promote {view.describe(best)}"
-        alone = " --one-copy" if kept_of(best).settled.min == 2 else ""
-        return Instruction("promote", text, f"broker-trio promote {label(best)}{alone}")
+    if promotion := _advise_on_replacing(view, f"{fact}: {REPAIR}"):
+        return promotion
+    master = view.owner
+    if master is not None and kept_of(master).settled.min == 2 and not is_unheard(view, master):
+        text = f"{fact}; no replica can replace it: {REPAIR}, or let it run degraded"
+        return Instruction("degrade", text, f"broker-trio degrade {label(master)}")
     held = [one.record for one in view.witnesses.values() if one.record is not None]
-    is_degraded = len(max(held, key=lambda record: record.epoch).members) == 1
+    is_degraded = bool(held) and len(max(held, key=lambda record: record.epoch).members) == 1
     why = "it runs degraded, so no replica" if is_degraded else "no replica that responds"
-    return Instruction("wait", f"{fact}; {why} can replace it: {repair}")
+    return Instruction("wait", f"{fact}; {why} can replace it: {REPAIR}")
+
+
+def _advise_on_replacing(view: PairView, repair: str) -> Instruction | None:
+    """Advise a promotion beside the repair of a master that still runs, if that would work."""
+    best = successor(view)
+    if best is None or best is view.last_master:
+        return None
+    if against_promoting(view, best) or is_unheard(view, best):
+        return None
+    alone = " --one-copy" if kept_of(best).settled.min == 2 else ""
+    text = f"{repair}, or promote {view.describe(best)}"
+    return Instruction("promote", text, f"broker-trio promote {label(best)}{alone}")
 
 
 def _list_silent(view: PairView) -> str:
@@ -429,6 +475,13 @@ def _list_silent(view: PairView) -> str:
 
 
 def _advise_on_unreachable_master(view: PairView, seen: str) -> Instruction:
+    if loses_data(view):
+        text = (
+            f"the master runs and accepts connections ({seen}), but neither this host nor its "
+            "slave gets a response: check its host for a firewall that drops data, and for a wrong "
+            "MTU that drops large packets (ping -M do -s 1472 HOST)"
+        )
+        return _advise_on_replacing(view, text) or Instruction("wait", text)
     causes = _list_silent(view)
     suspects = "the certificates" if view.tls_refused else "DNS and the network from this host"
     text = (

@@ -179,6 +179,35 @@ def is_lost(status: MemberStatus) -> bool:
     return is_declared_lost(kept.store_id, settled=kept.settled.epoch, newest=kept.promised)
 
 
+def list_unanswered(view: PairView, replica: MemberStatus) -> set[str]:
+    """Return the addresses at which a replica's requests have failed for seconds.
+
+    A manual master reports each single failure and each refusal, so its word counts only for a
+    nameserver that misses it too. A manual slave makes no requests.
+    """
+    if replica.takeover is not None:
+        return set(replica.takeover.unanswered)
+    store_id = kept_of(replica).store_id
+    return {
+        address
+        for address, nameserver in view.witnesses.items()
+        if address in replica.unanswered
+        and not nameserver.forgot
+        and not _is_asked_by(nameserver, store_id)
+    }
+
+
+def _is_asked_by(nameserver: MemberStatus, store_id: StoreId) -> bool:
+    heard = None if nameserver.hearing is None else nameserver.hearing.owners.get(store_id)
+    return heard is not None and heard.asked_ms <= HEARD_MS_MAX
+
+
+def is_unheard(view: PairView, replica: MemberStatus) -> bool:
+    """Return whether a cut keeps a replica from a majority of the nameservers."""
+    missed = list_unanswered(view, replica) & view.witnesses.keys()
+    return bool(missed) and view.witness_count - len(missed) < majority(view.witness_count)
+
+
 def nameservers_reached(view: PairView) -> PairSafetyCheck:
     """Require a majority of the nameservers, without which one replica cannot get a lease."""
     need = majority(view.witness_count)
@@ -224,12 +253,12 @@ def above_the_floor(view: PairView, target: MemberStatus) -> PairSafetyCheck:
 def most_advanced(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     """Require that no member which responds holds more than the target.
 
-    A member that settled the target's own proposal follows it already, and so has nothing more. A
-    synchronous master that is shut off (`is_master_shut_off`) is ignored too, because it never
-    acknowledged what its slave lacks.
+    A member that settled the target's own proposal follows it already, and so has nothing more. In
+    a synchronous pair, a member that cannot be the master itself is ignored too, because it never
+    acknowledged what the target lacks: one that is unheard, or shut off (`is_master_shut_off`).
     """
     is_sync = kept_of(target).settled.min == 2
-    shut_off = view.owner if is_sync and is_master_shut_off(view) else None
+    shut_off = view.last_master if is_sync and is_master_shut_off(view) else None
     mine = rank(target)
     proposed = kept_of(target).proposed
     others = [
@@ -238,6 +267,7 @@ def most_advanced(view: PairView, target: MemberStatus) -> PairSafetyCheck:
         if is_member(kept_of(status).store_id, kept_of(status).settled)
         and status is not target
         and status is not shut_off
+        and not (is_sync and is_unheard(view, status))
         and (proposed is None or kept_of(status).settled.epoch != proposed.epoch)
     ]
     best = max(others, key=rank, default=None)
@@ -277,9 +307,20 @@ def _is_following(status: MemberStatus) -> bool:
     return status.lag is not None and status.lag.silent_ms <= HEARD_MS_MAX
 
 
+def who_cannot_hear(view: PairView) -> str:
+    """Describe a master that responds to us but that most nameservers do not hear, or return ""."""
+    master = view.last_master
+    if master is None or not is_unheard(view, master):
+        return ""
+    return f"{view.describe(master)} runs as the master, but most nameservers do not hear it"
+
+
 def is_master_shut_off(view: PairView) -> bool:
-    """Return whether the master runs, but neither most nameservers nor a slave can reach it."""
-    return bool(who_cannot_connect(view)) and not any(map(_is_following, view.replicas.values()))
+    """Return whether the master runs, but can work neither with most nameservers nor its slave."""
+    is_followed = any(map(_is_following, view.replicas.values()))
+    if who_cannot_hear(view):
+        return view.owner is None or not is_followed
+    return bool(who_cannot_connect(view)) and not is_followed
 
 
 def who_sees_master(view: PairView) -> str:
@@ -319,15 +360,16 @@ def master_is_gone(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     A master that other servers reach but we do not causes only a warning, since clients may not
     reach it either.
 
-    The check also passes if the master runs but neither its slave nor most nameservers can connect
-    to it, and if the target is the master itself. So it fails only for another master that responds
+    The check also passes if the master is shut off from its slave and from most nameservers, and
+    if the target is the master itself. So it fails only for another master that responds
     to us, has a lease and is not shut off.
     """
     if seen := who_sees_master(view):
         return PairSafetyCheck("the master is unreachable from here", True, f"but {seen}")
     master = view.owner
     if master is not target and is_master_shut_off(view):
-        return PairSafetyCheck("the master is unreachable", True, who_cannot_connect(view))
+        fact = who_cannot_connect(view) or who_cannot_hear(view)
+        return PairSafetyCheck("the master is unreachable", True, fact)
     ok = master is None or master is target
     if master is None:
         fact = "no reachable replica may write"
@@ -377,8 +419,9 @@ def successor(view: PairView) -> MemberStatus | None:
     replicas = list(view.replicas.values())
     others = [one for one in replicas if one.state not in MASTER_STATES]
     if safe := [one for one in others if not against_promoting(view, one)]:
+        heard = [one for one in safe if not is_unheard(view, one)]
         # An interrupted promotion is finished rather than begun again elsewhere.
-        return max(safe, key=lambda one: kept_of(one).proposed is not None)
+        return max(heard or safe, key=lambda one: kept_of(one).proposed is not None)
     in_sync = [
         one
         for one in others

@@ -1,0 +1,79 @@
+"""Finds the cuts of the network among a pair and its nameservers, from what each of them reports.
+
+A server that gives us no status may be down, so failed requests to it are no sign of a cut. A
+nameserver probes only the replicas that it hears, so where it hears none, the way back is unknown.
+"""
+
+from typing import NamedTuple
+
+from broker_trio.client.admin.pairs.view import (
+    HEARD_MS_MAX,
+    UNREACHED_S,
+    PairView,
+    label,
+    list_unanswered,
+)
+from broker_trio.model.pair import majority
+
+
+class Blocked(NamedTuple):
+    """Says that one server cannot connect to another. Each is NAME/ID, or else host:port."""
+
+    source: str
+    target: str
+
+
+def list_blocked(view: PairView) -> list[Blocked]:
+    """Return the connections that fail although both of their ends run."""
+    names = {address: address for address in view.witnesses}
+    for address, replica in view.replicas.items():
+        names |= {address: label(replica), replica.address: label(replica)}
+    found = [
+        Blocked(label(replica), names[address])
+        for replica in view.replicas.values()
+        for address in list_unanswered(view, replica) & names.keys()
+    ]
+    found += [
+        Blocked(address, names.get(sighting.reach.address, sighting.reach.address))
+        for address, nameserver in view.witnesses.items()
+        for sighting in nameserver.sightings.values()
+        if sighting.heard_ms <= HEARD_MS_MAX and sighting.reach.failing_ms >= UNREACHED_S * 1_000
+    ]
+    return sorted(found)
+
+
+def describe_cut(view: PairView) -> str:
+    """Return who cannot connect to whom, or ""."""
+    targets: dict[str, list[str]] = {}
+    for source, target in list_blocked(view):
+        targets.setdefault(source, []).append(target)
+    return "; ".join(
+        f"{source} cannot connect to {', '.join(names)}" for source, names in targets.items()
+    )
+
+
+def list_routeless(view: PairView) -> list[str]:
+    """Return the nameservers that have no route to the master, or hear no replica to renew it."""
+    unanswered = [list_unanswered(view, one) for one in view.replicas.values()]
+    return [
+        address
+        for address, nameserver in view.witnesses.items()
+        if nameserver.lacks_master or all(address in each for each in unanswered)
+    ]
+
+
+def loses_data(view: PairView) -> bool:
+    """Return whether handshakes with a silent master succeed, and its slave gets no response."""
+    connecting = [
+        one.probes.master
+        for one in view.witnesses.values()
+        if one.probes is not None
+        and one.probes.master.was_reached
+        and not one.probes.master.is_lost
+    ]
+    is_slave_unanswered = any(
+        one.peer in view.timed_out
+        and (one.peer in list_unanswered(view, one) or one.follow_problem)
+        for one in view.replicas.values()
+    )
+    return is_slave_unanswered and len(connecting) >= majority(view.witness_count)
