@@ -192,11 +192,14 @@ def _insert_flood(plan: MixedPlan, seed: int) -> MixedPlan:
 
 
 def _insert_firewall(plan: MixedPlan, seed: int) -> MixedPlan:
-    """In some seeds, block the master's ports just before a send."""
+    """In some seeds, block the master's ports, or cut a replica off, just before a send."""
     rng = random.Random(f"{seed}/firewall")
     steps = list(plan.steps)
     if rng.random() < FIREWALL_CHANCE:
         _insert_before_send(steps, [MixedStep(StepVerb.BLOCK_PORTS)], rng)
+    elif rng.random() < FIREWALL_CHANCE:
+        cut = MixedStep(StepVerb.CUT_FROM_NAMESERVERS, target=rng.choice(REPLICAS))
+        _insert_before_send(steps, [cut], rng)
     return plan._replace(steps=tuple(steps))
 
 

@@ -72,6 +72,7 @@ LINK_FAULTS: Final = (
     StepVerb.CUT_TO_MASTER,
     StepVerb.CUT_FROM_MASTER,
     StepVerb.BLOCK_PORTS,
+    StepVerb.CUT_FROM_NAMESERVERS,
     StepVerb.REFUSE,
     StepVerb.DELAY,
     StepVerb.RESET,
@@ -299,6 +300,9 @@ class MixedFaults:
             await trio.sleep(BLOCKED_S)
             network.open_ports(master)
             return
+        if step.verb is StepVerb.CUT_FROM_NAMESERVERS:
+            await self._cut_from_nameservers(host)
+            return
         if step.verb is StepVerb.DELAY:
             self._cluster.world.strike("slow network", f"{host} – {master}")
             network.set_delay(host, master, SLOW_NETWORK_S)
@@ -318,6 +322,14 @@ class MixedFaults:
             # A cut only holds the responses back. The reset drops them before the link is healed.
             network.reset(host, master)
         network.heal(host, master)
+
+    async def _cut_from_nameservers(self, host: str) -> None:
+        network = self._cluster.world.network
+        for nameserver in self._cluster.nameserver_names:
+            network.cut(host, nameserver)
+        await trio.sleep(BLOCKED_S)
+        for nameserver in self._cluster.nameserver_names:
+            network.heal(host, nameserver)
 
     async def _end_process(self, step: MixedStep, node: Node) -> None:
         """End a server's process in the step's way, keep it down, and start it again.

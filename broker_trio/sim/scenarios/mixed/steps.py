@@ -173,6 +173,7 @@ class StepVerb(StrEnum):
     CUT = "cut between {target} and the master of {broker}, for {seconds} s"
     CUT_TO_MASTER = "one-way cut from {target} to the master of {broker}, for {seconds} s"
     CUT_FROM_MASTER = "one-way cut from the master of {broker} to {target}, for {seconds} s"
+    CUT_FROM_NAMESERVERS = "cut between {target} of {broker} and all nameservers, for 12 s"
     BLOCK_PORTS = "a firewall drops all packets to the ports of the master ({broker}), for 12 s"
     REFUSE = "{target} and the master of {broker} refuse each other, for {seconds} s"
     DELAY = "the network between {target} and the master of {broker} is slow, for {seconds} s"
