@@ -125,7 +125,7 @@ GROUPS: Final = (
     Group("sim-fresh", 300, NATIVE, kind=Kind.FRESH_SEEDS),
     Group("regressions", 50, NATIVE,
           (*_files("sim/mixed", "mixed_found mixed_changes"),
-           *_files("sim/failover", "failover_found"), *LOSS_TESTS), workers=2),
+           *_files("sim/failover", "failover_found cuts"), *LOSS_TESTS), workers=2),
     Group("install", 50, CONDA, _files("install", "pythons")),
     Group("oracle", 330, NETWORKS, ("tests/interop/",), mark="oracle", workers=2),
     Group("java", 40, CLIENTS, _files("interop", "send push durability")),

@@ -5,6 +5,7 @@ sim power_loss --seed 4711            one run: its figures, and the time of each
 sim power_loss --seed 0 --count 1000  a thousand seeds; stops at the first failure
 sim all --seeds 50                    50 seeds of each scenario, summed up; `pairs`: those of pairs
 sim all --seeds 50 --floor --fresh W  some seeds are drawn from the word W
+sim cuts                              every cut of the network, summed up; with --seeds, a sample
 
 SCENARIO is a name of sim/scenarios/catalogue.py, or `module:function` for an async function that
 gets a `World`: the simulated hosts, disks, network and clock. A failing test prints seed and
@@ -38,6 +39,7 @@ from broker_trio.model.parse.quantities import Quantity
 from broker_trio.sim.promises import Reached
 from broker_trio.sim.scenarios import catalogue
 from broker_trio.sim.scenarios.catalogue import silence
+from broker_trio.sim.scenarios.failover.cut_cases import CASES
 from broker_trio.sim.scenarios.mixed.draw import draw_plan
 from broker_trio.sim.scenarios.mixed.explain import explain_plan
 from broker_trio.sim.simulate import SimResult, simulate
@@ -91,12 +93,16 @@ def sim(
     """Replay a simulated cluster run from its seed.
 
     SCENARIO is a name, or module:function. Without it, the command lists the scenarios. Virtual
-    hours take seconds, and nothing on this machine is touched.
+    hours take seconds, and nothing on this machine is touched. `cuts` checks automatic failover on
+    every cut of the network, which takes about an hour on two cores; --seeds makes it a sample.
     """
     if scenario is None:
         show_scenarios(as_json=as_json)
         return
     streams.end_with_reader()
+    if scenario == "cuts":
+        scenario = "pair_auto_cuts"
+        seeds = seeds or len(CASES)
     if seeds is not None:
         all_seeds = range(seed, seed + seeds)
         least = Floor() if floor else None

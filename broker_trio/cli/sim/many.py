@@ -31,6 +31,7 @@ from broker_trio.sim.scenarios.catalogue import SCENARIOS, run
 
 TWICE: Final = 10  # Runs whose seed is a multiple of this are repeated.
 SHOWN_CHARS: Final = 600  # of a failure
+REPORTS_MAX: Final = 200  # about this many lines of progress
 FRESH: Final = 10  # With `fresh`, every tenth seed is drawn from that word.
 FRESH_FROM: Final = 1_000_000  # above all pinned seeds
 
@@ -85,7 +86,7 @@ def names_for(scenario: str) -> list[str]:
     if scenario == "pairs":
         return [name for name in SCENARIOS if name.startswith("pair_")]
     if scenario not in SCENARIOS:
-        names = ", ".join(["all", "pairs", *SCENARIOS])
+        names = ", ".join(["all", "pairs", "cuts", *SCENARIOS])
         raise click.BadParameter(
             f"no scenario named {scenario}; there are {names}", param_hint="SCENARIO"
         )
@@ -187,7 +188,7 @@ def tell(done: Sequence[Ran], round_of: int, wanted: int, seconds: float) -> Non
     count = len(done)
     if one.failure:
         click.echo(f"{one.failure}\n  broker-trio sim {one.scenario} --seed {one.seed}", err=True)
-    if count % round_of == 0:
+    if count % max(round_of, wanted // REPORTS_MAX) == 0:
         click.echo(f"{count} of {wanted} runs, {seconds:.0f} s", err=True)
 
 

@@ -1,17 +1,22 @@
-"""Simulates a producer that knows one replica's address and never asks for a route.
+"""Simulates producers that are simpler than our client, to measure when a pair acknowledges sends.
 
-With one such sender per replica, a run measures when the pair acknowledges sends, independently of
-how fast clients update their routes. It also tests sends to a replica that is not the master.
+A `DirectSender` knows one replica's address and never asks for a route. With one for each replica,
+a run does not depend on how fast clients update their routes, and also tests sends to a slave.
 
-The scenarios of automatic failover run these senders beside a normal producer. Each attempt and its
-outcome go into the pair's *history*, which the checkers judge at the end of the run.
+A `RoutedSender` asks one nameserver before each send, and tries no other. That is what a Java
+client does when it starts, and then every 30 s.
+
+Each attempt and its outcome go into the pair's history, which the checkers judge at the run's end.
 """
 
 from typing import Final, final
 
 import trio
 
-from broker_trio.model.addresses import BROKER_PORT
+from broker_trio.client.errors import NoRoute
+from broker_trio.client.routes.calls import Calls
+from broker_trio.client.routes.nameservers import Nameservers, masters
+from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient, Unreachable
@@ -52,26 +57,66 @@ class DirectSender:
             while True:
                 await trio.sleep(rng.uniform(*PAUSE_S))
                 if self.is_on:
-                    await self._send(client)
+                    self._count += 1
+                    attempt = _begin_attempt(self._pair, self.name, self._count, self._topic)
+                    await _send(self._pair, client, self._address, attempt)
 
-    async def _send(self, client: RemotingClient) -> None:
-        self._count += 1
-        body = f"{self.name}#{self._count}:".encode()
-        sent = SendAttempt(self.name, self._count, self._topic, body, trio.current_time())
-        self._pair.history.sent.append(sent)
-        # These are group, topic, default topic, its queues, queue id, flags, time and flag.
-        values = (self.name, self._topic, "TBW102", "4", "0", "0", "0", "0")
-        header = dict[str, str | int | bool](zip("abcdefgh", values, strict=True))
+
+@final
+class RoutedSender:
+    """Sends to the master that a given nameserver names."""
+
+    name: Final = "routed"
+
+    def __init__(self, pair: Pair, topic: str, client: RemotingClient) -> None:
+        self._pair = pair
+        self._topic = topic
+        self._count = 0
+        self._client = client
+        self._calls = Calls(client, timeout_s=RESPONSE_S)
+
+    async def create_topic(self) -> None:
+        """Send a first message to the master, which creates the topic."""
+        problem = await self._send_to(f"{self._pair.master_name()}:{BROKER_PORT}")
+        assert not problem, problem
+
+    async def send_through(self, nameserver: str) -> str:
+        """Send one message by this nameserver's route. Return why it failed, or ""."""
+        nameservers = Nameservers(self._calls, [f"{nameserver}:{NAMESERVER_PORT}"])
         try:
-            with trio.fail_after(RESPONSE_S):
-                command = Command(RequestCode.SEND_MESSAGE_V2, ext=header, body=body)
-                _note(sent, await client.call(self._address, command))
-        except (Unreachable, trio.TooSlowError) as error:
-            sent.outcome = AttemptOutcome.UNKNOWN
-            sent.reason = str(error) or "no answer"
-            await client.drop(self._address)
-        sent.ended = trio.current_time()
-        self._pair.world.log("sent", self.name, sent.number, sent.outcome.value, sent.code)
+            address = masters(await nameservers.route(self._topic)).get(NAME)
+        except NoRoute:
+            return "it has no route"
+        return "its route has no master" if address is None else await self._send_to(address)
+
+    async def _send_to(self, address: str) -> str:
+        self._count += 1
+        attempt = _begin_attempt(self._pair, self.name, self._count, self._topic)
+        await _send(self._pair, self._client, address, attempt)
+        return "" if attempt.outcome is AttemptOutcome.ACKED else f"{address}: {attempt.reason}"
+
+
+def _begin_attempt(pair: Pair, sender: str, number: int, topic: str) -> SendAttempt:
+    body = f"{sender}#{number}:".encode()
+    attempt = SendAttempt(sender, number, topic, body, trio.current_time())
+    pair.history.sent.append(attempt)
+    return attempt
+
+
+async def _send(pair: Pair, client: RemotingClient, address: str, sent: SendAttempt) -> None:
+    # These are group, topic, default topic, its queues, queue id, flags, time and flag.
+    values = (sent.producer, sent.topic, "TBW102", "4", "0", "0", "0", "0")
+    header = dict[str, str | int | bool](zip("abcdefgh", values, strict=True))
+    try:
+        with trio.fail_after(RESPONSE_S):
+            command = Command(RequestCode.SEND_MESSAGE_V2, ext=header, body=sent.body)
+            _note(sent, await client.call(address, command))
+    except (Unreachable, trio.TooSlowError) as error:
+        sent.outcome = AttemptOutcome.UNKNOWN
+        sent.reason = str(error) or "no answer"
+        await client.drop(address)
+    sent.ended = trio.current_time()
+    pair.world.log("sent", sent.producer, sent.number, sent.outcome.value, sent.code)
 
 
 def _note(sent: SendAttempt, response: Command) -> None:

@@ -39,6 +39,7 @@ KNOWN_S: Final = 2.5  # a request may hang for a second, and its response counts
 RENEWED_S: Final = 1.0  # a lease counts as fresh for this long after its renewal
 # Work that a cut link or hung disk delayed may finish up to this time after the repair.
 LATE_S: Final = 0.5
+RESTART_S: Final = 60.0  # A replica that is away for longer is not "only restarting".
 
 
 @final
@@ -54,6 +55,8 @@ class FailoverWatch:
         self._healthy_since: dict[tuple[str, str], float] = {}  # by host and source of the lease
         self._heard_at = dict.fromkeys(pair.broker_names, NEVER)
         self._slow_at = dict.fromkeys(pair.broker_names, NEVER)
+        self._even_at = dict.fromkeys(pair.broker_names, NEVER)  # when it last was not outclassed
+        self._worked_at = dict.fromkeys(pair.broker_names, NEVER)
         self._proposed: set[Epoch] = set()
         self._accepted: set[Epoch] = set()
         self._causes: dict[Autopilot, dict[int, str]] = {}  # of its proposals, by epoch counter
@@ -61,6 +64,10 @@ class FailoverWatch:
     def disturbed(self) -> None:
         """Note that a fault begins or ends now."""
         self._waits_since = self._disturbed_at = trio.current_time()
+
+    @property
+    def undisturbed_s(self) -> float:
+        return trio.current_time() - self._disturbed_at
 
     def poll(self) -> None:
         """Check once. Raises `Violation`."""
@@ -91,8 +98,37 @@ class FailoverWatch:
             for host, app in pair.nameserver_apps.items()
             if pair.node(host).alive
             and not app.epoch_service.epoch_table.forgot
-            and not pair.world.network.is_cut(name, host)
+            and self.hears(host, name)
         ]
+
+    def _connects(self, source: str, target: str) -> bool:
+        network = self._pair.world.network
+        return not network.is_cut(source, target) and not network.is_blocked(source, target)
+
+    def hears(self, nameserver: str, name: str) -> bool:
+        """Return whether the network lets a replica's requests through to a nameserver."""
+        return self._connects(name, nameserver)
+
+    def is_heard(self, name: str) -> bool:
+        """Return whether the network lets a replica's requests through to a majority."""
+        return sum(self.hears(one, name) for one in self._pair.nameserver_names) >= self._needed
+
+    def is_running(self, name: str) -> bool:
+        node = self._pair.node(name)
+        return node.alive and not node.is_frozen
+
+    def is_connected(self, name: str) -> bool:
+        """Return whether a majority of the nameservers can both hear a host and reach it."""
+        pair = self._pair
+        count = sum(
+            pair.node(one).alive and self.hears(one, name) and self._connects(one, name)
+            for one in pair.nameserver_names
+        )
+        return count >= self._needed
+
+    def can_serve(self, name: str) -> bool:
+        """Return whether this host's replica can serve, in the words of the promise."""
+        return self.is_running(name) and self.is_connected(name) and self.may_own(name)
 
     def may_own(self, name: str) -> bool:
         """Return whether this host's replica could be the master.
@@ -130,37 +166,35 @@ class FailoverWatch:
         settled = {one.epoch: one.cause for one in pilot.status().orders}
         return tuple(cause for _, cause in sorted((self._causes.get(pilot, {}) | settled).items()))
 
-    def _is_unreachable(self, name: str) -> bool:
-        """Return whether neither the other replica nor most nameservers can connect to a host."""
-        network = self._pair.world.network
-        if not network.has_firewall:
-            return False
-
-        def is_barred(source: str) -> bool:
-            return network.is_blocked(source, name) or network.is_cut(source, name)
-
-        barred = sum(map(is_barred, self._pair.nameserver_names))
-        return is_barred(self._pair.other(name)) and barred >= self._needed
+    def _is_outclassed(self, name: str) -> bool:
+        """Return whether the network lets the other replica serve, and this one not."""
+        return not self.is_connected(name) and self.is_connected(self._pair.other(name))
 
     def _note_links(self, name: str, machine: Machine | None, now: float) -> None:
         """Note whether a host reaches a majority, has a good disk, and is a healthy master.
 
-        A master is healthy while it is not stopping, has a good disk, can be connected to, and has
-        a fresh lease and a working link to its slave or to a majority. These two sources are timed
-        separately in `_healthy_since`. `machine` is None if the host's broker does not run.
+        A master is healthy while it runs with a good disk, is not stopping, and has a fresh lease
+        and a working link to its slave or to a majority. These two sources are timed separately in
+        `_healthy_since`. A master that is `_outclassed` is not healthy. `machine` is None if the
+        host's broker does not run.
         """
         pair = self._pair
         node = self._pair.node(name)
         is_heard = len(self._records(name)) >= self._needed
         if is_heard:
             self._heard_at[name] = now
-        if not node.disk.is_well:
+        if not node.disk.is_well or node.is_frozen:
             self._slow_at[name] = now
+        elif node.alive:
+            self._worked_at[name] = now
         leases = {"slave": False, "nameservers": False}
-        is_well = node.disk.is_well and not self._is_unreachable(name)
+        if not self._is_outclassed(name):
+            self._even_at[name] = now
+        is_well = node.disk.is_well and self.is_running(name) and self._even_at[name] == now
         if machine is not None and machine.is_master and is_well:
             fresh = now + machine.timing.lease_s - RENEWED_S
-            is_joined = not pair.world.network.is_cut(name, pair.other(name))
+            other = pair.other(name)
+            is_joined = self._connects(name, other) and self._connects(other, name)
             leases["slave"] = is_joined and machine.lease_until > fresh
             leases["nameservers"] = is_heard and machine.nameservers_until > fresh
         for source, holds in leases.items():
@@ -193,9 +227,22 @@ class FailoverWatch:
         before = self._pair.watch.records.get(record.prev)
         if record.prev.master != record.master:
             self._check_no_healthy_master(name, record, now)
-        elif before and record.min < before.record.min and unheard_s > RENEWED_S + LATE_S:
-            text = f"{name} degrades in epoch {record.epoch}"
-            raise Violation("I22", f"{text}, and has reached no majority for {unheard_s:.1f} s")
+            self._check_no_harm(name, f"takes over in epoch {record.epoch}", now)
+        elif before and record.min < before.record.min:
+            action = f"degrades in epoch {record.epoch}"
+            self._check_no_harm(name, action, now)
+            if unheard_s > RENEWED_S + LATE_S:
+                text = f"{name} {action}, and has reached no majority for {unheard_s:.1f} s"
+                raise Violation("I22", text)
+
+    def _check_no_harm(self, name: str, action: str, now: float) -> None:
+        """Check that an outclassed replica waits for the other, unless that is gone for good."""
+        outclassed_s = now - self._even_at[name]
+        other = self._pair.other(name)
+        is_gone = now - self._worked_at[other] > RESTART_S - KNOWN_S
+        if outclassed_s > LATE_S and not is_gone:
+            text = f"{name} {action}, but for {outclassed_s:.1f} s only {other} is connected"
+            raise Violation("I22", text)
 
     def _check_no_healthy_master(self, name: str, record: EpochRecord, now: float) -> None:
         for (master, source), since in self._healthy_since.items():

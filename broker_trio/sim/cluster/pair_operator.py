@@ -19,6 +19,7 @@ The verbs used here:
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final, final
 
 import msgspec
@@ -48,6 +49,7 @@ HOST: Final = "operator"
 ASK_S: Final = 2.0
 ACTION_S: Final = 15.0
 POLL_S: Final = 0.2  # each poll opens a new connection
+LATE: Final = "no answer in time"
 # Who accepts a loss, why and when, as `--accept-loss` records it.
 RISK: Final = Risk("simulated", "nobody else is left", 1)
 
@@ -91,6 +93,7 @@ class Operator:
             {a: nameservers[a] for a in sorted(nameservers)},
             {a: silent[a] for a in sorted(silent) if a.endswith(str(BROKER_PORT))},
             len(pair.nameserver_names),
+            timed_out=frozenset(address for address, why in silent.items() if why == LATE),
         )
 
     async def _ask(
@@ -106,7 +109,7 @@ class Operator:
                     return str(error)
                 remark = response.remark or f"code {response.code}"
                 return remark if response.code else bodies.decode(response.body, MemberStatus)
-        return f"no answer within {within_s:g} s"
+        return LATE
 
     # ---- careless
 
@@ -141,13 +144,13 @@ class Operator:
             if self.may_force:
                 await self.force(words[2])
         elif instruction.verb in {"promote", "finish", "degrade"} or words[1:2] == ["undegrade"]:
-            await self._run(view, words[1], words[2])
+            await self._run(view, words[1], words[2], one_copy="--one-copy" in words)
         return found
 
-    async def _run(self, view: PairView, verb: str, label: str) -> None:
+    async def _run(self, view: PairView, verb: str, label: str, *, one_copy: bool) -> None:
         target = self._find(view, label)
         plans: dict[str, Callable[[PairView, MemberStatus], PairPlan]] = {
-            "promote": plan_promote,
+            "promote": partial(plan_promote, one_copy=one_copy),
             "degrade": plan_degrade,
             "undegrade": plan_restore,
         }

@@ -83,11 +83,11 @@ class PairWatch:
         # The epoch and the confirm offset when a non-member replaced the member.
         self._shown: tuple[Epoch, int] | None = None
 
-    async def run(self) -> None:
+    async def run(self, every_s: float = POLL_S) -> None:
         """Poll until cancelled. Raises `Violation`."""
         while True:
             self.poll()
-            await trio.sleep(POLL_S)
+            await trio.sleep(every_s)
 
     def poll(self) -> None:
         """Check all invariants once. Raises `Violation`."""

@@ -28,7 +28,15 @@ from broker_trio.sim.scenarios import crashes, network, plain, resources, retrie
 from broker_trio.sim.scenarios.access import migration, partition, rotation
 from broker_trio.sim.scenarios.damage.pair import damage_pair
 from broker_trio.sim.scenarios.damage.single import damage_single
-from broker_trio.sim.scenarios.failover import courses, faults, space, unreachable, variants, walks
+from broker_trio.sim.scenarios.failover import (
+    courses,
+    cuts,
+    faults,
+    space,
+    unreachable,
+    variants,
+    walks,
+)
 from broker_trio.sim.scenarios.features import (
     filters,
     pending,
@@ -106,6 +114,7 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "pair_auto_variants": variants.pair_auto_variants,
     "pair_auto_space": space.pair_auto_space,
     "pair_auto_unreachable": unreachable.pair_auto_unreachable,
+    "pair_auto_cuts": cuts.pair_auto_cuts,
     "pair_auto_walks": walks.pair_auto_walks,
     "damage_pair": damage_pair,
     "damage_single": damage_single,

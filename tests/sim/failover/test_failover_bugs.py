@@ -10,7 +10,8 @@ from broker_trio.broker.address.holding import AddressGrant
 from broker_trio.broker.failover import rules
 from broker_trio.broker.failover.autopilot import Autopilot
 from broker_trio.broker.pair.replica import PairReplica
-from broker_trio.model.pair import MemberStatus, ProbeReport
+from broker_trio.model.pair import MemberStatus
+from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.network import SimListener
 from broker_trio.sim.scenarios.catalogue import run
@@ -55,7 +56,8 @@ def leaves_an_action_lying(patch: pytest.MonkeyPatch) -> None:
 
 def degrades_behind_a_firewall(patch: pytest.MonkeyPatch) -> None:
     """A master does not wait for the failover, and so bars its slave."""
-    patch.setattr(rules, "may_be_replaced", lambda _situation: False)
+    patch.setattr(rules, "against_harming", lambda _situation: "")
+    patch.setattr(rules, "is_behind", lambda _situation: False)
 
 
 def blames_a_backlog(patch: pytest.MonkeyPatch) -> None:
@@ -63,9 +65,19 @@ def blames_a_backlog(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(SimListener, "is_backlogged", lambda _self: False)
 
 
-def votes_without_ever_connecting(patch: pytest.MonkeyPatch) -> None:
-    """A nameserver that the firewall never admitted votes against the master."""
-    patch.setattr(ProbeReport, "may_blame_master", property(lambda one: not one.slave.is_lost))
+def yields_without_evidence(patch: pytest.MonkeyPatch) -> None:
+    """A slave that the nameservers never reached waits, although they never reached its master."""
+    patch.setattr(rules, "_rival_able_s", lambda _situation: 0.0)
+
+
+def names_no_master(patch: pytest.MonkeyPatch) -> None:
+    """A nameserver that hears only the slave has no route to the master."""
+    patch.setattr(RouteTable, "with_named_master", lambda _self, broker: broker)
+
+
+def hides_a_cut(patch: pytest.MonkeyPatch) -> None:
+    """A slave that could not take over raises no ticket."""
+    patch.setattr(rules, "is_cut_off", lambda _situation: False)
 
 
 @pytest.mark.slow
@@ -77,9 +89,11 @@ def votes_without_ever_connecting(patch: pytest.MonkeyPatch) -> None:
         (degrades_unheard, "pair_auto_faults", 2, "I22: b0 degrades"),
         (keeps_the_address_too_long, "pair_auto_faults", 2, "I23: b0 keeps the address"),
         (leaves_an_action_lying, "pair_auto_courses", 15, "I21: "),
-        (degrades_behind_a_firewall, "pair_auto_unreachable", 0, "I21: no failover"),
-        (blames_a_backlog, "pair_auto_unreachable", 16, "I22: b1 takes over"),
-        (votes_without_ever_connecting, "pair_auto_unreachable", 12, "I22: b0 was replaced"),
+        (degrades_behind_a_firewall, "pair_auto_unreachable", 0, "I22: b0 degrades"),
+        (blames_a_backlog, "pair_auto_unreachable", 15, "I22: b1 takes over"),
+        (yields_without_evidence, "pair_auto_unreachable", 21, "I21: no failover"),
+        (names_no_master, "pair_auto_cuts", 8, "I21: .* its route has no master"),
+        (hides_a_cut, "pair_auto_cuts", 1, "I50: the ticket is False"),
     ],
 )
 def test_planted_bug_is_found(

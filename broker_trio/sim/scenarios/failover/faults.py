@@ -40,6 +40,7 @@ from broker_trio.sim.world import World
 
 DEAD_S: Final = 1.0  # until the slave is the master, if the master's host refuses connections
 SILENT_S: Final = 4.0  # the same if the master only falls silent
+CUT_OFF_S: Final = 7.0  # the same if it is cut off from the nameservers
 
 
 async def pair_auto_faults(world: World, *, plant: Plant = sound) -> PassedRun:
@@ -122,10 +123,11 @@ async def master_stopped(run: Unattended) -> None:
 
 
 async def master_cut_from_nameservers(run: Unattended) -> None:
-    """The master keeps serving without the nameservers, because its slave confirms the lease."""
+    """The slave confirms the master's lease until that hands over, so no send fails."""
     run.cut(MASTER, *run.rng.sample(NAMESERVERS, run.rng.choice((2, 3))))
-    await goes_on(run)
-    run.check_causes(MASTER)
+    with no_send_fails(run):
+        await replaced(run, CUT_OFF_S)
+    run.check_causes(SLAVE, "master_cut_off")
 
 
 async def slave_dies(run: Unattended) -> None:

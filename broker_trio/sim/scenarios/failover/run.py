@@ -124,6 +124,16 @@ class Unattended:
         self.fix_disk(name)
         await self.base.up(name)
 
+    def freeze(self, name: str) -> None:
+        """Stop a process until `thaw`, as SIGSTOP does."""
+        self.pair.history.faults += 1
+        self.watch.disturbed()
+        self.pair.node(name).freeze()
+
+    def thaw(self, name: str) -> None:
+        self.watch.disturbed()
+        self.pair.node(name).thaw()
+
     def empty_disk(self, name: str) -> None:
         """Give a machine that is down a new disk."""
         self.fault("emptied", name)

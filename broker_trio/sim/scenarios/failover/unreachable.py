@@ -1,37 +1,25 @@
-"""Blocks ports of a master whose own connections work, and checks when it is replaced (T13).
+"""Puts firewalls, DNS outages and overload before a pair, and checks who serves then (T2 to T4).
 
-Behind a firewall, the master of a simulated pair still renews its lease over connections that it
-opens itself, so it looks alive. Rule T13 lets the slave take over all the same, if neither the
-slave nor most nameservers can connect to the master. The seed picks one *play*, or script of
-faults, from `PLAYS`.
+cuts.py holds each cut of the network for good. These plays have what a cut lacks: clients that are
+blocked too, evidence that misleads, and faults that come or go at a chosen moment.
 
-Most plays keep sending, because a waiting send makes a master *degrade*: it drops its slave and
-acknowledges alone. That would rule a failover out, so a blocked master must hold back.
-
-`perform` runs the play under load, then repairs all and checks for lost messages. `MASTER` and
-`SLAVE` are the hosts by their first roles, and `changes_max` limits how often the master may
-change. The *lease* is the master's time-limited permission to write, and a *probe* is a test
-connection to its port. `plant` lets a test put a bug into the brokers; `sound` puts none. Plays use
-these methods of `run`:
-
-    block           put a firewall before a host's ports, against the given hosts or all
-    idle            stop the clients' sends
-    serves, stays   check that the host acknowledges as the master; `stays` allows no failover
-    refuses         check that nothing is acknowledged, and that the master does not change
-    check_causes    check why a replica has acted by itself; with no cause, that it has not
-    claim           raise `Violation` unless a condition holds (I22: the rules of failover)
+Most plays keep sending, because a waiting send makes a master degrade. That would rule a failover
+out, so a blocked master must hold back. `MASTER` and `SLAVE` are the hosts by their first roles.
 """
 
 from typing import Final
 
 import trio
 
-from broker_trio.broker.failover.rules import BARRED_S, FailoverSettings
+from broker_trio.broker.failover.rules import BARRED_S, RESTART_S
+from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.model.addresses import BROKER_PORT
+from broker_trio.model.pair import Cause
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.cluster.pair import BROKERS
 from broker_trio.sim.network import BACKLOG, Blocking
+from broker_trio.sim.scenarios.failover import faults
 from broker_trio.sim.scenarios.failover.faults import goes_on, no_send_fails
 from broker_trio.sim.scenarios.failover.run import (
     MASTER,
@@ -47,7 +35,7 @@ from broker_trio.sim.world import World
 
 REPLACED_S: Final = 15.0
 WATCHED_S: Final = 12.0  # a wrong failover would have come by then
-VOTING_S: Final = FailoverSettings().voting_s  # how long a blocked master holds back from degrading
+PAUSE_S: Final = RESTART_S + 5.0
 SERVERS: Final = (SLAVE, *NAMESERVERS)
 BLOCKINGS: Final[tuple[Blocking, ...]] = ("drop", "drop new", "reject")
 
@@ -60,7 +48,9 @@ async def pair_auto_unreachable(world: World, *, plant: Plant = sound) -> Passed
 # ---- the slave takes over
 
 
-async def replaced(run: Unattended, within_s: float = REPLACED_S) -> None:
+async def replaced(
+    run: Unattended, within_s: float = REPLACED_S, why: Cause = "master_unreachable"
+) -> None:
     """Check that our client has SEND_OK from the slave in time, and the master never degraded."""
     fault_at = trio.current_time()
     run.claim(await until(lambda: run.changes, within_s), f"no failover within {within_s:g} s")
@@ -72,7 +62,7 @@ async def replaced(run: Unattended, within_s: float = REPLACED_S) -> None:
     # The part of a broker that decides; `orders` are its actions.
     pilot = run.watch.autopilot(SLAVE)
     cause = pilot and pilot.status().orders[0].cause
-    run.claim(cause == "master_unreachable", f"the failover is put down to {cause}", "I22")
+    run.claim(cause == why, f"the failover is put down to {cause}", "I22")
 
 
 async def ports_dropped(run: Unattended) -> None:
@@ -120,17 +110,24 @@ async def blocked_with_a_nameserver_down(run: Unattended) -> None:
     await replaced(run)
 
 
+async def only_nameservers_blocked(run: Unattended) -> None:
+    """The replicas can talk, so the master hands over, and no send fails."""
+    run.block(MASTER, "drop", NAMESERVERS)
+    with no_send_fails(run):
+        await replaced(run, why="master_cut_off")
+
+
 async def blocked_during_a_pause(run: Unattended) -> None:
     """The master must not degrade at the moment when a long pause ends."""
-    await run.pause(VOTING_S + 8.0)
+    await run.pause(PAUSE_S)
     run.block(MASTER, "drop", SERVERS)
-    await trio.sleep(VOTING_S + 7.0)
+    await trio.sleep(PAUSE_S - 1.0)
     run.claim(not run.changes, "a paused pair failed over", "I22")
     await replaced(run, 8.0)
 
 
 async def blocked_soon_after_a_failover(run: Unattended) -> None:
-    """The cool-down after a failover (T7) outlasts a blocked master's usual wait to degrade."""
+    """A blocked master does not degrade while its slave waits out the cool-down (T7)."""
     await run.kill(MASTER)
     await run.serves(SLAVE)
     await run.up(MASTER)
@@ -172,22 +169,18 @@ async def slave_and_one_nameserver_blocked(run: Unattended) -> None:
     await stays_idle(run)
 
 
-async def only_nameservers_blocked(run: Unattended) -> None:
-    """The slave can connect. When it dies, the master does not wait for a failover."""
-    run.block(MASTER, "drop", NAMESERVERS)
-    with no_send_fails(run):
-        await run.stays(MASTER, WATCHED_S + 10.0)
-        await run.kill(SLAVE)
-        await goes_on(run)
-
-
-async def nameservers_never_admitted(run: Unattended) -> None:
-    """Nameservers that never could connect do not cause a failover when the slave is cut off."""
-    run.block(MASTER, "drop", NAMESERVERS)
+async def _never_admit_nameservers(run: Unattended) -> None:
+    for name in BROKERS:
+        run.block(name, "drop", NAMESERVERS)
     for name in NAMESERVERS:
         await run.kill(name)
         await run.up(name)
     await trio.sleep(4.0)
+
+
+async def nameservers_never_admitted(run: Unattended) -> None:
+    """Nameservers that never could connect do not cause a failover when the slave is cut off."""
+    await _never_admit_nameservers(run)
     await run.idle()
     run.cut(MASTER, SLAVE)
     with no_send_fails(run):
@@ -248,6 +241,63 @@ async def blocked_briefly(run: Unattended) -> None:
     await run.stays(MASTER)
 
 
+async def blocked_slave_outwaits_a_reboot(run: Unattended) -> None:
+    """After a minute even a blocked slave takes over, but it bars nobody while no client comes."""
+    await _await_waiting_send(run)
+    run.block(SLAVE)
+    await run.kill(MASTER)
+    await run.refuses(RESTART_S - 5.0)
+    await trio.sleep(WATCHED_S)
+    await run.up(MASTER)
+    await run.serves(MASTER, REPLACED_S)
+
+
+# ---- no evidence against the slave
+
+
+async def killed_where_nameservers_were_never_admitted(run: Unattended) -> None:
+    """The nameservers reach neither replica, so a dead master is replaced as soon as ever."""
+    await _never_admit_nameservers(run)
+    await run.kill(MASTER)
+    await faults.replaced(run, faults.DEAD_S)
+
+
+async def master_gone_for_good(run: Unattended) -> None:
+    """Clients reach the slave that the nameservers do not, and are served after a minute."""
+    run.block(SLAVE, "drop", NAMESERVERS)
+    await run.kill(MASTER, power=True)
+    await run.refuses(RESTART_S - 5.0)
+    await run.serves(SLAVE, REPLACED_S)
+
+
+# ---- no probe sees the fault, so the advice must name it
+
+
+async def _check_advice_on_lost_data(run: Unattended) -> None:
+    await trio.sleep(WATCHED_S)
+    advice = verdict(await run.base.operator.poll()).instruction
+    is_named = "drops data" in advice.text and "MTU" in advice.text
+    run.claim(is_named and advice.verb == "promote", f"the advice is {advice}", "I50")
+    run.watch.has_operator = True
+    await run.base.operator.follow()
+    await run.serves(SLAVE)
+
+
+async def data_dropped(run: Unattended) -> None:
+    """Handshakes with the master succeed, and nothing else reaches its ports."""
+    await run.idle()
+    run.block(MASTER, "drop data")
+    await _check_advice_on_lost_data(run)
+
+
+async def large_packets_lost(run: Unattended) -> None:
+    """The master's heartbeats are small enough to arrive, and its statuses are not."""
+    await run.idle()
+    run.fault("large packets lost", MASTER)
+    run.network.lose_large_packets(MASTER, 1_400)
+    await _check_advice_on_lost_data(run)
+
+
 async def blocked_amid_other_faults(run: Unattended) -> None:
     """Whatever else happens, nothing acknowledged is lost, and the pair recovers."""
     sources = run.rng.choice(((), SERVERS, (SLAVE, *NAMESERVERS[:2])))
@@ -271,9 +321,17 @@ PLAYS: Final = (
         Play(script, changes_max=0)
         for script in (
             only_the_slave_blocked, link_cut, slave_and_one_nameserver_blocked,
-            only_nameservers_blocked, nameservers_never_admitted, both_replicas_blocked, dns_fails,
+            nameservers_never_admitted, both_replicas_blocked, dns_fails,
             dns_hangs_and_link_cut, backlog_full, already_degraded, blocked_briefly,
         )
     ),
     Play(blocked_amid_other_faults),
+    Play(blocked_slave_outwaits_a_reboot, changes_max=2),
+    *(
+        Play(script, changes_max=1)
+        for script in (
+            only_nameservers_blocked, killed_where_nameservers_were_never_admitted,
+            master_gone_for_good, data_dropped, large_packets_lost,
+        )
+    ),
 )  # fmt: skip
