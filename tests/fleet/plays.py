@@ -369,3 +369,12 @@ class Ledger:
         assert report["verdict"] == "pass", reported
         assert report["failed"] == 0, reported
         assert report["unknown"] == report["causes"].get("FLUSH_SLAVE_TIMEOUT", 0), reported
+
+
+def warm_up(fleet: Fleet, java: Driver) -> None:
+    """The first sends of a cold JVM may time out on a busy machine, so no test counts them."""
+    before = fleet.stored()
+    load = java.start(fleet, "send", "until", TOPIC, 0, pause=80)
+    wait_for(lambda: fleet.stored() > before, "Java's first sends", 120)
+    java.ask(fleet, "enough", TOPIC)
+    load.result(60)

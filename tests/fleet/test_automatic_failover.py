@@ -13,7 +13,7 @@ import pytest
 from broker_trio.ops.lab.faults import Faults
 from broker_trio.ops.lab.plan import NETWORK, HostCounts
 from tests.fleet.drills import drilled
-from tests.fleet.plays import TOPIC, Fleet, booted, figure
+from tests.fleet.plays import TOPIC, Fleet, booted, figure, warm_up
 from tests.interop.driver import Driver
 from tests.waiting import wait_for
 
@@ -39,14 +39,7 @@ def deployed(
 def producer(deployed: Fleet, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Driver]:
     driver = deployed.java(tmp_path_factory.mktemp("java"))
     try:
-        # The first sends of a cold JVM may time out on a busy machine, so no test counts them.
-        before, load = (
-            deployed.stored(),
-            driver.start(deployed, "send", "until", TOPIC, 0, pause=80),
-        )
-        wait_for(lambda: deployed.stored() > before, "Java's first sends", 120)
-        driver.ask(deployed, "enough", TOPIC)
-        load.result(60)
+        warm_up(deployed, driver)
         yield driver
     finally:
         driver.close()

@@ -1,7 +1,8 @@
 """One drill on hosts for each way of injecting a fault, watched by the deployed Prometheus.
 
-`kill` and `restart` run in test_journey.py and test_drill_safety.py. The other drills differ only
-in their targets and times, and tests/interop/test_drill.py runs them on one machine.
+`kill` and `restart` run in test_journey.py and test_drill_safety.py, and `mute` here beside Java.
+The other drills differ only in their targets and times, and tests/interop/test_drill.py runs them
+on one machine.
 """
 
 import os
@@ -12,7 +13,7 @@ import pytest
 
 from broker_trio.ops.drill.catalogue import BY_NAME, FLOOD_TOPIC
 from tests.fleet.drills import CLUSTER, drilled, found_in, left, pages_in
-from tests.fleet.plays import figure
+from tests.fleet.plays import TOPIC, figure, warm_up
 from tests.fleet.watched import Watched
 
 pytestmark = pytest.mark.fleet
@@ -47,7 +48,7 @@ PAGES: Final = {
     "overload": frozenset(),
 }
 """The drills that run here, with the pages that each fault may raise; any other is a false one."""
-ELSEWHERE: Final = ("kill_master", "rolling_restart", "lose_nameserver")
+ELSEWHERE: Final = ("kill_master", "rolling_restart", "lose_nameserver", "cut_from_nameservers")
 
 
 def test_every_way_of_injecting_a_fault_runs_on_hosts() -> None:
@@ -111,3 +112,23 @@ def test_normal_load_with_a_rolling_restart_fires_no_page(calm: Watched) -> None
            tickets=sorted({one["metric"]["alertname"] for one in other}))  # fmt: skip
     assert paged == []
     assert ledger.judge("quiet load", "--lost-max", "0")["verdict"] == "pass"
+
+
+def test_master_cut_from_the_nameservers_fails_no_send_of_java(calm: Watched, tmp_path) -> None:
+    """The client has its default timeouts, and no balancer or floating address helps it."""
+    old = calm.master()
+    java = calm.java(tmp_path)
+    try:
+        warm_up(calm, java)
+        load = java.start(calm, "send", "until", TOPIC, 0, defaults="yes", stock="yes", pause=80)
+        made = drilled(calm, "cut_from_nameservers")
+        java.ask(calm, "enough", TOPIC)
+        reported = load.result(60)
+    finally:
+        java.close()
+    figure("Java, master cut off", acked=len(reported["acked"]), seconds=reported["gap"] / 1000)
+    assert [one["cause"] for one in made["decisions"]] == ["master_cut_off"]
+    assert calm.master() != old
+    assert (reported["failed"], reported["doubted"]) == (0, 0)
+    assert pages_in(made) == set()
+    assert left(calm) == []

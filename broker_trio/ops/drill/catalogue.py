@@ -9,6 +9,7 @@ action and its target, such as `Step("kill", "master")`.
 The actions in `BREAKS` inject a fault, and `heal` reverts all faults. The less obvious actions:
 
     cut, isolate   cut a replica off from the other one; cut its host off from the network
+    mute           drop the packets from a replica's host to the nameservers' ports
     block, shut    close the master's client ports to all but its slave; close all ports to everyone
     stall, start   freeze a process with SIGSTOP; resume it before `heal`
     hang, slow     freeze a disk; throttle it
@@ -31,7 +32,7 @@ from typing import Final, Literal
 Do = Literal[
     "kill", "poweroff", "cut", "isolate", "fill", "slow", "stall", "forget", "key", "hang", "await",
     "heal", "hold", "promote", "refused", "switchover", "degrade", "restart", "start", "whole",
-    "verify", "corrupt", "repair", "block", "readonly", "page", "flood", "shut",
+    "verify", "corrupt", "repair", "block", "readonly", "page", "flood", "shut", "mute",
 ]  # fmt: skip
 # The target of a step. `Step` explains the values.
 Whom = Literal["", "master", "slave", "last", "others", "all", "proxy"]
@@ -47,14 +48,14 @@ PAGE_MAX_S: Final = 60.0  # from the fault until that alert fires
 
 BREAKS: Final = frozenset({
     "kill", "poweroff", "cut", "isolate", "fill", "slow", "hang", "stall", "forget", "key",
-    "restart", "corrupt", "block", "readonly", "flood", "shut",
+    "restart", "corrupt", "block", "readonly", "flood", "shut", "mute",
 })  # fmt: skip
 """The actions that inject a fault. A timer that reverts them is started before the first."""
 
-OF_THE_HOST: Final = frozenset({"poweroff", "cut", "isolate", "fill", "slow", "hang"})
+OF_THE_HOST: Final = frozenset({"poweroff", "cut", "isolate", "fill", "slow", "hang", "mute"})
 """The faults that also hit other processes on the host."""
 
-CUT_OFF: Final = frozenset({"poweroff", "cut", "isolate", "hang", "block", "shut"})
+CUT_OFF: Final = frozenset({"poweroff", "cut", "isolate", "hang", "block", "shut", "mute"})
 """The faults that would kill, cut off or fail to affect a ledger's writer on the same host."""
 
 
@@ -82,7 +83,7 @@ class Drill:
     must be the master afterwards.
 
     `automatic` is the action that a pair with automatic failover must take by itself: "takeover"
-    is a failover, and "handover" a switchover before the master stops. `by_hand` pauses automatic
+    is a failover, and "handover" a switchover that the master asks for. `by_hand` pauses automatic
     failover, to prove what happens without it. A drill with `needs_root` runs only on a fleet.
 
     `proves`, `harm` (what clients suffer) and `revert` (how the fault is undone) are texts for the
@@ -207,6 +208,20 @@ DRILLS: Final = (
         steps=_failover("shut", hold_s=10), automatic="takeover",
         rto_max_s=30, moved=True, needs_root=True,
         hints=("All servers are up, and the nameservers hear the master.", _LOOK, _PROMOTE),
+    ),
+    Drill(
+        name="cut_from_nameservers",
+        title="Cut the master from the nameservers",
+        proves="a master that the nameservers do not hear hands over, and no send fails",
+        harm="sends to this pair pause for a switchover; the master's host reaches no nameserver",
+        revert="the host's firewall rules are removed",
+        # The cut outlasts the 30 s after which Java clients ask for their routes again.
+        steps=(
+            Step("mute", "master"), Step("switchover", "slave"), Step("hold", seconds=40),
+            Step("heal"), Step("whole"),
+        ),
+        automatic="handover", gap_max_s=10, errors_max=0, attempts=3, moved=True, needs_root=True,
+        hints=("All servers are up, and the replicas reach each other.", _LOOK),
     ),
     Drill(
         name="block_clients",

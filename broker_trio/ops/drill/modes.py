@@ -10,7 +10,7 @@ auto     the drill only breaks and heals, and demands the action that the pair m
 paused   the pair is automatic, but is paused for the drill, which then runs as a manual one
 
 In mode `auto`, `Drill.automatic` names the action that is demanded: "takeover" (the slave promotes
-itself), "handover" (a switchover before the master stops) or "degrade" (the master acknowledges
+itself), "handover" (a switchover that the master asks for) or "degrade" (the master acknowledges
 with one copy). The step `await` waits for a replica to act. Unless `run.goes_on_alone`, no replica
 may run degraded by itself, so sends recover only after the fault is reverted (*healed*).
 """
@@ -51,7 +51,7 @@ def drill_of(run: DrillRun) -> Drill:
     demands "degrade" of a pair that may not run degraded. Otherwise the operator's commands are
     removed, and the first step, the fault, is followed by:
 
-    - "handover": no wait, because the master switches over while it stops.
+    - "handover": no wait, because the master switches over during the fault's own steps.
     - "degrade": a wait for the master to act. Sends must recover within `RTO_MAX_S`.
     - "takeover": a wait for the slave to act. Sends must recover within `RTO_MAX_S`, or, if the new
       master may not run degraded, within `AFTER_HEAL_MAX_S` of the revert.

@@ -17,6 +17,7 @@ STEP_TEXTS: Final[dict[Do, str]] = {
     "kill": "kill {}",
     "poweroff": "power off the host of {}",
     "cut": "cut {} off from the other replica",
+    "mute": "cut the host of {} off from the nameservers",
     "isolate": "cut the host of {} off from the network",
     "fill": "fill the disk of {}",
     "slow": "slow down the disk of {}",

@@ -3,7 +3,7 @@
 #
 #   fault.sh kill UNIT | stall UNIT | start UNIT | restart UNIT | isolate SSH_PORT | cut ADDRESS
 #            fill DIR | slow UNIT DIR | forget UNIT DIR | key UNIT FILE | poweroff
-#            block PEER_ADDRESS PORTS | shut PORTS | readonly UNIT DIR
+#            block PEER_ADDRESS PORTS | shut PORTS | mute PORTS | readonly UNIT DIR
 #            hang UNIT DIR | corrupt PYTHON DIR POSITION | nothing | arm SECONDS | disarm | heal
 #
 # Faults are noted below /run, which a reboot clears together with them; faults that outlive a reboot
@@ -182,6 +182,9 @@ block)
     ;;
 shut)
     drop "tcp dport { $1 } drop" accept
+    ;;
+mute)
+    drop accept "tcp dport { $1 } drop"
     ;;
 readonly)
     # Only a real error makes a file system read-only under open files. So the broker is ended, as

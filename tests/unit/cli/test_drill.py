@@ -42,7 +42,7 @@ def test_the_list_has_every_drill_and_says_where() -> None:
     assert rooted == {
         "power_off", "cut_pair", "isolate_master", "disk_full", "slow_disk", "disk_hangs",
         "block_clients", "block_master", "disk_read_only",
-        "kill_proxy",
+        "kill_proxy", "cut_from_nameservers",
     }  # fmt: skip
 
 

@@ -99,6 +99,7 @@ def test_each_fault_has_the_words_it_needs() -> None:
     """The port of ssh stays open, a cut names the other one, a disk its directory."""
     words = {name: steps_of(name)[0]["targets"][0]["words"] for name in (
         "isolate_master", "cut_pair", "disk_full", "wrong_key", "power_off", "forget_nameserver",
+        "cut_from_nameservers",
     )}  # fmt: skip
     assert words == {
         "isolate_master": ["isolate", "2222"],
@@ -109,6 +110,7 @@ def test_each_fault_has_the_words_it_needs() -> None:
             "/etc/broker-trio/secrets/broker-a-1.pair-key",
         ],
         "power_off": ["poweroff"],
+        "cut_from_nameservers": ["mute", "9876"],
         "forget_nameserver": ["forget", "broker-trio-nameserver.service", "/srv/ns"],
     }  # fmt: skip
 

@@ -94,7 +94,7 @@ def targets_of(whom: str, run: Run, hostvars: HostVars, groups: Groups) -> list[
     ]
 
 
-def arguments_of(fault: str, target: Target, hostvars: HostVars) -> list[str]:
+def arguments_of(fault: str, target: Target, hostvars: HostVars, groups: Groups) -> list[str]:
     """Return the arguments with which fault.sh injects a fault into a target.
 
     The less obvious faults are:
@@ -103,6 +103,7 @@ def arguments_of(fault: str, target: Target, hostvars: HostVars) -> list[str]:
         shut      close the client ports and the replication port to everyone
         isolate   drop all of the host's packets, except those of ssh
         cut       drop the packets from and to the other replica's host
+        mute      drop the packets to the nameservers' ports
         fill      fill the disk
         hang      freeze the file system
         forget    restart the server with an empty data directory
@@ -116,6 +117,9 @@ def arguments_of(fault: str, target: Target, hostvars: HostVars) -> list[str]:
     if fault == "shut":
         ports = [target["port"] + offset for offset in (VIP_OFFSET, 0, HA_OFFSET, BALANCER_OFFSET)]
         return [fault, ",".join(map(str, ports))]
+    if fault == "mute":
+        addresses = [nameserver_of(hostvars[host])["address"] for host in groups["nameservers"]]
+        return [fault, ",".join(sorted({one.rpartition(":")[2] for one in addresses}))]
     more = {
         "isolate": [str(hostvars[target["host"]].get("ansible_port") or 22)],
         "cut": [other_host],
@@ -154,7 +158,7 @@ def drill_steps(
     for step in run.get("steps") or steps:
         do = step["do"]
         targets = targets_of(step["whom"], run, hostvars, groups) if do in FAULTS else []
-        targets = [{**each, "words": arguments_of(do, each, hostvars)} for each in targets]
+        targets = [{**each, "words": arguments_of(do, each, hostvars, groups)} for each in targets]
         if human and targets:
             targets = hidden(targets, groups)
         found.append({**step, "targets": targets})
