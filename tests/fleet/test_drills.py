@@ -27,7 +27,7 @@ PAGES: Final = {
     "disk_hangs": DOWN,
     "disk_read_only": DOWN,
     "block_master": frozenset(),
-    "block_clients": CANARY | {"ProxyCallsFailing", "MasterUnreachable"},
+    "block_clients": CANARY | {"ProxyCallsFailing"},
     "cut_pair": REFUSING,
     "wrong_key": REFUSING | CANARY,
     "slave_behind": DOWN | REFUSING | CANARY | {"BrokerCannotWrite"},

@@ -135,6 +135,7 @@ def pass_full_packets(fleet: Watched, host: str) -> None:
 
 def close_port(fleet: Watched, host: str) -> None:
     """Drop what the nameservers send to the broker's port. Its own connections to them work."""
+    fleet.program("pair", "pause", "broker-a", "--for", "1h")  # Else the master would hand over.
     senders = ", ".join(fleet.lab.plan.host(name).address for name in NAMESERVERS)
     rules = (
         "add table inet shut; add chain inet shut in { type filter hook input priority -1; }; "
@@ -145,6 +146,8 @@ def close_port(fleet: Watched, host: str) -> None:
 
 def open_port(fleet: Watched, host: str) -> None:
     fleet.lab.execute(host, "nft", "delete table inet shut")
+    fleet.wait_until_healthy()
+    fleet.program("pair", "resume", "broker-a")
 
 
 def ask_in_vain(fleet: Watched, host: str) -> None:

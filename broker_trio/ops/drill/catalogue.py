@@ -10,7 +10,7 @@ The actions in `BREAKS` inject a fault, and `heal` reverts all faults. The less 
 
     cut, isolate   cut a replica off from the other one; cut its host off from the network
     mute           drop the packets from a replica's host to the nameservers' ports
-    block, shut    close the master's client ports to all but its slave; close all ports to everyone
+    block, shut    drop the requests of all but its slave to a master; close its ports to everyone
     stall, start   freeze a process with SIGSTOP; resume it before `heal`
     hang, slow     freeze a disk; throttle it
     forget, key    restart a nameserver without its data; restart a replica with a wrong pair key

@@ -178,7 +178,9 @@ cut)
     ;;
 block)
     case $1 in *:*) family=ip6 ;; *) family=ip ;; esac
-    drop "$family saddr $1 accept; tcp dport { $2 } drop" accept
+    # Only requests are dropped, whose last packets have PSH. If the nameservers' probes failed too,
+    # the master would hand over.
+    drop "$family saddr $1 accept; tcp dport { $2 } tcp flags & psh == psh drop" accept
     ;;
 shut)
     drop "tcp dport { $1 } drop" accept

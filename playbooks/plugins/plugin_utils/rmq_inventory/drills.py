@@ -99,7 +99,7 @@ def arguments_of(fault: str, target: Target, hostvars: HostVars, groups: Groups)
 
     The less obvious faults are:
 
-        block     close the client ports to all but the other replica's host
+        block     drop the requests at the client ports, except from the other replica's host
         shut      close the client ports and the replication port to everyone
         isolate   drop all of the host's packets, except those of ssh
         cut       drop the packets from and to the other replica's host
