@@ -204,3 +204,18 @@ groups:
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}MasterUnreachable{{ end }}"
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
+      - alert: ReplicaCutOff
+        expr: "(brokertrio_takeover_cut_off == 1) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ReplicaCutOff\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} would not survive the loss of a replica"
+          description: "{{ $server := $labels.instance }}{{ range printf \"topk(1, 2 * brokertrio_replica_info{cluster=%[1]q,instance=%[2]q} or last_over_time(brokertrio_replica_info{cluster=%[1]q,instance=%[2]q}[1d]))\" $labels.cluster $labels.instance | query }}{{ $server = printf \"%s on %s\" .Labels.name (or .Labels.host (reReplaceAll \":[0-9]+$\" \"\" .Labels.instance)) }}{{ end }}{{ $server }} is cut off from most nameservers, so it could not go on without the other replica. Next: broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          dashboard: bt-ha
+          panel: "Replicas that are cut off"
+          panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=429174{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
+          runbook: broker-trio runbook ReplicaCutOff
+          runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ReplicaCutOff{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"

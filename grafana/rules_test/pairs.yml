@@ -290,3 +290,19 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"MasterUnreachable\",alertstate=\"firing\"})"
         eval_time: 2m
         exp_samples: []
+  - name: "ReplicaCutOff fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_takeover_cut_off{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x20"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"ReplicaCutOff\",alertstate=\"firing\"})"
+        eval_time: 4m
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
+  - name: "ReplicaCutOff is silent"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_takeover_cut_off{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x6 0x20"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"ReplicaCutOff\",alertstate=\"firing\"})"
+        eval_time: 4m
+        exp_samples: []

@@ -317,7 +317,7 @@ PAIRS = (
         examples={"cause": "master_dead", **EXAMPLE_ACTION},
         dashboard="bt-ha",
         panel="Automatic failover actions",
-        meaning="The slave promoted itself. The causes are: the master's process was gone (`master_dead`), its host did not respond (`master_silent`), its disk hung (`master_disk`), it was not allowed to write (`master_idle`), or nobody could connect to it (`master_unreachable`).",
+        meaning="The slave promoted itself. The causes are: the master's process was gone (`master_dead`), its host did not respond (`master_silent`), its disk hung (`master_disk`), it was not allowed to write (`master_idle`), or most nameservers could not connect to it (`master_unreachable`) or did not hear it (`master_unheard`).",
         affected="Producers waited a few seconds, and a send that got no response may be stored twice. A synchronous pair lost no acknowledged message, unless sent with `WAIT=false`; an asynchronous one lost what its slave lacked. Until the old master is back in sync, the pair has one copy and survives no further failure.",
         steps=[
             f"{PAIR} With `ok`, the pair is healthy, and the roles can stay.",

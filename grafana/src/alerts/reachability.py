@@ -1,15 +1,15 @@
-"""Defines the alert on a master that runs and may write, but that nobody can connect to.
+"""Defines the alerts on replicas that run, but are cut off from the nameservers.
 
-This happens when a firewall blocks only incoming connections. The master still contacts its slave
-and the nameservers, which renew its *lease*, its permission to write. So each nameserver also tries
-to connect to it, and reports for how long that has failed. The alert fires when most of them have
-failed for 15 s. Its value is `MEMBERS`, the number of in-sync replicas of that master/slave pair.
+MasterUnreachable is for a firewall that blocks only incoming connections. The master still renews
+its lease, so each nameserver also tries to connect to it, and reports for how long that has failed.
+The alert's value is `MEMBERS`, the number of in-sync replicas. ReplicaCutOff is for a cut that stops
+no send yet, but would stop the next failover.
 
-The `AlertRule` becomes a Prometheus rule and a runbook. promtool tests that it fires with the
+Each `AlertRule` becomes a Prometheus rule and a runbook. promtool tests that it fires with the
 series `fires` and not with `silent`: "0+15x20" grows by 15 every 15 s, and "1x20" stays at 1.
 """
 
-from grafana.src.alerts.alert import ASK_PAIR, NAMESERVER, NAMESERVER_2, PAIR, AlertRule
+from grafana.src.alerts.alert import ASK_PAIR, BROKER_2, NAMESERVER, NAMESERVER_2, PAIR, AlertRule
 from grafana.src.scrapes import latest
 
 UNREACHABLE = "brokertrio_ns_master_unreachable_seconds"
@@ -35,8 +35,8 @@ REACHABILITY = (
             f"{PAIR} It names the address and the nameservers' error.",
             "On the master's host, `broker-trio doctor --host` checks its address, and `nft list ruleset` shows its firewall. Check security groups too.",
         ],
-        remedy="Open the broker's ports to the cluster and its clients, or repair the host's address or DNS record. Nothing needs a restart. Read the verdict before you try anything else. If it says `blocked`, the slave can still reach the master, and so does not take over. If it says `wait`, no replica can take over: the slave is unreachable too, or the master runs without it (degraded) and has the only copy of its latest messages. Do not promote the slave then.",
-        if_that_fails="Read the verdict again. If it says `promote`, failover is manual or paused: run the command that it shows. An asynchronous pair then loses what its slave lacks. If you have closed the port to the nameservers on purpose, restart them one at a time, so that they forget that they could connect.",
+        remedy="Open the broker's ports to the cluster and its clients, or repair the host's address or DNS record. Nothing needs a restart. Read the verdict before you try anything else. If it says `blocked`, the slave still replicates, and failover is manual or paused or the slave is unreachable too. If it says `wait`, no replica can take over: the slave is unreachable too, or the master runs without it (degraded) and has the only copy of its latest messages. Do not promote the slave then.",
+        if_that_fails="Read the verdict again. If it says `promote` or `degrade`, run the command that it shows. After a promotion, an asynchronous pair loses what its slave lacks. If you have closed the port to the nameservers on purpose, restart them one at a time, so that they forget that they could connect.",
         checked_at="2m",
         fires=[
             {
@@ -52,5 +52,26 @@ REACHABILITY = (
             MEMBERS + FIRST: "1x20",
             MEMBERS + SECOND: "1x20",
         },
+    ),
+    AlertRule(
+        name="ReplicaCutOff",
+        severity="ticket",
+        expr="brokertrio_takeover_cut_off == 1",
+        wait="2m",
+        summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} would not survive the loss of a replica",
+        description="{{ $server }} is cut off from most nameservers, so it could not go on without the other replica. "
+        + ASK_PAIR,
+        dashboard="bt-ha",
+        panel="Replicas that are cut off",
+        meaning="Most nameservers do not hear this replica, or they can connect to the other replica but not to this one.",
+        affected="None yet. If the other replica stops, restarts or fails, so do sends.",
+        steps=[
+            f"{PAIR} It names the connections that fail, and the nameservers that do not respond.",
+            "On the replica's host, `broker-trio doctor --host` checks its address, and `nft list ruleset` shows its firewall. Check security groups too.",
+        ],
+        remedy="Start the nameservers that are down. Let the replica connect to the nameservers' port, and let them connect to its port. Nothing needs a restart.",
+        checked_at="4m",
+        fires=[{f"brokertrio_takeover_cut_off{{{BROKER_2}}}": "1x20"}],
+        silent={f"brokertrio_takeover_cut_off{{{BROKER_2}}}": "1x6 0x20"},
     ),
 )

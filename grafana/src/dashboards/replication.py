@@ -102,7 +102,13 @@ def _failover(board: Dashboard) -> None:
         "Unreachable master",
         "For how long each nameserver has failed to connect to a master that it could connect to earlier.",
         q('brokertrio_ns_master_unreachable_seconds{cluster="$cluster",broker_name=~"$node"}', "{{broker_name}} from {{instance}}"),
-        unit="s", width=24, height=5,
+        unit="s", width=12, height=6,
+    )  # fmt: skip
+    board.timeline(
+        "Replicas that are cut off",
+        "A replica that too few nameservers hear or reach could not go on without the other one.",
+        q("brokertrio_takeover_cut_off{[n]}" + UNUSED, "{{node_id}} {{instance}}"),
+        mappings=states(not_configured=(-1, BLUE), connected=(0, GREEN), cut_off=(1, RED)),
     )  # fmt: skip
     board.timeline(
         "Floating IP address",

@@ -112,6 +112,15 @@ def close_masters_port(site: Site) -> None:
         wait_for(lambda: all(map(was_reached, pair.nameservers)), "probes of the master", STORED_S)
 
 
+def close_slaves_port(site: Site) -> None:
+    """The slave of an automatic pair registers a port on which nothing listens."""
+    make_both_automatic(site)
+    slave = site.pair.slave
+    with closing(Relay(slave.address)) as relay:
+        closed = relay.address
+    site.pair.restart_with(slave, BROKER_TRIO__ADDRESS=closed)
+
+
 def change_key(site: Site) -> None:
     other = site.directory / "other.key"
     other.write_bytes(bytes(reversed(KEY)))
@@ -217,6 +226,11 @@ PAIRS: Final = {
         "the port that the master has registered refuses connections",
         raises={"MasterUnreachable"},
         do=close_masters_port,
+    ),
+    "slave_cut_off": AlertFault(
+        "the port that the slave of an automatic pair has registered refuses connections",
+        raises={"ReplicaCutOff"},
+        do=close_slaves_port,
     ),
     "wrong_key": AlertFault(
         "the slave is started with another pair key",
