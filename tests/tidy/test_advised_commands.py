@@ -16,7 +16,6 @@ OWN_WORDS = {
     "one.scenario", "one.seed", "option", "self._option", "word", "words", "then", "lower", "text",
 }  # fmt: skip
 EXCEPTIONS = {
-    "broker_trio/client/admin/pairs/": "only broker names, which the operator has configured",
     "broker_trio/client/admin/loss/placement.py": "`name` is quoted once for all commands",
     "broker_trio/cli/doctor/runbook.py": "the name of a runbook",
     "broker_trio/sim/": "the name of a scenario",

@@ -27,6 +27,7 @@ A command holds no state: its steps ask a replica for a record above every count
 (`view.above`), so running it again is always safe. A refused plan has no steps and changes nothing.
 """
 
+from shlex import quote
 from typing import Final
 
 import msgspec
@@ -178,7 +179,7 @@ def _advise_on_refused_promote(view: PairView, target: MemberStatus, name: str) 
     master = view.owner
     # Another replica leads, and its slave or the nameservers reach it: a switchover loses nothing.
     if master is not None and master is not target and not is_master_shut_off(view):
-        return f"broker-trio switchover {label(master)} {label(target)}"
+        return f"broker-trio switchover {quote(label(master))} {quote(label(target))}"
     if not nameservers_reached(view).ok:
         return (
             "bring a nameserver back; or, if the other host is certainly off: --fenced HOST; "
@@ -187,8 +188,8 @@ def _advise_on_refused_promote(view: PairView, target: MemberStatus, name: str) 
     # Another replica may pass all safety checks, for example because it holds more.
     for status in view.replicas.values():
         if status is not target and not against_promoting(view, status):
-            return f"broker-trio promote {label(status)}"
-    return f"broker-trio pair status {name}; the last resort: --accept-loss"
+            return f"broker-trio promote {quote(label(status))}"
+    return f"broker-trio pair status {quote(name)}; the last resort: --accept-loss"
 
 
 def _loss(view: PairView, target: MemberStatus) -> str:
@@ -394,9 +395,9 @@ def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) 
         PairOrder(pause, source.address, PairAction(broker_name=view.broker_name, verb="pause")),
         _step(view, target, "handover", take, PairState.MASTER),
     ]
-    next_ = f"broker-trio pair status {view.broker_name}"
+    next_ = f"broker-trio pair status {quote(view.broker_name)}"
     if unfinished is not None and not resumes:
-        next_ = f"broker-trio promote {label(source)}, then switchover again"
+        next_ = f"broker-trio promote {quote(label(source))}, then switchover again"
     elif is_master_shut_off(view):
         next_ = verdict(view).instruction.command or next_
     plan = _plan("switchover", view, target, checks, steps, already=already, next_=next_)
@@ -419,7 +420,7 @@ def _check_room(view: PairView, master: MemberStatus, slave: MemberStatus) -> li
         return []
     fact = (
         f"{label(slave)} should not lead: {reason}; make room there, or insist after "
-        f"broker-trio pair pause {view.broker_name} --for 10m"
+        f"broker-trio pair pause {quote(view.broker_name)} --for 10m"
     )
     return [PairSafetyCheck("the slave has room", False, fact)]
 
@@ -463,7 +464,7 @@ def _slave_is_in_sync(
 
 def plan_fence(view: PairView, target: MemberStatus, *, fenced: bool) -> PairPlan:
     """Plan to set or lift a fence. A fence only restricts a replica, so there are no checks."""
-    rejoin = f"broker-trio pair rejoin {label(target)}"
+    rejoin = f"broker-trio pair rejoin {quote(label(target))}"
     notes = [f"until {rejoin}, even across restarts"] if fenced else []
     if fenced and target is view.owner:
         notes.append(
@@ -530,18 +531,18 @@ def _advise_on_refused_classic(target: MemberStatus, following: Following) -> st
     if following.answers:
         return (
             f"mqadmin updateBrokerConfig -b {following.master} -k brokerPermission -v 4, wait "
-            f"until it is in sync (broker-trio pair status {target.broker_name}), stop it, then "
-            "retry"
+            f"until it is in sync (broker-trio pair status {quote(target.broker_name)}), stop it, "
+            "then retry"
         )
     if is_stopping(following):
-        return f"broker-trio promote {label(target)}, once Apache's process has exited"
+        return f"broker-trio promote {quote(label(target))}, once Apache's process has exited"
     if all(check.ok for check in apache_checks(target, following)):
         fix = "restart this broker with those keys changed"
         if any(one.instead and one.is_weaker for one in following.settings):
             fix = "keep those topics and groups at Apache"
         return (
             f"start the master again, and {fix}; or accept them: "
-            f"broker-trio promote {label(target)} --accept-settings"
+            f"broker-trio promote {quote(label(target))} --accept-settings"
         )
     return "start the master again until this slave is in sync; the last resort: --accept-loss"
 
@@ -576,7 +577,7 @@ def _plan(
     # A fenced target must rejoin first, whatever else is wrong. The plans without checks are those
     # that set or lift the fence themselves.
     if checks and kept_of(target).fenced:
-        next_ = f"broker-trio pair rejoin {label(target)}"
+        next_ = f"broker-trio pair rejoin {quote(label(target))}"
     return PairPlan(
         command=command,
         broker_name=view.broker_name,
@@ -586,5 +587,5 @@ def _plan(
         loss=loss,
         notes=notes or [],
         already=already,
-        next=next_ or f"broker-trio pair status {view.broker_name}",
+        next=next_ or f"broker-trio pair status {quote(view.broker_name)}",
     )

@@ -31,6 +31,7 @@ address fail. In a nameserver's, `record` is the epoch record that it holds, and
 it has lost its records.
 """
 
+from shlex import quote, split
 from typing import NamedTuple
 
 from broker_trio.client.admin.integrity.damage import describe_damage
@@ -130,7 +131,9 @@ def verdict(view: PairView) -> PairVerdict:
         return found
     todo = found.instruction._replace(text=f"{found.instruction.text}; {damage}")
     if todo.verb in {"ok", "apply"}:  # Degrading could leave the damaged copy as the only member.
-        todo = Instruction("verify", todo.text, f"broker-trio verify {view.broker_name} --last")
+        todo = Instruction(
+            "verify", todo.text, f"broker-trio verify {quote(view.broker_name)} --last"
+        )
     return PairVerdict(found.owner, found.problem or "its stores need attention", todo)
 
 
@@ -164,7 +167,7 @@ def _name_cut(view: PairView, found: PairVerdict) -> PairVerdict:
         problem = problem or "it could not fail over"
         text = f"{todo.text}; {names} could not go on alone, for lack of most nameservers"
         todo = todo._replace(verb="reconnect", text=text)
-    words = todo.command.split()
+    words = split(todo.command)
     is_doomed = any(label(one) in words and is_unheard(view, one) for one in view.replicas.values())
     if todo.verb in {"promote", "finish", "degrade"} and is_doomed:
         futile = Instruction("wait", f"{problem}, and no command helps without the nameservers")
@@ -272,7 +275,7 @@ def _judge_pair_with_master(view: PairView, master: MemberStatus) -> tuple[str, 
                 f"command was interrupted halfway; to cancel it, let the master "
                 f"{view.describe(master)} create a higher epoch record"
             )
-            command = f"broker-trio promote {label(master)}"
+            command = f"broker-trio promote {quote(label(master))}"
             return "a command was interrupted halfway", Instruction("finish", text, command)
     if len(kept.settled.members) == 2:
         return _judge_two_members(view, master)
@@ -280,7 +283,7 @@ def _judge_pair_with_master(view: PairView, master: MemberStatus) -> tuple[str, 
     if master.follower:
         slave = view.locate(view.name_store(master.follower))
         text = f"{degraded} until {slave}, which is replicating, is in sync"
-        todo = Instruction("wait", text, f"broker-trio undegrade {label(master)}")
+        todo = Instruction("wait", text, f"broker-trio undegrade {quote(label(master))}")
     elif _find_exhausted(view) not in (None, master):
         todo = Instruction("restore", f"{degraded}: make room on the slave's disk")
     else:
@@ -304,7 +307,7 @@ def _judge_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instr
             f"the in-sync member is {view.name_store(member)}: a new or replaced disk; if the old "
             "one is only not mounted, mount it; otherwise it can join once the pair is degraded"
         )
-        return problem, Instruction("degrade", text, f"broker-trio degrade {label(master)}")
+        return problem, Instruction("degrade", text, f"broker-trio degrade {quote(label(master))}")
     slave = next((s for s in view.replicas.values() if kept_of(s).store_id == member), None)
     # The right slave is connected, but does not count itself as in sync yet. `slave` is None if it
     # gave us no status.
@@ -323,7 +326,7 @@ def _judge_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instr
     fenced = next((one for one in view.replicas.values() if kept_of(one).fenced), None)
     if fenced is not None:
         problem = f"{label(fenced)} is fenced and cannot take over"
-        command = f"broker-trio pair rejoin {label(fenced)}"
+        command = f"broker-trio pair rejoin {quote(label(fenced))}"
         text += f"; {view.describe(fenced)} is fenced and cannot take over"
         return problem, Instruction("ok", text, command)
     problem = "it is paused for a switchover" if master.state == PairState.PAUSED else ""
@@ -352,7 +355,7 @@ def _advise_on_changed_mode(view: PairView, master: MemberStatus) -> Instruction
         f'{view.describe(master)} has replication.mode = "{master.mode}", but still {effect}, '
         "and its slave rejoins in that mode"
     )
-    return Instruction("apply", text, f"broker-trio degrade {label(master)}")
+    return Instruction("apply", text, f"broker-trio degrade {quote(label(master))}")
 
 
 def _advise_on_missing_slave(view: PairView, master: MemberStatus) -> Instruction:
@@ -360,7 +363,7 @@ def _advise_on_missing_slave(view: PairView, master: MemberStatus) -> Instructio
     text = f"{view.describe(master)} has no slave in sync"
     if kept_of(master).settled.min == 1:
         return Instruction("wait", f"{text}; it keeps acknowledging with one copy")
-    command = f"broker-trio degrade {label(master)}"
+    command = f"broker-trio degrade {quote(label(master))}"
     return Instruction("degrade", f"{text}: sends are refused until one is in sync", command)
 
 
@@ -393,7 +396,9 @@ def _find_obstacle_to_sends(view: PairView, master: MemberStatus) -> Instruction
         return Instruction("blocked", text + _list_unreached(master), "broker-trio doctor")
     if drained := [address for address, one in view.witnesses.items() if one.is_drained]:
         text = f"{name} is the master, but has no write permission at {', '.join(drained)}"
-        return Instruction("drained", text, f"broker-trio cluster undrain {view.broker_name}")
+        return Instruction(
+            "drained", text, f"broker-trio cluster undrain {quote(view.broker_name)}"
+        )
     return None
 
 
@@ -408,9 +413,9 @@ def _advise_on_full_master(view: PairView, master: MemberStatus) -> Instruction:
     text = f"{view.describe(master)} is the master, and has no room for sends"
     for other in view.replicas.values():
         if other.state == PairState.SLAVE and why_other_should_lead(master.disk, other.disk):
-            command = f"broker-trio switchover {label(master)} {label(other)}"
+            command = f"broker-trio switchover {quote(label(master))} {quote(label(other))}"
             return Instruction("free", f"{text}, but {view.describe(other)} has", command)
-    return Instruction("free", text, f"broker-trio cluster free {view.broker_name}")
+    return Instruction("free", text, f"broker-trio cluster free {quote(view.broker_name)}")
 
 
 def _find_exhausted(view: PairView) -> MemberStatus | None:
@@ -449,7 +454,7 @@ def _advise_on_cut_off_master(view: PairView, fact: str) -> Instruction:
     master = view.owner
     if master is not None and kept_of(master).settled.min == 2 and not is_unheard(view, master):
         text = f"{fact}; no replica can replace it: {REPAIR}, or let it run degraded"
-        return Instruction("degrade", text, f"broker-trio degrade {label(master)}")
+        return Instruction("degrade", text, f"broker-trio degrade {quote(label(master))}")
     held = [one.record for one in view.witnesses.values() if one.record is not None]
     is_degraded = bool(held) and len(max(held, key=lambda record: record.epoch).members) == 1
     why = "it runs degraded, so no replica" if is_degraded else "no replica that responds"
@@ -463,9 +468,9 @@ def _advise_on_replacing(view: PairView, repair: str) -> Instruction | None:
         return None
     if against_promoting(view, best) or is_unheard(view, best):
         return None
-    alone = " --one-copy" if kept_of(best).settled.min == 2 else ""
+    option = " --one-copy" if kept_of(best).settled.min == 2 else ""
     text = f"{repair}, or promote {view.describe(best)}"
-    return Instruction("promote", text, f"broker-trio promote {label(best)}{alone}")
+    return Instruction("promote", text, f"broker-trio promote {quote(label(best))}{option}")
 
 
 def _list_silent(view: PairView) -> str:
@@ -519,7 +524,7 @@ def _advise_on_missing_lease(view: PairView, status: MemberStatus) -> Instructio
         if held is not None and held.epoch > settled.epoch and not meets_floor(held, settled):
             text = f"a nameserver keeps epoch {held.epoch.counter}, which cannot be accepted: "
             text += f"let {view.describe(status)} create a higher epoch record"
-            return Instruction("finish", text, f"broker-trio promote {label(status)}")
+            return Instruction("finish", text, f"broker-trio promote {quote(label(status))}")
     if too_many_forgot(view):
         return _adopt(view)
     text = f"{view.describe(status)} is the master without a lease: {fact}"
@@ -598,8 +603,8 @@ def _advise_on_unfinished_command(view: PairView, status: MemberStatus) -> Instr
         f"{view.describe(status)} proposed epoch {proposed.epoch.counter}, which is not in effect: "
         f"run it again{_list_unreached(status)}"
     )
-    risk = " --accept-loss" if proposed.forced else ""
-    return Instruction("finish", text, f"broker-trio {verb} {label(status)}{risk}")
+    option = " --accept-loss" if proposed.forced else ""
+    return Instruction("finish", text, f"broker-trio {verb} {quote(label(status))}{option}")
 
 
 def _describe_copy(view: PairView, status: MemberStatus) -> str:
@@ -618,14 +623,15 @@ def _advise_on_promotion(view: PairView) -> Instruction:
     if not against_promoting(view, best):
         # The other replica is silent and sends need two copies, so they would fail without
         # --one-copy.
-        alone = len(view.replicas) == 1 and kept_of(best).settled.min == 2
-        command = f"broker-trio promote {label(best)}{' --one-copy' if alone else ''}"
+        is_alone = len(view.replicas) == 1 and kept_of(best).settled.min == 2
+        option = " --one-copy" if is_alone else ""
+        command = f"broker-trio promote {quote(label(best))}{option}"
         return Instruction("promote", _describe_copy(view, best), command)
     # The best replica is refused. One that fails only because of its fence just has to rejoin.
     for status in view.replicas.values():
         if [one for one in promote_checks(view, status) if not one.ok] == [not_fenced(status)]:
             text = f"{_describe_copy(view, status)}, and is fenced"
-            return Instruction("rejoin", text, f"broker-trio pair rejoin {label(status)}")
+            return Instruction("rejoin", text, f"broker-trio pair rejoin {quote(label(status))}")
     if too_many_forgot(view):
         return _adopt(view)
     if not nameservers_reached(view).ok:
@@ -640,4 +646,4 @@ def _advise_on_promotion(view: PairView) -> Instruction:
         text = f"the reachable replicas may lack acknowledged messages; bring back {missing}"
         return Instruction("wait", text)
     text = f"no store is certain to hold everything acknowledged; {view.describe(best)} has most"
-    return Instruction("loss", text, f"broker-trio promote {label(best)} --accept-loss")
+    return Instruction("loss", text, f"broker-trio promote {quote(label(best))} --accept-loss")
