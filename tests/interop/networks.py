@@ -22,6 +22,7 @@ from tests.interop.pairs import Hosts
 TOOLS: Final = ("ip", "nft")
 TABLE: Final = """add table inet cut
 add chain inet cut in { type filter hook input priority 0; }
+add chain inet cut out { type filter hook postrouting priority 0; }
 """
 
 
@@ -74,7 +75,16 @@ class Network:
     def close_ports(self, name: str, *, only_new: bool = False) -> None:
         """Drop the packets of connections that others open to a host, or only their handshakes."""
         match = ("tcp", "flags", "syn", "/", "syn,ack") if only_new else ("tcp", "dport", "1-32767")
+        self.drop_packets(name, *match)
+
+    def drop_packets(self, name: str, *match: str) -> None:
+        """Drop the packets that arrive at a host and fit this expression of nft."""
         rule = ("add", "rule", "inet", "cut", "in", *match, "drop")
+        run("ip", "netns", "exec", self.names[name], "nft", *rule)
+
+    def lose_large_packets(self, name: str) -> None:
+        """Drop what a host sends in packets above 1,400 bytes, as a tunnel on the way might."""
+        rule = ("add", "rule", "inet", "cut", "out", "meta", "length", "gt", "1400", "drop")
         run("ip", "netns", "exec", self.names[name], "nft", *rule)
 
     def cut(self, one: str, other: str) -> None:
@@ -88,7 +98,7 @@ class Network:
 
     def heal(self) -> None:
         for name, space in self.names.items():
-            run("ip", "netns", "exec", space, "nft", "flush", "chain", "inet", "cut", "in")
+            run("ip", "netns", "exec", space, "nft", "flush", "table", "inet", "cut")
             run("ip", "link", "set", f"{self.bridge}{name}", "up")
 
 

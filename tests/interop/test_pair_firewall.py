@@ -1,5 +1,7 @@
-"""A real pair whose master's ports a firewall closes, also beside the previous release."""
+"""A real pair behind packet filters, also beside earlier releases."""
 
+import os
+import signal
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -75,23 +77,83 @@ def test_commands_name_the_promotion_of_a_paused_pair(cables: Network, pair: Pai
     assert Probe(pair.b.address).once() == "0"
 
 
-@pytest.mark.parametrize("older", ["a", "b", "nameserver"])
-def test_beside_the_previous_release_the_master_stays(
-    cables: Network, pair: Pair, older: str
+def test_blocked_slave_waits_for_a_frozen_master(cables: Network, pair: Pair, load: Load) -> None:
+    """It used to take over and degrade, which barred the only replica that clients reach."""
+    wait_until_probed(pair)
+    cables.close_ports("b")
+    wait_for(lambda: "could not go on alone" in read_status(pair), "the verdict")
+    os.kill(pair.a.pid, signal.SIGSTOP)
+    try:
+        leave_time_for("an automatic failover", 6.0)
+    finally:
+        os.kill(pair.a.pid, signal.SIGCONT)
+    wait_for(lambda: Probe(pair.a.address).once() == "0", "SEND_OK of the master")
+    cables.heal()
+    pair.wait_healthy(pair.a)
+    assert pair.status(pair.b).takeover.orders == ()
+    load.finish()
+
+
+def read_status(pair: Pair) -> str:
+    return pair.command("pair", "status", NAME).stdout
+
+
+@pytest.mark.parametrize("lost", ["data", "large packets"])
+def test_status_names_a_fault_that_spares_handshakes(
+    cables: Network, pair: Pair, lost: str
 ) -> None:
-    """An older master would degrade during the failover, and other older servers cannot vote."""
+    wait_until_probed(pair)
+    if lost == "data":
+        cables.drop_packets("a", "tcp", "dport", "1-32767", "tcp", "flags", "psh", "/", "psh")
+    else:
+        cables.lose_large_packets("a")
+    wait_for(lambda: "drops data, and for a wrong MTU" in read_status(pair), "the cause")
+    assert f"broker-trio promote {NAME}/2 --one-copy" in read_status(pair)
+    done = pair.command("promote", f"{NAME}/2", "--one-copy", "--yes")
+    assert done.returncode == 0, done.stdout + done.stderr
+    wait_for(lambda: Probe(pair.b.address).once() == "0", "SEND_OK of the new master")
+
+
+def roll_back(pair: Pair, older: str, version: str) -> None:
+    """Restart one server with an earlier release, and keep the roles."""
     assert pair.command("pair", "pause", NAME, "--for", "1h").returncode == 0
     server = getattr(pair, older)
     server.stop()
     at = len(pair.hosts.inside[0]) if older != "nameserver" else 0
     prefix, server.command = server.command[:at], server.command[at:]
-    switch_to("0.11.0", server)
+    switch_to(version, server)
     server.command = prefix + server.command
     server.start()
     pair.wait_healthy()
     assert pair.command("pair", "resume", NAME).returncode == 0
     assert Probe(pair.a.address).once() == "0"
 
+
+@pytest.mark.parametrize("older", ["a", "b", "nameserver"])
+def test_beside_a_release_without_verdicts_nothing_is_lost(
+    cables: Network, pair: Pair, load: Load, older: str
+) -> None:
+    """An older master waits for its slave to take over. Otherwise either replica may go on."""
+    roll_back(pair, older, "0.12.0")
+    wait_until_probed(pair)
+    cables.close_ports("a")
+    if older == "a":
+        wait_for(lambda: pair.state(pair.b) == PairState.MASTER, "the failover")
+    else:
+        leave_time_for("an automatic failover", 15.0)
+    cables.heal()
+    wait_for(
+        lambda: pair.is_healthy(pair.a, pair.b) or pair.is_healthy(pair.b, pair.a), "two copies"
+    )
+    load.finish()
+
+
+@pytest.mark.parametrize("older", ["a", "b", "nameserver"])
+def test_beside_a_release_without_probes_the_master_stays(
+    cables: Network, pair: Pair, older: str
+) -> None:
+    """An older master would degrade during the failover, and other older servers cannot vote."""
+    roll_back(pair, older, "0.11.0")
     cables.close_ports("a")
     leave_time_for("an automatic failover", 15.0)
     assert pair.state(pair.b) in {PairState.SLAVE, PairState.DETACHED}
