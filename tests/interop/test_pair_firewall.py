@@ -81,7 +81,7 @@ def test_blocked_slave_waits_for_a_frozen_master(cables: Network, pair: Pair, lo
     """It used to take over and degrade, which barred the only replica that clients reach."""
     wait_until_probed(pair)
     cables.close_ports("b")
-    wait_for(lambda: "could not go on alone" in read_status(pair), "the verdict")
+    wait_for(lambda: "a failover would not work" in read_status(pair), "the verdict")
     os.kill(pair.a.pid, signal.SIGSTOP)
     try:
         leave_time_for("an automatic failover", 6.0)

@@ -146,6 +146,7 @@ class Autopilot:
         self._peer_left: Cause | None = None
         self._is_withheld = False  # whether the rules have kept a proposal from being sent
         self._last_refusal = ""
+        self._logged_network = Fitness.ABLE
         self.proposed: ProposedAction | None = None
         proposed = self._machine.state.proposed
         if proposed is not None and not proposed.forced:  # T6; only a person accepts a loss
@@ -243,6 +244,7 @@ class Autopilot:
             self._not_outranked_at = now
         situation = self._update_comparison(self.describe_situation(now), now)
         self._survey.need_nameservers(needed=self._may_act_soon(situation))
+        self._log_cut(situation.network)
         may_degrade = situation.leads and not rules.against_degrading(situation)
         self._replication.acks.expects_degrade = may_degrade
         self._replication.markers.expects_degrade = may_degrade
@@ -261,6 +263,15 @@ class Autopilot:
         return situation._replace(
             ahead_s=now - self._not_ahead_at, behind_s=now - self._not_behind_at
         )
+
+    def _log_cut(self, network: Fitness) -> None:
+        if network in {Fitness.UNKNOWN, self._logged_network}:
+            return
+        self._logged_network = network
+        if network in CUT_OFF:
+            log.warning("pair.cut_off", reason=network.value, hint="broker-trio pair status")
+        else:
+            log.info("pair.reconnected")
 
     def _may_act_soon(self, situation: Situation) -> bool:
         """Return whether an action may be near, which needs fresh statuses and new probes."""
@@ -420,7 +431,7 @@ class Autopilot:
             reason = why_other_should_lead(situation.disk, situation.peer_disk)
             log.warning("pair.leaving_full_disk", reason=reason)
         else:
-            log.warning("pair.leaving_cut_off", reason=situation.network)
+            log.warning("pair.leaving_cut_off", reason=situation.network.value)
         self._switchover_barred_until = self._clock.monotonic() + rules.BARRED_S
         self._is_leaving_full_disk = cause == "master_full"
         nursery.start_soon(self._switch_over, cause)

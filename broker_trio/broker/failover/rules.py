@@ -252,9 +252,13 @@ def against_harming(situation: Situation) -> str:
     The probes that prove it must be new. Otherwise a replica would act on what was true before the
     very fault that has silenced its rival.
     """
-    if situation.is_reached_anew or _rival_able_s(situation) >= RESTART_S:
+    left_s = RESTART_S - _rival_able_s(situation)
+    if situation.is_reached_anew or left_s <= 0:
         return ""
-    return "no majority of the nameservers has just reached it, and the other replica may serve"
+    return (
+        "no majority of the nameservers has just reached it, so it waits for the other replica for "
+        f"another {left_s:.0f} s"
+    )
 
 
 def is_cut_off(situation: Situation) -> bool:
@@ -337,13 +341,19 @@ def against_failover(situation: Situation) -> str:
         return obstacle
     has_stayed_ahead = _has_stayed_ahead(situation)
     if not has_stayed_ahead and not _has_lost_master(situation):
-        return "the master may still hand over" if situation.ahead_s else "the master is healthy"
+        return _explain_staying(situation)
     return (
         against_epoch_records(situation)
         or ("" if has_stayed_ahead else against_hearing(situation))
         or against_harming(situation)
         or (against_lag(situation) if is_async else "")
     )
+
+
+def _explain_staying(situation: Situation) -> str:
+    if is_cut_off(situation):
+        return "it is cut off from most nameservers"
+    return "the master may still hand over" if situation.ahead_s else "the master is healthy"
 
 
 def _has_lost_master(situation: Situation) -> bool:

@@ -59,7 +59,7 @@ SEEDS = {
     "pair_auto_courses": 1,
     "pair_auto_variants": 1,
     "pair_auto_space": 13,
-    "pair_auto_unreachable": 25,
+    "pair_auto_unreachable": 26,
     "pair_auto_cuts": 60,
     "pair_auto_walks": 1,
     "damage_pair": 3,

@@ -10,10 +10,12 @@ from broker_trio.client.admin.pairs.view import (
     HEARD_MS_MAX,
     UNREACHED_S,
     PairView,
+    kept_of,
     label,
+    label_of_peer,
     list_unanswered,
 )
-from broker_trio.model.pair import majority
+from broker_trio.model.pair import CUT_OFF, Fitness, majority
 
 
 class Blocked(NamedTuple):
@@ -23,18 +25,44 @@ class Blocked(NamedTuple):
     target: str
 
 
+def _name_replica(view: PairView, address: str) -> str:
+    """Return NAME/ID of the replica at this address, or else the address."""
+    names = {one.peer: label_of_peer(one) for one in view.replicas.values()}
+    names |= {one.address: label(one) for one in view.replicas.values()}
+    return names.get(address, address)
+
+
+def find_silent_replicas(view: PairView) -> dict[str, Fitness]:
+    """Return the verdicts of the replicas that report to nameservers, but give us no status."""
+    responding = {kept_of(one).store_id for one in view.replicas.values()}
+    return {
+        _name_replica(view, sighting.reach.address): sighting.fitness
+        for nameserver in view.witnesses.values()
+        for store_id, sighting in nameserver.sightings.items()
+        if store_id not in responding and sighting.heard_ms <= HEARD_MS_MAX
+    }
+
+
+def list_cut_off(view: PairView) -> list[str]:
+    """Return the replicas that the network would keep from going on without the other one."""
+    reported = {label(one): one.takeover for one in view.replicas.values() if one.takeover}
+    found = [name for name, failover in reported.items() if failover.is_cut_off]
+    if any(failover.fitness is Fitness.ABLE for failover in reported.values()):
+        found += [name for name, one in find_silent_replicas(view).items() if one in CUT_OFF]
+    return found
+
+
 def list_blocked(view: PairView) -> list[Blocked]:
     """Return the connections that fail although both of their ends run."""
     names = {address: address for address in view.witnesses}
-    for address, replica in view.replicas.items():
-        names |= {address: label(replica), replica.address: label(replica)}
+    names |= {address: label(replica) for address, replica in view.replicas.items()}
     found = [
         Blocked(label(replica), names[address])
         for replica in view.replicas.values()
         for address in list_unanswered(view, replica) & names.keys()
     ]
     found += [
-        Blocked(address, names.get(sighting.reach.address, sighting.reach.address))
+        Blocked(address, _name_replica(view, sighting.reach.address))
         for address, nameserver in view.witnesses.items()
         for sighting in nameserver.sightings.values()
         if sighting.heard_ms <= HEARD_MS_MAX and sighting.reach.failing_ms >= UNREACHED_S * 1_000

@@ -35,7 +35,13 @@ from shlex import quote, split
 from typing import NamedTuple
 
 from broker_trio.client.admin.integrity.damage import describe_damage
-from broker_trio.client.admin.pairs.cuts import describe_cut, list_routeless, loses_data
+from broker_trio.client.admin.pairs.cuts import (
+    describe_cut,
+    find_silent_replicas,
+    list_cut_off,
+    list_routeless,
+    loses_data,
+)
 from broker_trio.client.admin.pairs.stores import has_new_store
 from broker_trio.client.admin.pairs.view import (
     PairView,
@@ -149,7 +155,7 @@ def _judge_connections(view: PairView) -> PairVerdict | None:
         text = f"{fact}; its slave still replicates: {REPAIR}, or switch over from there"
         return PairVerdict(owner, PORT_UNREACHABLE, Instruction("blocked", text))
     return PairVerdict(
-        owner, PORT_UNREACHABLE, _advise_on_cut_off_master(view, f"{fact}, nor can its slave")
+        owner, PORT_UNREACHABLE, _advise_on_cut_off_master(view, f"{fact}, and no slave replicates")
     )
 
 
@@ -157,15 +163,14 @@ def _name_cut(view: PairView, found: PairVerdict) -> PairVerdict:
     """Add the cuts of the network to a verdict, and drop a command that they would defeat."""
     problem = found.problem
     todo = found.instruction
-    cut_off = [one for one in view.replicas.values() if one.takeover and one.takeover.is_cut_off]
     if todo.verb == "ok" and (routeless := list_routeless(view)):
         problem = problem or "a nameserver has no route to it"
         text = f"{todo.text}; clients that ask {', '.join(routeless)} lose their route to it"
         todo = todo._replace(verb="reconnect", text=text)
-    if todo.verb in {"ok", "reconnect"} and cut_off:
-        names = " and ".join(map(view.describe, cut_off))
+    if todo.verb in {"ok", "reconnect"} and (cut_off := list_cut_off(view)):
+        names = " and ".join(map(view.locate, cut_off))
         problem = problem or "it could not fail over"
-        text = f"{todo.text}; {names} could not go on alone, for lack of most nameservers"
+        text = f"{todo.text}; a failover would not work, because most nameservers miss {names}"
         todo = todo._replace(verb="reconnect", text=text)
     words = split(todo.command)
     is_doomed = any(label(one) in words and is_unheard(view, one) for one in view.replicas.values())
@@ -499,8 +504,10 @@ def _advise_on_unreachable_master(view: PairView, seen: str) -> Instruction:
 def _advise_on_missing_master(view: PairView) -> Instruction:
     """Advise on a pair in which no replica has a lease, and no server sees a master."""
     if not view.replicas:
-        why = _list_silent(view)
-        return Instruction("wait", f"no replica responds: {why or 'none is registered'}")
+        text = f"no replica responds: {_list_silent(view) or 'none is registered'}"
+        if running := ", ".join(find_silent_replicas(view)):
+            text += f"; but the nameservers hear {running}: open its ports, or start the other one"
+        return Instruction("wait", text)
     replicas = view.replicas.values()
     # Both stores are empty although the pair has existed before, as with unmounted volumes.
     if len(replicas) > 1 and all(has_new_store(view, one) for one in replicas):

@@ -252,6 +252,14 @@ async def blocked_slave_outwaits_a_reboot(run: Unattended) -> None:
     await run.serves(MASTER, REPLACED_S)
 
 
+async def blocked_slave_is_named(run: Unattended) -> None:
+    """The operator cannot reach the slave either, and learns of it from the nameservers."""
+    run.block(SLAVE)
+    await run.stays(MASTER)
+    advice = verdict(await run.base.operator.poll()).instruction
+    run.claim(advice.verb == "reconnect", f"the advice is {advice}", "I50")
+
+
 # ---- no evidence against the slave
 
 
@@ -334,4 +342,5 @@ PLAYS: Final = (
             master_gone_for_good, data_dropped, large_packets_lost,
         )
     ),
+    Play(blocked_slave_is_named, changes_max=0),
 )  # fmt: skip

@@ -114,6 +114,7 @@ def test_master_is_behind_only_if_it_is_cut_off_and_a_rival_can_serve(change, ex
         ({}, ""),
         ({"ahead_s": 4.9}, "may still hand over"),
         ({"ahead_s": 0.0}, "the master is healthy"),
+        ({"ahead_s": 0.0, "network": Fitness.UNHEARD}, "it is cut off"),
         ({"settings": FailoverSettings(after_s=3.5)}, "may still hand over"),
         ({"nameservers": (HEARS,)}, "1 of 3 nameservers respond"),
         ({"state": state(B, replace(BOTH, min=1))}, "asynchronous"),
@@ -172,6 +173,7 @@ def test_no_switchover_goes_to_a_slave_that_is_worse_off(own, rival, expected):
     ("change", "expected"),
     [
         ({"rivals": (RESTARTING,)}, "has just reached it"),
+        ({"rivals": (Rival(able_s=45.0),)}, "for another 15 s"),
         ({"rivals": (UNREACHED, RESTARTING)}, "has just reached it"),
         ({"rivals": (RESTARTING,), "is_reached_anew": True}, ""),
         ({"rivals": (GONE,)}, ""),

@@ -79,8 +79,24 @@ def test_harmless_cut_is_ok_and_named():
 def test_slave_that_could_not_take_over_is_not_ok():
     found = verdict(view(followed_master(), slave(**missing(is_cut_off=True))))
     assert (found.problem, found.instruction.verb) == ("it could not fail over", "reconnect")
-    assert "broker-a/2 on mq-2 could not go on alone" in found.instruction.text
+    assert "most nameservers miss broker-a/2 on mq-2" in found.instruction.text
     assert found.instruction.is_slave_in_sync
+
+
+@pytest.mark.parametrize(
+    ("own", "heard_ms", "verb"),
+    [(Fitness.ABLE, 0, "reconnect"), (Fitness.UNREACHED, 0, "ok"), (Fitness.ABLE, 9_000, "ok")],
+)
+def test_slave_that_is_closed_to_us_too_is_judged_by_its_reports(own, heard_ms, verb):
+    seen = view(followed_master(**missing(fitness=own)), sightings=sighted(heard_ms=heard_ms))
+    advice = verdict(seen).instruction
+    assert advice.verb == verb
+    assert ("cannot connect to broker-a/2" in advice.text) == (heard_ms == 0)
+
+
+def test_closed_replica_is_not_taken_for_dead():
+    text = verdict(view(sightings=sighted())).instruction.text
+    assert f"the nameservers hear {ADDRESSES[2]}: open its ports" in text
 
 
 def test_nameserver_without_the_route_is_not_ok():
