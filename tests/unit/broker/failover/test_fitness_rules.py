@@ -135,6 +135,7 @@ def test_lag_of_an_unheard_master_is_taken_from_itself():
         peer=peer(state(A), Vitals(slave_end=0, slave_lacks=6)),
     )
     check("lacks 6 messages", rules.choose_action(situation).obstacle)
+    check("", rules.choose_action(situation._replace(peer=peer(state(A)))).obstacle)
 
 
 @pytest.mark.parametrize(
@@ -223,6 +224,11 @@ def test_former_master_takes_its_role_back_from_one_that_is_cut_off():
 )
 def test_cause_says_how_the_master_is_cut_off(change, expected):
     assert rules.choose_action(AHEAD._replace(**change)) == ("takeover", expected, "")
+
+
+def test_master_that_is_not_behind_is_not_called_cut_off():
+    situation = AHEAD._replace(ahead_s=0.0, peer=peer(state(A), Vitals(disk_ms=3_000)))
+    assert rules.name_master_fault(situation) == "master_disk"
 
 
 def test_older_master_is_held_up_only_by_a_slave_that_will_take_over():

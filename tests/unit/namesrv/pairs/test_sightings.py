@@ -76,6 +76,7 @@ async def test_repair_of_a_port_is_noticed_soon(world):
     await keep_reporting(sightings, 1.0)
     world.network.block_ports("a", "reject")
     assert (await keep_reporting(sightings, 0.8)).is_lost
+    assert (await keep_reporting(sightings, 0.1)).probed_ms > 150, "each report starts a probe"
     world.network.open_ports("a")
     assert not (await keep_reporting(sightings, 0.6)).is_lost
 

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from broker_trio.client.admin.pairs.cuts import describe_cut
+from broker_trio.client.admin.pairs.cuts import describe_cut, loses_data
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.model.pair import (
     FailoverStatus,
@@ -146,3 +146,18 @@ def test_lost_data_is_blamed_only_if_the_slave_gets_no_response_either(is_slave_
     advice = verdict(seen._replace(timed_out=frozenset({ADDRESSES[1]}))).instruction
     assert ("MTU" in advice.text, advice.command == PROMOTE) == (is_slave_unanswered,) * 2
     assert ("do not promote" in advice.text) != is_slave_unanswered
+
+
+@pytest.mark.parametrize(
+    ("master", "nameserver_count", "expected"),
+    [(REACHED, 2, True), (REACHED, 1, False), (replace(REACHED, failing_ms=0), 3, False)],
+)
+def test_data_is_lost_only_if_most_handshakes_succeed(master, nameserver_count, expected):
+    learner = replace(slave(), address="learner:1", peer=ADDRESSES[2])
+    seen = view(
+        slave(**missing(ADDRESSES[1])),
+        learner,
+        nameserver_count=nameserver_count,
+        probes=ProbeReport(master=master, slave=REACHED),
+    )
+    assert loses_data(seen._replace(timed_out=frozenset({ADDRESSES[1]}))) is expected
