@@ -17,8 +17,8 @@ A turn also ends after a slow request, and once the outbox holds `outbound_bytes
 requests may ask for gigabytes. A later response, such as that of a held pull, cannot wait. Past the
 limit it is replaced by "busy", and the client asks again.
 
-A peer may leave while its requests wait. Its sends and one-way requests are still handled, because
-it may not know that they are missing.
+A peer may leave while its requests wait. Only its one-way requests are still handled, because it
+cannot know that they are missing (`turns/departures.py`).
 
 The server checks deadlines once a second, by plain attributes of each connection. A timeout for
 each read would cost more than the read.
@@ -33,6 +33,7 @@ import msgspec
 import structlog
 import trio
 
+from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import LocalProtocolError, Refused, RemoteProtocolError
 from broker_trio.remoting.dispatch import (
@@ -99,6 +100,7 @@ class Connection:
         """`relieve` closes connections when the buffers of all of them together pass a limit."""
         self.id = session_id
         self.peer_address = peer_address
+        self.host = host_of(peer_address)
         self.is_tls = False
         self.is_balanced = False  # Whether the peer connected through a load balancer.
         self.user = ""
@@ -165,13 +167,15 @@ class Connection:
                 finally:
                     self._drop_buffers()
                 nursery.cancel_scope.cancel()
+        if count := self.intake.abandoned_sends:
+            log.info("connection.sends_abandoned", peer=self.peer_address, sends=count)
 
     def give_up(self) -> None:
         """Close the connection without further responses, and free its buffers at once."""
         self._drop_buffers()
         self.scope.cancel()
 
-    def _note_peer_left(self) -> None:
+    def note_peer_left(self) -> None:
         """Send no more, and read on to the end of what has arrived.
 
         This also leaves the end of the task to `SocketReads`, which ends only a few at a time. A
@@ -180,10 +184,13 @@ class Connection:
         """
         self._stop_responding()
         self.scope.deadline = self._now() + END_S_MAX
+        if self.intake.has_sent or self._inbox.has_requests:
+            self._dispatcher.departures.add(self)
 
     def _drop_buffers(self) -> None:
         self._stop_responding()
         self.intake.drop_requests()
+        self._dispatcher.departures.discard(self)
         self._stats.buffered_bytes -= self.buffered
         self.buffered = 0
 
@@ -207,20 +214,23 @@ class Connection:
         or none if the connection is to be closed. Reading also ends once the requests are dropped
         (`is_dropped`), as after a protocol error.
         """
-        is_open = True
         if read_first is not None:
             data = await read_first(self, self._stream)
-            is_open = bool(data)
-            if data:
-                self.receive(data)
-        while is_open and not self.intake.is_dropped:
-            while self._inbox.is_reading_paused:
+            if not data:
+                return
+            self.receive(data)
+        with self._dispatcher.departures.hang_ups.watching(self._stream, self):
+            is_open = True
+            while is_open and not self.intake.is_dropped:
+                while self._inbox.is_reading_paused:
+                    await self._may_read.wait()
+                reads = self._dispatcher.reads
+                is_open = await reads.feed(self._stream, self._limits.read_bytes, self.receive)
+            while self._inbox.has_requests:  # A client may close right after its one-way requests.
+                if self.intake.has_sent:
+                    self.note_peer_left()
+                self._inbox.is_reading_paused = True  # The next turn wakes this task.
                 await self._may_read.wait()
-            reads = self._dispatcher.reads
-            is_open = await reads.feed(self._stream, self._limits.read_bytes, self.receive)
-        while self._inbox.has_requests:  # A client may close right after its one-way requests.
-            self._inbox.is_reading_paused = True  # The next turn wakes this task.
-            await self._may_read.wait()
         await self._drain_outbox()
 
     def receive(self, data: bytes) -> bool:
@@ -466,7 +476,7 @@ class Connection:
         try:
             sent = self._send_nowait(data) if self._send_nowait else 0
         except PEER_LEFT:
-            self._note_peer_left()
+            self.note_peer_left()
             return
         self._outbox = []
         self._outbox_bytes = 0
@@ -492,7 +502,7 @@ class Connection:
                 self._count_sent(len(chunk))
                 self.send_began = self.last_active
         except PEER_LEFT:
-            self._note_peer_left()
+            self.note_peer_left()
         self._is_sending = False
         self.send_began = None
         if self._outbox:

@@ -29,6 +29,7 @@ from broker_trio.model.access.policy import Need
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.remoting.outgoing import Outgoing
+from broker_trio.remoting.turns.departures import Departures
 from broker_trio.remoting.turns.scheduler import FairScheduler, FairShare, RoundSteps
 from broker_trio.runtime.pauses.socket_reads import SocketReads
 from broker_trio.timeline.notes import ChangeNotes
@@ -314,6 +315,7 @@ class Dispatcher(RoundSteps):
         self.outgoing = Outgoing(self)
         self.scheduler = FairScheduler(self)
         self.reads = SocketReads(self.scheduler)
+        self.departures = Departures()
         self.slow_codes = frozenset(
             code for code, route in self.routes.items() if route.processor == "admin"
         )

@@ -6,7 +6,7 @@ the master in batches called *rounds*.
 
 A round is filled round-robin: each connection's *turn* adds one request. So a heavy sender delays
 no other. Nor can it fill the queue alone: a connection may hold only `HELD_PER_FREE` times what is
-still free.
+still free. Closed connections are emptied first, because their senders may have reconnected.
 """
 
 from collections import deque
@@ -56,6 +56,10 @@ class HeldSend(NamedTuple):
 class _HeldOfConnection:
     sends: deque[HeldSend] = field(default_factory=deque)
     size: int = 0
+
+    @property
+    def is_closed(self) -> bool:
+        return self.sends[0].request.session.closed
 
 
 @final
@@ -108,9 +112,13 @@ class HeldSends:
         """Remove as many sends as one request to the master carries."""
         taken: list[HeldSend] = []
         room = ROUND_BYTES
+        closed = [key for key, own in self._connections.items() if own.is_closed]
+        closed.sort(reverse=True)
         while self._connections and len(taken) < ROUND_SENDS:
-            session_id, own = next(iter(self._connections.items()))
-            room -= len(own.sends[0].frame)
+            if closed and closed[-1] not in self._connections:
+                closed.pop()
+            session_id = closed[-1] if closed else next(iter(self._connections))
+            room -= len(self._connections[session_id].sends[0].frame)
             if taken and room < 0:
                 break
             taken.append(self._take_oldest(session_id))

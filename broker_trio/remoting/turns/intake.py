@@ -26,6 +26,7 @@ from broker_trio.model.message import SysFlag
 from broker_trio.remoting.dispatch import Burst, BurstSession, Dispatcher
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.remoting.stats import RemotingStats
+from broker_trio.remoting.turns.departures import Departing
 from broker_trio.remoting.turns.inbox import RequestInbox
 from broker_trio.remoting.turns.lookahead import Lookahead
 from broker_trio.remoting.turns.scheduler import BYTES_PER_WORK, DRAINED, TurnEnd
@@ -41,7 +42,7 @@ END_TRANSACTION: Final = int(RequestCode.END_TRANSACTION)
 PREPARED: Final = int(SysFlag.TRANSACTION_PREPARED)
 
 
-class IntakeSession(BurstSession, Protocol):
+class IntakeSession(BurstSession, Departing, Protocol):
     """A connection, as its intake sees it."""
 
     unsent: int
@@ -65,7 +66,9 @@ class RequestIntake:
         self.frames = self._make_frame_buffer()
         self._stalled_send: Command | None = None  # Decoded already; comes before `frames`.
         self.frames_seen = 0
-        self._has_sent = False
+        self.has_sent = False
+        self._may_have_predecessor = True  # Its first send is not taken yet.
+        self.abandoned_sends = 0  # Dropped, because their sender has stopped waiting for them.
         self.is_read_far_ahead = False
         self._lookahead: Lookahead | None = None  # None unless requests have waited long.
         self._may_ignore_responses = False  # Some of its sends were one-way, or may have been.
@@ -101,7 +104,7 @@ class RequestIntake:
         if end is DRAINED:
             self.inbox.has_requests = False
             self._lookahead = None
-        elif self._lookahead is None and self._has_sent:
+        elif self._lookahead is None and self.has_sent:
             self._look_ahead_if_late(now)
         return end
 
@@ -170,23 +173,32 @@ class RequestIntake:
         Java's client queues sends without waiting for TCP, so they are better off here, where its
         heartbeats can pass them. Go's waits for TCP, and gives a send only 3 s once it is written.
         """
-        self._has_sent = True
+        self.has_sent = True
         self.is_read_far_ahead = command.language != LanguageCode.GO
         self._may_ignore_responses |= command.may_ignore_response
 
-    def _would_be_dropped(self) -> bool:
-        """Return whether the next send would be refused for load, perhaps unnoticed."""
-        return self._may_ignore_responses and self._dispatcher.refuses_for_load()
+    def _must_send_wait(self, session: IntakeSession) -> bool:
+        """Return whether the next send would pass older ones, or be refused unnoticed."""
+        dispatcher = self._dispatcher
+        if self._may_have_predecessor:
+            if dispatcher.departures.has_predecessor(session):
+                return True
+            self._may_have_predecessor = False
+            if any(burst.session.closed for burst in dispatcher.batch.values()):
+                dispatcher.store_batch()
+        return self._may_ignore_responses and dispatcher.refuses_for_load()
 
     def _take_burst(self, session: IntakeSession, work_max: float) -> bool:
         """Add the next sends to the batch. Return False if there is none that may join it."""
+        if session.closed:  # `_take_command` decides for each send whether it is still wanted.
+            return False
         frames = self.frames
         sends, size = read_burst(frames.data, frames.at, ceil(work_max), self._burst_frame_max)
         if not sends:
             return False
-        if not self._has_sent:  # Only the whole header names the client's language.
+        if not self.has_sent:  # Only the whole header names the client's language.
             self._note_send(sends[0].as_command())
-        if self._would_be_dropped():
+        if self._must_send_wait(session):
             return False
         frames.skip(size)
         self.frames_seen += len(sends)
@@ -206,14 +218,17 @@ class RequestIntake:
     ) -> TurnEnd | None:
         """Handle a frame that is in no burst. Return None if the turn may go on.
 
-        A send is put off (STALLED) while this connection may not send. It is also put off if the
-        broker would refuse it for load, and its client may not read that refusal. A slow kind of
-        request, or a full outbox, ends the turn after it is handled (MORE).
+        A send is put off (STALLED) while this connection may not send. A slow kind of request, or a
+        full outbox, ends the turn after it is handled (MORE).
         """
         dispatcher = self._dispatcher
         if command.code in dispatcher.send_codes and not command.flag & RESPONSE:
             self._note_send(command)
-            if not may_send or self._would_be_dropped():
+            if session.closed and not command.may_ignore_response:
+                self.abandoned_sends += 1
+                session.share.work += 1
+                return None
+            if self._must_send_wait(session) or not may_send:
                 self._stalled_send = command
                 return TurnEnd.STALLED
         # The peer has left, so skip a request that expects a response. A pop, for example, would

@@ -1,12 +1,14 @@
-"""Clients that leave are closed a few at a time, and their sends are still handled."""
+"""Clients that leave are closed a few at a time, and their sends keep their order."""
 
 import socket
 import struct
 
+import pytest
 import trio
 import trio.testing
 
 from broker_trio.model.codes import LanguageCode, RequestCode
+from broker_trio.remoting import connection as connection_module
 from broker_trio.remoting.connection import QUEUED_BYTES_MIN
 from broker_trio.remoting.dispatch import Dispatcher, Response, Route
 from broker_trio.remoting.limits import RemotingLimits
@@ -56,9 +58,11 @@ class CongestedServer(Dispatcher):
         self.send_codes = frozenset({RequestCode.SEND_MESSAGE})
         self.congestion = 2.0
         self.handled = []
+        self.opaques = []
 
     def note(self, request, _header):
         self.handled.append(request.command.code)
+        self.opaques.append(request.command.opaque)
         return Response()
 
     def measure_congestion(self):
@@ -80,3 +84,36 @@ async def test_sends_in_the_kernel_outlast_a_reset_but_a_pop_does_not(nursery):
     dispatcher.congestion = 0.0
     await until(lambda: not server.connections)
     assert dispatcher.handled == [RequestCode.SEND_MESSAGE] * 300 + [RequestCode.END_TRANSACTION]
+
+
+@pytest.mark.parametrize(("flag", "stored"), [(0, []), (ONEWAY, [1] * 300)])
+async def test_close_behind_unread_bytes_is_noticed_before_the_next_connection_sends(
+    nursery, monkeypatch, flag, stored
+):
+    monkeypatch.setattr(connection_module, "QUEUED_BYTES_MAX", 0)
+    dispatcher = CongestedServer()
+    server = RemotingServer(RealNetwork(), dispatcher, RemotingLimits(read_bytes=1_024))
+    address = split_address(await nursery.start(server.serve, LOOPBACK))
+    sent = 300 * encode(Command(RequestCode.SEND_MESSAGE, 1, flag))
+    with socket.create_connection(address) as old:
+        old.sendall(sent)
+        await until(lambda: server.stats.queued_bytes > QUEUED_BYTES_MIN)
+    assert server.stats.bytes_in < len(sent)
+    with socket.create_connection(address) as new:
+        new.sendall(encode(Command(RequestCode.SEND_MESSAGE, 2)))
+        await until(lambda: server.stats.frames_in >= 2)
+        dispatcher.congestion = 0.0
+        await until(lambda: 2 in dispatcher.opaques and len(server.connections) == 1)
+    assert dispatcher.opaques == [*stored, 2]
+
+
+async def test_client_that_closes_its_sending_half_gets_the_response_to_its_send(nursery):
+    dispatcher = CongestedServer()
+    dispatcher.congestion = 0.0
+    server = RemotingServer(RealNetwork(), dispatcher, RemotingLimits())
+    address = split_address(await nursery.start(server.serve, LOOPBACK))
+    with socket.create_connection(address) as client:
+        client.sendall(encode(Command(RequestCode.SEND_MESSAGE)))
+        client.shutdown(socket.SHUT_WR)
+        await until(lambda: server.stats.accepted and not server.connections)
+        assert client.recv(1)
