@@ -56,10 +56,12 @@ from broker_trio.wire.frames.serialize import encode_parts
 log = structlog.get_logger("remoting")
 REMARK_CHARS_MAX: Final = 1_024  # A remark may repeat text of the peer.
 CHUNK_BYTES: Final = 1 << 20  # Bytes that a peer must accept within `write_stall_s`.
-QUEUED_BYTES_MAX: Final = 24 << 20  # The inboxes of all connections together.
-QUEUED_BYTES_MIN: Final = 16 << 10  # What each inbox may hold even beyond that limit.
+QUEUED_BYTES_MAX: Final = 64 << 20
+"""The inboxes of all connections together. Java has up to 65,535 sends in flight, here of 1 KiB."""
+OTHERS_BYTES_MAX: Final = 24 << 20  # An inbox stops growing once the others have this together.
+QUEUED_BYTES_MIN: Final = 16 << 10  # What each inbox may hold even beyond these limits.
 BACKLOG_MESSAGE_WORK: Final = 0.5
-DELAYED_MAX: Final = 256  # Delayed refusals of one connection at which its reading pauses.
+DELAYED_MAX: Final = 256  # Delayed refusals of one connection at which its sends wait.
 END_S_MAX: Final = 5.0  # Once the peer has left, a connection ends after this time without a turn.
 OPAQUE_MAX: Final = 0x7FFFFFFF
 PEER_LEFT: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
@@ -249,7 +251,8 @@ class Connection:
 
     def _is_inbox_full(self) -> bool:
         """Return whether reading must pause, so that TCP slows the peer."""
-        if self._stats.queued_bytes > QUEUED_BYTES_MAX:
+        queued = self._stats.queued_bytes
+        if queued > QUEUED_BYTES_MAX or queued - self._inbox.size > OTHERS_BYTES_MAX:
             return self._inbox.size > QUEUED_BYTES_MIN
         if self.intake.is_read_far_ahead and not self._is_blocked():
             return False
@@ -257,13 +260,11 @@ class Connection:
 
     def _is_blocked(self) -> bool:
         """Return whether earlier responses must leave before further requests are handled."""
-        if self._is_sending:
-            return bool(self._outbox) or self.is_outbox_full()
-        return self._delayed >= DELAYED_MAX
+        return self._is_sending and (bool(self._outbox) or self.is_outbox_full())
 
     def is_outbox_full(self) -> bool:
         """Return whether a turn must end, so that its responses can leave."""
-        return self._delayed >= DELAYED_MAX or self.unsent > self._limits.outbound_bytes_max
+        return self.unsent > self._limits.outbound_bytes_max
 
     # -- a turn -----------------------------------------------------------------------------------
 
@@ -277,7 +278,9 @@ class Connection:
         self.share.reads_backlog = False
         # Some refusals are being delayed, to slow this sender down. Each send of this turn
         # may add one more, so shorten the turn to stay within `DELAYED_MAX`.
-        if self._delayed:
+        if self._delayed >= DELAYED_MAX:
+            may_send = False
+        elif self._delayed:
             work_max = min(work_max, DELAYED_MAX - self._delayed)
         frames_before = self.intake.frames_seen
         self._is_handling_frames = True
@@ -377,7 +380,6 @@ class Connection:
         await trio.sleep(response.delay_s)
         self._delayed -= 1
         request.respond(response)
-        self._resume()
 
     def _start_task(self, request: Request, later: Later) -> None:
         limit = self._limits.tasks_max
@@ -520,9 +522,9 @@ class Connection:
         self._may_read = trio.Event()
 
     async def _drain_outbox(self) -> None:
-        """Wait until the peer has accepted all queued responses, and not too many are delayed."""
+        """Wait until the peer has accepted all queued responses."""
         self.outgoing.flush()
-        while self._is_sending or self._delayed >= DELAYED_MAX:
+        while self._is_sending:
             await self._may_read.wait()
             self.outgoing.flush()
 

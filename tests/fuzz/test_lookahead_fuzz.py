@@ -1,9 +1,10 @@
-"""Whatever bytes wait behind a backlog, only frames of the stream pass it, each in one piece."""
+"""Whatever bytes wait behind a backlog, only frames of the stream pass it, whole and in order."""
 
 import random
 
+from broker_trio.broker.produce.send import SEND_CODES
 from broker_trio.model.codes import RequestCode
-from broker_trio.remoting.turns.lookahead import Lookahead
+from broker_trio.remoting.turns.lookahead import HEADER_AT, Lookahead, list_beginnings
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import encode
 from tests.fuzz.mutate import mutate
@@ -25,14 +26,19 @@ def split_frames(data):
 
 
 def count_passed_frames(rng, data):
-    lookahead = Lookahead([], frames_before=0)
+    lookahead = Lookahead([], 0, SEND_CODES)
     taken = []
     read_bytes = rng.randint(1, 200)
     for at in range(0, len(data), read_bytes):
         lookahead.add(data[at : at + read_bytes])
-        taken += iter(lambda: lookahead.take_urgent(1_000, 0), None)
-    numbered = enumerate(split_frames(data), start=1)
-    assert taken == [frame for number, frame in numbered if lookahead.has_passed(number)], data
+        taken += iter(lambda: lookahead.take_next(1_000, 0), None)
+    expected = []
+    at = 0
+    for frame in split_frames(data)[: lookahead.frames_seen]:
+        if not data.startswith(list_beginnings(SEND_CODES), at + HEADER_AT):
+            expected.append(frame)
+        at += len(frame)
+    assert taken == expected, data
     return len(taken)
 
 

@@ -6,6 +6,6 @@ of a round.
     scheduler.py   decides whose requests are handled next
     intake.py      handles the requests of one turn
     inbox.py       holds the requests that wait for a turn
-    lookahead.py   finds the heartbeats behind a backlog of sends
+    lookahead.py   finds the other requests behind a backlog of sends
     departures.py  keeps a producer's sends in order across a reconnect
 """

@@ -14,14 +14,15 @@ No send is refused for the time that it has waited: most clients do not repeat a
 only they know their timeouts.
 
 The batch is stored at the end of the round, or before the next handler of a connection that has
-sends in it. So the requests of a connection take effect in their order. Only heartbeats and their
-like may pass a backlog (`lookahead.py`).
+sends in it. So the requests of a connection take effect in their order, unless its sends have
+waited long. Then all its other requests pass them (`lookahead.py`).
 """
 
 from math import ceil
 from typing import Final, Protocol, final
 
 from broker_trio.model.codes import LanguageCode, RequestCode
+from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.message import SysFlag
 from broker_trio.remoting.dispatch import Burst, BurstSession, Dispatcher
 from broker_trio.remoting.limits import RemotingLimits
@@ -36,9 +37,10 @@ from broker_trio.wire.sends.burst import FRAME_MAX, HEADER_MAX, are_alike, read_
 
 REQUEST_WORK: Final = 4  # A send in a burst is one unit of work.
 SLOW_REQUEST_WORK: Final = 16
-LOOK_AHEAD_AFTER_S: Final = 0.25
+LOOK_AHEAD_AFTER_S: Final = 0.1
 FRAMES_PER_WORK: Final = 32  # Frames that can be skipped for the cost of one send.
 END_TRANSACTION: Final = int(RequestCode.END_TRANSACTION)
+HEART_BEAT: Final = int(RequestCode.HEART_BEAT)
 PREPARED: Final = int(SysFlag.TRANSACTION_PREPARED)
 
 
@@ -69,13 +71,24 @@ class RequestIntake:
         self.has_sent = False
         self._may_have_predecessor = True  # Its first send is not taken yet.
         self.abandoned_sends = 0  # Dropped, because their sender has stopped waiting for them.
-        self.is_read_far_ahead = False
+        self._waits_for_tcp = False
+        self._is_shared = False  # It has made requests other than sends and heartbeats.
         self._lookahead: Lookahead | None = None  # None unless requests have waited long.
+        self._has_broken_frame = False  # The lookahead has met one, and goes no further.
         self._may_ignore_responses = False  # Some of its sends were one-way, or may have been.
         self.is_dropped = False  # No further request is handled.
         # The frames of a burst pass no other check of their size.
         takes_bursts = dispatcher.takes_bursts and limits.header_bytes_max >= HEADER_MAX
         self._burst_frame_max = min(limits.frame_bytes_max, FRAME_MAX) if takes_bursts else 0
+
+    @property
+    def is_read_far_ahead(self) -> bool:
+        """Whether waiting sends are better off here, where other requests can pass them.
+
+        Java's client queues sends without waiting for TCP. Go's waits, and gives a send only 3 s
+        once it is written. So it is left to TCP, unless that would also hold up its consumers.
+        """
+        return self.has_sent and (self._is_shared or not self._waits_for_tcp)
 
     def add(self, data: bytes, now: float) -> None:
         self._stats.queued_bytes += len(data)
@@ -99,7 +112,7 @@ class RequestIntake:
     ) -> TurnEnd:
         """Handle requests until their work reaches `work_max`. Raises `RemoteProtocolError`."""
         if self._lookahead is not None:
-            self._take_urgent(session, self._lookahead, work_max)
+            self._pass_sends(session, self._lookahead, work_max, now)
         end = self._handle_frames(session, work_max, may_send)
         if end is DRAINED:
             self.inbox.has_requests = False
@@ -111,19 +124,41 @@ class RequestIntake:
     def _look_ahead_if_late(self, now: float) -> None:
         if now - self.inbox.arrived >= LOOK_AHEAD_AFTER_S:
             begun = bytes(self.frames.data[self.frames.at :])
-            self._lookahead = Lookahead([begun, *self.inbox.list_reads()], self.frames_seen)
+            reads = [begun, *self.inbox.list_reads()]
+            self._lookahead = Lookahead(reads, self.frames_seen, self._dispatcher.send_codes)
 
-    def _take_urgent(self, session: IntakeSession, lookahead: Lookahead, work_max: float) -> None:
-        """Handle the next request that may pass the backlog, if a bounded search finds one."""
-        seen_before = lookahead.frames_seen
-        frame = lookahead.take_urgent(ceil(work_max) * FRAMES_PER_WORK, self.frames_seen)
-        session.share.work += (lookahead.frames_seen - seen_before) / FRAMES_PER_WORK
-        if frame is not None:
+    def _pass_sends(
+        self, session: IntakeSession, lookahead: Lookahead, work_max: float, now: float
+    ) -> None:
+        """Handle the requests behind the waiting sends, with work of their own."""
+        share = session.share
+        work_end = share.work + work_max
+        while share.work < work_end and not (self.is_dropped or self._has_broken_frame):
+            seen_before = lookahead.frames_seen
+            frames_max = ceil((work_end - share.work) * FRAMES_PER_WORK)
+            frame = lookahead.take_next(frames_max, self.frames_seen)
+            share.work += (lookahead.frames_seen - seen_before) / FRAMES_PER_WORK
+            if frame is None:
+                return
             buffer = self._make_frame_buffer()
             buffer.receive_data(frame)
-            command = buffer.next_command()
+            try:
+                command = buffer.next_command()
+            except RemoteProtocolError:  # It is raised again in its place, behind the sends.
+                self._has_broken_frame = True
+                return
             assert command is not None, "the lookahead takes only whole frames"
-            self._take_command(session, command, may_send=True)
+            if command.code in self._dispatcher.send_codes:
+                share.work += 1 + len(frame) // BYTES_PER_WORK
+            elif self._take_command(session, command, now, may_send=False) is not None:
+                return
+
+    def _has_passed(self, command: Command) -> bool:
+        """Return whether the frame that was just reached has been handled ahead of the sends."""
+        lookahead = self._lookahead
+        if lookahead is None or command.code in self._dispatcher.send_codes:
+            return False
+        return self.frames_seen <= lookahead.frames_seen
 
     def _handle_frames(self, session: IntakeSession, work_max: float, may_send: bool) -> TurnEnd:
         """Handle frames in their order, and return why the turn has ended.
@@ -150,10 +185,10 @@ class RequestIntake:
                         continue
                     break
                 self.frames_seen += 1
-                # This frame, such as a heartbeat, has passed the backlog and is handled already.
-                if self._lookahead is not None and self._lookahead.has_passed(self.frames_seen):
+                if self._has_passed(command):
+                    share.work += 1
                     continue
-            end = self._take_command(session, command, may_send)
+            end = self._take_command(session, command, inbox.arrived, may_send)
             # After MORE with no bytes left, the loop ends by itself, and the result is DRAINED.
             if end is TurnEnd.STALLED or (end is not None and (frames.buffered or inbox.size)):
                 return end
@@ -168,13 +203,9 @@ class RequestIntake:
         return True
 
     def _note_send(self, command: Command) -> None:
-        """Learn from a send how its client behaves.
-
-        Java's client queues sends without waiting for TCP, so they are better off here, where its
-        heartbeats can pass them. Go's waits for TCP, and gives a send only 3 s once it is written.
-        """
+        """Learn from a send how its client behaves."""
         self.has_sent = True
-        self.is_read_far_ahead = command.language != LanguageCode.GO
+        self._waits_for_tcp = command.language == LanguageCode.GO
         self._may_ignore_responses |= command.may_ignore_response
 
     def _must_send_wait(self, session: IntakeSession) -> bool:
@@ -214,7 +245,7 @@ class RequestIntake:
         return True
 
     def _take_command(
-        self, session: IntakeSession, command: Command, may_send: bool
+        self, session: IntakeSession, command: Command, received: float, may_send: bool
     ) -> TurnEnd | None:
         """Handle a frame that is in no burst. Return None if the turn may go on.
 
@@ -236,12 +267,14 @@ class RequestIntake:
         elif session.closed and not command.is_oneway:
             session.share.work += 1
             return None
+        elif command.code != HEART_BEAT:
+            self._is_shared = True
         burst = dispatcher.batch.get(session.id)
         if burst is not None and not _may_overtake(command, burst):
             dispatcher.store_batch()
         # `size` becomes the bytes of the request's body plus those of its immediate response.
         size = len(command.body) - session.unsent
-        session.handle_command(command, self.inbox.arrived)
+        session.handle_command(command, received)
         size += session.unsent
         if command.code in dispatcher.slow_codes:
             session.share.work += SLOW_REQUEST_WORK

@@ -1,84 +1,84 @@
-"""Finds the requests that may pass a connection's backlog of sends. Does no I/O.
+"""Finds the requests behind a connection's waiting sends, so that they can pass. Does no I/O.
 
-A Java client that imports messages writes tens of thousands of sends at once, and its next
-heartbeat comes behind them. If that has no response within 3 s, the client closes the connection,
-which fails all sends in flight and loses the one-way ones. So heartbeats pass the backlog, and so
-do requests for a group's members, which a consumer in the same process makes in the same way.
-Neither depends on a send.
+A client has one connection to a broker, for its producers and its consumers. An import writes tens
+of thousands of sends at once, and the next heartbeat, lock renewal, pull or commit comes behind
+them. If such a request times out, Java's client closes the connection and repeats all sends in
+flight, and Go's stops consuming. No request depends on a send that has no response yet, so all but
+sends pass, in their own order.
 
 `RequestIntake` starts a `Lookahead` when a connection's requests have waited long. It handles the
-*urgent* frames that `take_urgent` finds at once, and skips them when it reaches them in order.
+frames that `take_next` returns at once, and skips them when it reaches them in order.
 
-Only the length and the first bytes of each frame are read. A request whose header does not begin
-as Java writes it stays in its place.
+Most frames are sends, so those are recognised by their first bytes. A send whose header is spelled
+in another way is returned too, and the caller leaves it in its place.
 """
 
 from collections import deque
 from collections.abc import Iterable
+from functools import cache
 from typing import Final, final
 
-from broker_trio.model.codes import RequestCode
+from broker_trio.wire import cbor
 
-URGENT_CODES: Final = (RequestCode.HEART_BEAT, RequestCode.GET_CONSUMER_LIST_BY_GROUP)
-URGENT_BEGINNINGS: Final = (
-    *(b'{"code":%d,' % code for code in URGENT_CODES),  # JSON headers
-    *(code.to_bytes(2) for code in URGENT_CODES),  # ROCKETMQ headers
-)
-URGENT_BYTES_MAX: Final = 256 << 10
-PASSED_MAX: Final = 1_024  # Requests that were handled early, and whose place is yet to come.
+PASSING_BYTES_MAX: Final = 256 << 10  # A larger request stays in its place.
 HEADER_AT: Final = 8
-PEEK_BYTES: Final = HEADER_AT + max(map(len, URGENT_BEGINNINGS))
+CBOR_CODE_KEY: Final = b"\xa6\x00"  # A map of six members, and the key of the first.
+PEEK_BYTES: Final = HEADER_AT + len(b'{"code":310,')
+
+
+@cache
+def list_beginnings(codes: frozenset[int]) -> tuple[bytes, ...]:
+    """Return how clients begin the JSON, ROCKETMQ and CBOR headers of these requests."""
+    return (
+        *(b'{"code":%d,' % code for code in codes),
+        *(code.to_bytes(2) for code in codes),
+        *(CBOR_CODE_KEY + cbor.dumps(int(code)) for code in codes),
+    )
 
 
 @final
 class Lookahead:
     """Goes through the waiting bytes of one connection, ahead of their handling.
 
-    Frames are known by their numbers in the connection, which begin at 1.
+    Frames are known by their numbers in the connection, which begin at 1. Up to `frames_seen`,
+    every frame but the sends has been returned here, or handled in its place.
     """
 
-    def __init__(self, reads: Iterable[bytes], frames_before: int) -> None:
+    def __init__(
+        self, reads: Iterable[bytes], frames_before: int, send_codes: frozenset[int]
+    ) -> None:
         """`reads` begin with a frame, and `frames_before` is the number of the one before it."""
         self._reads = deque(reads)
+        self._send_beginnings = list_beginnings(send_codes)
         self._data = b""
         self._at = 0  # Where the next frame begins in `_data`, which may be beyond its end.
         self.frames_seen = frames_before
-        self._passed: deque[int] = deque()
 
     def add(self, data: bytes) -> None:
         self._reads.append(data)
 
-    def take_urgent(self, frames_max: int, frames_handled: int) -> bytes | None:
-        """Return the next urgent frame, if it is among the next `frames_max` and is unhandled."""
+    def take_next(self, frames_max: int, frames_handled: int) -> bytes | None:
+        """Return the first unhandled frame that may be no send, among the next `frames_max`.
+
+        The search does not go past one that is incomplete or too large, which would be overtaken.
+        """
         for _ in range(frames_max):
             if not self._has_bytes(PEEK_BYTES):
                 return None
             size = 4 + int.from_bytes(self._data[self._at : self._at + 4])
-            if (
-                self._data.startswith(URGENT_BEGINNINGS, self._at + HEADER_AT)
-                and self.frames_seen >= frames_handled
-                and size <= URGENT_BYTES_MAX
-                and len(self._passed) < PASSED_MAX
-            ):
+            is_send = self._data.startswith(self._send_beginnings, self._at + HEADER_AT)
+            if not is_send and self.frames_seen >= frames_handled:
                 return self._take_frame(size)
             self._at += size
             self.frames_seen += 1
         return None
 
-    def has_passed(self, frame_number: int) -> bool:
-        """Return whether this frame was taken early. Ask in the order of the frames."""
-        if not self._passed or self._passed[0] != frame_number:
-            return False
-        self._passed.popleft()
-        return True
-
     def _take_frame(self, size: int) -> bytes | None:
-        if not self._has_bytes(size):
+        if size > PASSING_BYTES_MAX or not self._has_bytes(size):
             return None
         frame = self._data[self._at : self._at + size]
         self._at += size
         self.frames_seen += 1
-        self._passed.append(self.frames_seen)
         return frame
 
     def _has_bytes(self, size: int) -> bool:

@@ -181,7 +181,7 @@ class FairScheduler:
         if self._live:
             work = self._serve_live(began, congestion)
             ended = self._now()
-            self._measure_saturation(began, ended, work)
+            self._measure_saturation(began, ended, work, congestion)
             if work >= self._round_work:  # Only a full round shows how much work fits into one.
                 self._resize_rounds(work, ended - began)
         if self._backlog_readers:
@@ -272,7 +272,7 @@ class FairScheduler:
         average = (3 * self._round_work + fitting_work) / 4
         self._round_work = min(max(average, ROUND_WORK_MIN), ROUND_WORK)
 
-    def _measure_saturation(self, began: float, now: float, work: float) -> None:
+    def _measure_saturation(self, began: float, now: float, work: float, congestion: float) -> None:
         """Count the time since the last round, as far as more load could not have used it.
 
         Rounds grow with the load while their overhead stays, so that overhead counts as free time.
@@ -285,4 +285,5 @@ class FairScheduler:
             busy_s = min(since_last_s, TIME_PER_ROUND_TIME * (now - began))
             self.saturated_s += busy_s * work / (work + ROUND_OVERHEAD_WORK)
         self._round_ended = now
-        self._was_saturated = bool(self._live or self._stalled)
+        # Without congestion a sender stalls for a cause of its own, such as a quota.
+        self._was_saturated = bool(self._live or (self._stalled and congestion))

@@ -10,7 +10,7 @@ import signal
 import subprocess
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -61,9 +61,9 @@ class Sender:
 
     def __init__(self, process: "subprocess.Popen[str]") -> None:
         self._process = process
-        assert self._read_line() == "ready"
+        assert self.read_line() == "ready"
 
-    def _read_line(self) -> str:
+    def read_line(self) -> str:
         for line in self._process.stdout:
             if line.startswith("@"):
                 return line[1:].strip()
@@ -74,7 +74,7 @@ class Sender:
         self._process.stdin.flush()
 
     def wait_for_failures(self) -> Failures:
-        count, _, last_error = self._read_line().partition(" ")
+        count, _, last_error = self.read_line().partition(" ")
         return Failures(int(count), last_error)
 
     def send_all(self) -> Failures:
@@ -86,16 +86,20 @@ class Sender:
         assert self._process.wait(WAIT_S) == 0
 
 
-@contextmanager
-def sender_of(job: Job, nameserver: str, topic: str, home: Path) -> Iterator[Sender]:
+def sender_of(job: Job, nameserver: str, topic: str, home: Path) -> AbstractContextManager[Sender]:
     if job.client == GO:
         program = [str(go_program("flood")), *job.options]
     else:
         properties = (no_dns(home), PATIENT, *job.options)
         program = java_program(HERE / "Flood.java", POMS[job.client], home, *properties)
     arguments = (nameserver, topic, job.mode, job.count, job.per_s, 1_000 * job.timeout_s)
+    return started_sender([*program, *map(str, arguments)])
+
+
+@contextmanager
+def started_sender(command: list[str]) -> Iterator[Sender]:
     with subprocess.Popen(
-        [*program, *map(str, arguments)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as process:
         try:
             yield Sender(process)
@@ -103,13 +107,19 @@ def sender_of(job: Job, nameserver: str, topic: str, home: Path) -> Iterator[Sen
             process.kill()
 
 
-def pause(pid: int, seconds: float) -> None:
-    """Suspend a process for this time."""
+@contextmanager
+def frozen(pid: int) -> Iterator[None]:
     os.kill(pid, signal.SIGSTOP)
     try:
-        let_last("the pause", seconds)
+        yield
     finally:
         os.kill(pid, signal.SIGCONT)
+
+
+def pause(pid: int, seconds: float) -> None:
+    """Suspend a process for this time."""
+    with frozen(pid):
+        let_last("the pause", seconds)
 
 
 @contextmanager

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 import trio
 
+from broker_trio.broker.config import QuotasSection
 from broker_trio.broker.forwarding import held
 from broker_trio.broker.produce import lite_sends
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
@@ -25,6 +26,8 @@ pytestmark = pytest.mark.medium
 JAVA, GO = LanguageCode.JAVA, LanguageCode.GO
 BEYOND_UNFLUSHED_LIMIT = 2_000  # sends
 HEARTBEAT = Command(RequestCode.HEART_BEAT, -1, body=b'{"clientID": "importer"}', language=JAVA)
+LOCK = Command(RequestCode.LOCK_BATCH_MQ, -2, body=b"{}", language=JAVA)
+MEMBERS = Command(RequestCode.GET_CONSUMER_LIST_BY_GROUP, ext={"consumerGroup": "readers"})
 
 
 def encode_sends(count, language=JAVA, flag=0, size=6):
@@ -84,17 +87,50 @@ async def test_heartbeat_passes_waiting_sends_and_gets_one_response(world):
     assert [response.opaque for response in responses] == list(range(1_001))
 
 
-@pytest.mark.parametrize(("language", "is_read_ahead"), [(JAVA, True), (GO, False)])
+@simulated(2, store=SMALL)
+async def test_sender_beyond_its_quota_delays_no_heartbeat_and_saturates_nothing(cluster):
+    sender = await sender_at(cluster, "b0")
+    cluster.parts("b0").send.admission.quotas.configure(
+        QuotasSection(topic_messages_per_s={"*": 1})
+    )
+    await sender.stream.send_all(encode_sends(3_000) + encode(HEARTBEAT))
+    with trio.fail_after(0.3):
+        while (await sender.read_responses(1))[0].opaque != HEARTBEAT.opaque:
+            pass
+    await trio.sleep(2)
+    assert cluster.apps["b0"]._server.dispatcher.scheduler.saturated_s < 0.1
+
+
+@pytest.mark.parametrize(
+    ("language", "first", "is_read_ahead"),
+    [(JAVA, HEARTBEAT, True), (GO, HEARTBEAT, False), (GO, MEMBERS, True)],
+)
 @simulated(3)
-async def test_only_a_client_that_waits_for_tcp_is_slowed_by_it(world, language, is_read_ahead):
+async def test_only_a_mere_producer_that_waits_for_tcp_is_slowed_by_it(
+    world, language, first, is_read_ahead
+):
     pair = await manual_pair(world)
     sender = await OldRoute.to(pair, "a")
+    await sender.ask(first)
     pair.node("b").disk.hang()
     with trio.move_on_after(2) as writing:
         await sender.stream.send_all(encode_sends(2_000, language, size=500))
     assert writing.cancelled_caught != is_read_ahead
     queued_bytes = pair.apps["a"]._server.stats.queued_bytes
     assert (queued_bytes > 2 * RemotingLimits().read_bytes) == is_read_ahead
+
+
+@simulated(3)
+async def test_lock_passes_all_the_sends_that_java_can_have_in_flight(world):
+    pair = await manual_pair(world)
+    sender = await OldRoute.to(pair, "a")
+    pair.node("b").disk.hang()
+    await sender.send(300)
+    await trio.sleep(0.1)
+    await sender.send(700)
+    with trio.fail_after(2):
+        await sender.stream.send_all(encode_sends(1, size=8_000) * 4_000)
+        assert (await sender.ask(LOCK)).opaque == LOCK.opaque
 
 
 @pytest.mark.parametrize(("language", "flag"), [(GO, 0), (JAVA, ONEWAY)])

@@ -241,9 +241,12 @@ class Producer:
         self.connection._nursery = broker.nursery
 
     def send(self, data: bytes) -> None:
-        """Let the broker handle these bytes as one socket read."""
+        """Let the broker handle these bytes as one socket read, up to a send that must wait."""
         self.connection.receive(data)
-        while self.connection.share.is_queued:
+        share = self.connection.share
+        work = None
+        while share.is_queued and share.work != work:
+            work = share.work
             self._broker.dispatcher.scheduler.serve_round()
         self._broker.store.write_out()
 

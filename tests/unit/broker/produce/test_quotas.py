@@ -91,14 +91,14 @@ async def test_sends_of_one_read_use_the_quota_up_to_its_last_token(autojump_clo
         assert way.send(message(), count) == 10
 
 
-async def test_sends_stop_at_the_quota_and_reading_stops_at_many_refusals(autojump_clock, way):
+async def test_sends_stop_at_the_quota_and_wait_at_many_refusals(autojump_clock, way):
     quotas = QuotasSection(topic_messages_per_s={"T": 50})
     async with running(quotas=quotas) as broker:
         way.connect(broker)
         assert way.send(message(), 30) == 30
         way.producer.send(message() * 1_000)
         assert (way.offered > 30) == way.is_burst
-        assert way.producer.stats.frames_in == 50 + DELAYED_MAX
+        assert way.producer.stats.frames_in == 50 + DELAYED_MAX + 1  # The last one waits.
         assert [one.code for one in way.responses()] == [0] * 50
         await trio.sleep(1)
         assert way.producer.responses().count(b"[QUOTA]") == DELAYED_MAX
