@@ -190,7 +190,7 @@ async def test_client_that_pings_after_each_call_is_not_slowed(rig):
         caller.channel.h2.ping(b"12345678")
         await caller.call("Heartbeat", requests.heartbeat("g"))
     (served,) = rig.app.server.connections
-    assert (served._waste < 1_000, trio.current_time() - began < 1) == (True, True)
+    assert (served.pause_s < -3.9, trio.current_time() - began < 1) == (True, True)
 
 
 async def test_many_calls_at_once_are_no_flood(rig):
@@ -316,7 +316,7 @@ async def test_thousand_silent_clients_are_closed(rig):
     assert await is_served(rig)
     assert sum(one._session is not None for one in rig.app.server.connections) == 501
     await trio.sleep(25)
-    assert rig.app.stats.protocol_errors == {"first_frame": 500, "idle": 501}
+    assert rig.app.stats.protocol_errors == {"first_frame": 500}
     assert rig.app.server.connections == {}
 
 

@@ -6,7 +6,9 @@ All tests share two proxies and a console, in a cluster that enforces accounts a
 import json
 import re
 import ssl
+import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 
@@ -19,11 +21,12 @@ from broker_trio.sim.scenarios.proxy.channel import GrpcChannel, signed_by
 from tests.interop.balancers import CONFIGS, PAGE, Balancer, run_balancer
 from tests.interop.clusters import ServerProcess, listens
 from tests.interop.driver import ClientError
-from tests.interop.grpc.clients import LANGUAGES
+from tests.interop.grpc.clients import DRIVERS, LANGUAGES, runtime
 from tests.interop.grpc.conftest import driver_of, secure_files, secured_site, start
 from tests.interop.grpc.receiving import attempts, bodies, pushed, settled, take
 from tests.interop.grpc.site import SECRET, SHOP, proxy_process
 from tests.ports import take_port
+from tests.speed import measure_slowness
 from tests.waiting import wait_for
 
 __all__ = ["driver_of", "secure_files", "secured_site", "start"]
@@ -80,21 +83,26 @@ def console(secured_site, secure_files, tmp_path_factory) -> Iterator[ServerProc
     server.stop(kill=True)
 
 
-@pytest.fixture(scope="module")
-def balancers(proxies, console, secure_files, tmp_path_factory) -> Iterator[dict[str, Balancer]]:
-    assert len(CONFIGS) == 4
+def list_replacements(proxies, console, secure_files) -> dict[str, str]:
+    """Return what moves the page's files to these two servers, given by their probes' address."""
     replacements = {}
     for host, (http, proxy) in zip(("10.20.0.11", "10.20.0.12"), proxies.items(), strict=True):
         probe_port = http.rpartition(":")[2]
         replacements[f"{host}:8081 check port 8083"] = f"{proxy.address} check port {probe_port}"
         replacements[f"{host}:8081"] = proxy.address
-    replacements |= {
+    return replacements | {
         "10.20.0.21:9880": console.address,
         "mq.example.org": "localhost",
         "console.example.org": "localhost",
         "/etc/ssl/mq/balancer.pem": str(secure_files.directory / "server.pem"),
         "/etc/ssl/mq/ca.pem": str(secure_files.directory / "ca.pem"),
     }
+
+
+@pytest.fixture(scope="module")
+def balancers(proxies, console, secure_files, tmp_path_factory) -> Iterator[dict[str, Balancer]]:
+    assert len(CONFIGS) == 4
+    replacements = list_replacements(proxies, console, secure_files)
     configs = CONFIGS | {UNTUNED: remove_tuning(CONFIGS["nginx for HTTP/2"])}
     directory = tmp_path_factory.mktemp("balancers")
     with ExitStack() as stack:
@@ -153,6 +161,43 @@ def test_message_too_large_for_node_ends_as_a_dead_letter(secured_site, balancer
     settled(site, group, topic)
     assert [len(body) for body in dead] == [4 << 20]
     assert sorted(attempts(consumer.seen())) == [(body, 1) for body in "12345"]
+
+
+@pytest.fixture(scope="module")
+def stock_server(secure_files, tmp_path_factory) -> Iterator[ServerProcess]:
+    directory = tmp_path_factory.mktemp("stock")
+    address = f"127.0.0.1:{take_port()}"
+    command = [*runtime("python", directory), str(DRIVERS / "stock_server.py"), address]
+    command.append(str(secure_files.directory / "server.pem"))
+    server = ServerProcess(command, address, directory, {}, listens).start()
+    yield server
+    server.stop(kill=True)
+
+
+@pytest.mark.parametrize("name", ["no balancer", *CONFIGS])
+def test_failed_calls_delay_the_next_no_more_than_at_a_stock_grpc_server(
+    secured_site, secure_files, proxies, console, balancers, stock_server, tmp_path, name
+):
+    def time_sends(endpoint):
+        metadata = {"x-mq-client-id": "failing", **signed_by("shop", SECRET)}
+        command = runtime("python", tmp_path, secure_files.directory / "ca.pem")
+        command += [str(DRIVERS / "failing_calls.py"), endpoint, secured_site.topic()]
+        command += [secured_site.group(), json.dumps(metadata)]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False)
+        assert done.returncode == 0, done.stderr[-3_000:]
+        return json.loads(done.stdout)
+
+    ours = time_sends(balancers.get(name, secured_site).access["endpoint"])
+    if name in CONFIGS:
+        replacements = list_replacements(
+            dict.fromkeys(proxies, stock_server), console, secure_files
+        )
+        with run_balancer(CONFIGS[name], tmp_path / "balancer", replacements, {}) as balancer:
+            stock = time_sends(balancer.access["endpoint"])
+    else:
+        stock = time_sends(stock_server.address)
+    spare_s = 0.7 * measure_slowness(time.monotonic)
+    assert not {act for act in stock if ours[act] > stock[act] + spare_s}, (ours, stock)
 
 
 async def test_response_that_ends_with_a_buffer_of_nginx_is_delivered_once(

@@ -57,10 +57,9 @@ class GrpcCall:
     """
 
     __slots__ = (
-        "began", "blocked_at", "bytes_max", "connection", "credit", "granted", "has_headers",
-        "has_trailers", "headers", "is_lost", "is_started", "is_stream", "is_timed", "metadata",
-        "method", "on_lost", "received", "sender", "stream_id", "tenant", "trailers", "unsent",
-        "working",
+        "began", "blocked_at", "bytes_max", "connection", "granted", "has_headers", "has_trailers",
+        "headers", "is_lost", "is_started", "is_stream", "is_timed", "metadata", "method",
+        "on_lost", "received", "sender", "stream_id", "tenant", "trailers", "unsent", "working",
     )  # fmt: skip
 
     def __init__(
@@ -82,7 +81,6 @@ class GrpcCall:
         self.received = bytearray()
         self.unsent = 0  # bytes of its response that HTTP/2 has queued
         self.granted = self.working = 0  # bytes of its window, and of its request at the handler
-        self.credit = 0  # bytes of its connection that do not count as waste
         self.headers = RESPONSE
         self.trailers: Headers | None = None  # set once it is finished
 

@@ -8,9 +8,9 @@ server.py passes the socket's bytes to `receive`, and sends what `output` return
 Memory is bounded by flow control. A stream may send 64 KiB. A larger message must be *granted* a
 larger window, and such messages get theirs oldest first, up to `GRANTED_MAX` together.
 
-CPU time is bounded by `pause_s`. Bytes that serve no call, such as PINGs and resets, are *waste*:
-they are answered, but beyond `WASTE_BURST` they are read slowly. Each call brings a *credit*, a
-number of bytes that do not count as waste.
+CPU time is shared by turns (turns.py), whatever a client sends and however its calls end. Only a
+*flood* is also read slowly (`pause_s`): a long run of bytes in which no call begins, moves or ends,
+or of calls that arrive together with their own reset.
 
 A call is *lost* when no response can reach its client. A response with received messages is
 followed by a PING, whose ack proves that the client has read it. If the connection ends before that
@@ -19,6 +19,7 @@ ack, the call's `on_lost` runs, and gives the messages back to the broker.
 
 from collections.abc import Callable
 from contextlib import suppress
+from math import inf
 from typing import Final, final
 
 import ngh2
@@ -53,11 +54,9 @@ PREFIX: Final = 5  # bytes of the flags and the length before each message
 GRANTED_MAX: Final = 32 << 20  # bytes of the large requests that have a window at one time
 WINDOW_PER_BYTE: Final = 2  # nghttp2 gives back what padding has used only at half a window
 UNDIGESTED_MAX: Final = 4 * HEADER_BYTES_MAX  # nghttp2 would read a CONTINUATION of 16 MiB
-WASTE_BURST: Final = 32 << 10
-WASTE_A_SECOND: Final = 8 << 10  # some 500 small frames
-PAUSE_S_MAX: Final = 2.0  # after one read
-CALL_CREDIT: Final = 1 << 10  # for the frames that a call causes; its headers come on top
-HASTY_S: Final = 1.0  # a call that is reset sooner loses its credit
+WASTE_BURST: Final = 32 << 10  # bytes of a flood that are read at once
+WASTE_A_SECOND: Final = 8 << 10  # and after those; some 500 small frames
+RAPID_RESETS_MAX: Final = 1_000  # beyond the calls that got a response; then they are a flood
 PING: Final = b"received"
 
 
@@ -79,7 +78,7 @@ class GrpcConnection:
         self.is_closed = self.is_draining = self.has_spoken = False
         self.error: RemoteProtocolError | None = None  # the bad input that has closed it
         self.sign_in_failures = 0
-        self.calls_opened = 0
+        self.calls_opened = self.stream_messages = self.control_frames = 0
         self.buffered = 0  # unfinished requests and unsent responses
         self._service = service
         self._limits = limits
@@ -95,8 +94,9 @@ class GrpcConnection:
         self._undigested = 0  # bytes since the last event or DATA
         self._window_seen = CONNECTION_WINDOW  # at the last read without an event
         self._is_client_leaving = False  # The client has sent GOAWAY.
-        self._opened = self._heard = self._wasted_at = now()
-        self._waste = 0.0  # bytes that served no call; below 0, credit
+        self._opened = self._heard = now()
+        self._flood_read_at = -inf  # when a slow reader would have read the flood so far
+        self._rapid_resets = 0
         self._pinged: float | None = None  # when the unacknowledged PING was queued
         self._confirming: list[Callable[[], None]] = []  # `on_lost` of responses before that PING
         self._unconfirmed: list[Callable[[], None]] = []  # and of those behind it
@@ -108,9 +108,7 @@ class GrpcConnection:
         """Handle bytes from the client. Bad ones set `error`, here or in the next `output`."""
         session = self._session = self._session or start_http2(self._limits.streams_max)
         now = self._heard = self._now()
-        drained = max(self._waste - (now - self._wasted_at) * WASTE_A_SECOND, 0)
-        self._waste = max(min(self._waste, drained), -WASTE_BURST) + len(data)
-        self._wasted_at = now
+        self._flood_read_at = max(self._flood_read_at, now) + len(data) / WASTE_A_SECOND
         try:
             session.receive_data(data)
         except ngh2.NGH2Error as error:
@@ -120,7 +118,6 @@ class GrpcConnection:
         self._handle_events(session)
         if self._undigested:
             self._limit_undigested(session)
-        self._waste = min(self._waste, WASTE_BURST + PAUSE_S_MAX * WASTE_A_SECOND)
         if self._wanting:
             self._grant()
         self._wake(self)
@@ -134,13 +131,19 @@ class GrpcConnection:
         if session.local_window_size != self._window_seen:
             self._window_seen = session.local_window_size
             self._undigested = 0
+            self._note_progress()
         elif self._undigested > UNDIGESTED_MAX:
             self._close_after(TooLarge(f"{self._undigested} bytes of one frame or header block"))
 
     @property
     def pause_s(self) -> float:
         """How long to wait before the next read."""
-        return (self._waste - WASTE_BURST) / WASTE_A_SECOND
+        return self._flood_read_at - self._now() - WASTE_BURST / WASTE_A_SECOND
+
+    def _note_progress(self) -> None:
+        """Note that a call has begun, moved or ended, so that what came before was no flood."""
+        if self._rapid_resets < RAPID_RESETS_MAX:
+            self._flood_read_at = -inf
 
     def _handle_events(self, session: ngh2.Connection) -> None:
         for event in session.events():
@@ -165,6 +168,7 @@ class GrpcConnection:
                     return
 
     def _handle_rare_event(self, event: ngh2.Event) -> None:
+        self.control_frames += 1
         match event:
             case ngh2.PingAcknowledged():
                 self._pinged = None
@@ -187,10 +191,11 @@ class GrpcConnection:
     def _handle_reset(self, stream_id: int) -> None:
         call = self._calls.get(stream_id)
         if call is None:
-            self._waste += CALL_CREDIT
             return
-        if self._heard - call.began < HASTY_S:
-            self._waste += call.credit
+        # A timeout may arrive with its call too, after a pause. But then later calls lie between.
+        if call.began == self._heard and stream_id == self._last_stream_id:
+            self._rapid_resets = min(self._rapid_resets + 1, 2 * RAPID_RESETS_MAX)
+        self._note_progress()
         self._lose(call)
 
     def _open(self, stream_id: int, metadata: dict[bytes, bytes]) -> None:
@@ -202,6 +207,8 @@ class GrpcConnection:
         """
         stats = self._stats
         limits = self._limits
+        self._note_progress()
+        self.calls_opened += 1
         # Unlike nghttp2's count, this one includes reset calls whose handlers still run.
         if self.is_draining or len(self._calls) >= limits.streams_max:
             with suppress(ngh2.NGH2Error):
@@ -209,13 +216,6 @@ class GrpcConnection:
             return
         call = self._calls[stream_id] = GrpcCall(self, stream_id, metadata, self._heard)
         self._last_stream_id = stream_id
-        self.calls_opened += 1
-        call.credit = CALL_CREDIT
-        # Add the headers' size to the credit, so that large ones, such as a sidecar's, are no
-        # waste. Measuring them is skipped while earlier credit covers all bytes.
-        if self._waste > 0:
-            call.credit += sum(len(name) + len(value) for name, value in metadata.items())
-        self._waste -= call.credit
         is_known = call.is_grpc and self._service.open(call)
         has_room = stats.call_shares.has_room(call.tenant, limits.calls_max)
         stats.call_shares.add(call.tenant, 1)
@@ -238,13 +238,15 @@ class GrpcConnection:
         the call.
         """
         call = self._calls.get(stream_id)
-        if call is not None and call.is_stream:  # Its messages are small, and handled at once.
+        if data:
+            self._note_progress()
+        # A stream's messages are small and handled at once. An ended call keeps no bytes either.
+        if call is None or call.is_stream or call.trailers is not None:
             self._renew_windows(stream_id, len(data))
         else:
             self._window_used[stream_id] = self._window_used.get(stream_id, 0) + len(data)
         if call is None or not _is_reading(call):
             return
-        self._waste -= len(data) * 1.125  # these bytes serve a call; their frames may add an eighth
         received = call.received
         received += data
         self._buffer(len(data))
@@ -272,7 +274,7 @@ class GrpcConnection:
         if call.is_stream:
             del call.received[:size]
             self._buffer(-size)
-            self._waste += size + CALL_CREDIT // 8  # clients send settings once in minutes
+            self.stream_messages += 1
         else:
             self._drop_request(call)
         limit = self._limits.working_bytes_max
@@ -370,7 +372,11 @@ class GrpcConnection:
             return
         if call.is_timed:
             stats.durations[call.method].observe(self._now() - call.began)
-        self._waste -= len(data) / 8  # for the client's window updates
+        if self._rapid_resets:
+            self._rapid_resets -= 1
+        # Let the rest of a refused request arrive. HAProxy holds up all other calls until then.
+        if not call.is_started:
+            self._renew_windows(call.stream_id, self._window_used.pop(call.stream_id, 0))
         self.write(call, data)
 
     def output(self) -> tuple[bytes, int]:
@@ -402,6 +408,8 @@ class GrpcConnection:
             call.unsent = unsent
             if not unsent:
                 self._complete_write(call)
+        if taken:  # The client answers a large response with many window updates.
+            self._note_progress()
         # Completing the calls above may have queued PINGs and trailers.
         if session.want_write and not self.is_closed:
             data += session.data_to_send()
@@ -514,10 +522,11 @@ class GrpcConnection:
 
             first_frame   the client has not sent its first HTTP/2 frame in time
             stalled       it acknowledges no PING, or opens no window for a response
-            idle          it has sent nothing for `idle_s`
+            idle          it has open calls, and has sent nothing for `idle_s`
 
         Otherwise this refuses the requests that are still incomplete after `request_s`. A quiet
-        client with open calls gets a PING, whose ack keeps it from counting as idle.
+        client with open calls gets a PING, whose ack keeps it from counting as idle. One without
+        calls has done nothing wrong, and gets a GOAWAY after `idle_s`.
         """
         limits = self._limits
         if not self.has_spoken:
@@ -526,7 +535,9 @@ class GrpcConnection:
         if any(since is not None and now - since > limits.write_stall_s for since in waits):
             return "stalled"
         if now - self._heard > limits.idle_s:
-            return "idle"
+            if self._calls or self._confirming:
+                return "idle"
+            self.drain()
         if self._calls and now - self._heard > limits.idle_s / 2:
             self._ping()
         for call in list(self._calls.values()):

@@ -162,7 +162,7 @@ class GrpcServer:
         while is_open:
             await turns.wait_until_decoded()
             if (pause_s := connection.pause_s) > 0:
-                problem = "it sends many frames that serve no call, such as PINGs or resets"
+                problem = "it sends only frames that serve no call, such as PINGs or rapid resets"
                 self._warn("connection.throttled", connection.peer_address, problem=problem)
                 await trio.sleep(pause_s)
             if socket.sending is not None:  # More requests would only add unread responses.

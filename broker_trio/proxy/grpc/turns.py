@@ -2,7 +2,7 @@
 
 A *turn* is one connection's share of a loop iteration, which `FairScheduler` gives in units of
 work. server.py adds each socket read here. `take_turn` passes the bytes on in slices, and charges
-work for each slice and each call that it opens.
+work for each slice, and for the calls, Telemetry messages and control frames in it.
 
 Handling requests is most of a proxy's work, so this is where its clients compete. A connection is
 not read while a full read waits here, so TCP slows the clients that need more than their share.
@@ -18,6 +18,7 @@ from broker_trio.remoting.waiters import running_loop
 SLICE_BYTES: Final = 4 << 10
 SLICE_WORK: Final = 4
 CALL_WORK: Final = 12
+CONTROL_FRAME_WORK: Final = 0.25
 
 
 @final
@@ -54,10 +55,15 @@ class GrpcTurns:
         while self._data and not connection.is_closed:
             if self.share.work >= work_end:
                 return TurnEnd.MORE
-            opened_before = connection.calls_opened
+            work_before = _count_work(connection)
             self._receive(connection, self._data[:SLICE_BYTES])
             self._data = self._data[SLICE_BYTES:]
-            self.share.work += SLICE_WORK + CALL_WORK * (connection.calls_opened - opened_before)
+            self.share.work += SLICE_WORK + _count_work(connection) - work_before
         self._data = b""
         self._reader.wake()
         return TurnEnd.DRAINED
+
+
+def _count_work(connection: GrpcConnection) -> float:
+    requests = connection.calls_opened + connection.stream_messages
+    return CALL_WORK * requests + CONTROL_FRAME_WORK * connection.control_frames

@@ -190,6 +190,7 @@ def test_call_that_the_library_resets_is_released(peers):
 def test_many_resets_do_not_end_a_shared_connection(peers):
     reset = frames.RstStreamFrame(peers.call().stream_id).serialize()
     assert peers.exchange(reset * 1_100) == []
+    assert peers.exchange(reset * 2_600) == []
     assert peers.server.pause_s > 0
 
 
@@ -241,3 +242,68 @@ def test_failure_of_the_library_while_writing_ends_only_its_connection(peers, me
     assert peers.server.output() == (b"", 0)
     assert "broken" in str(peers.server.error)
     assert (give_back.call_count, peers.stats.calls_count, peers.stats.buffered_bytes) == (1, 0, 0)
+
+
+def time_out_calls(peers):
+    """As a proxy finds them after a freeze: each is reset while later ones are open."""
+    stream_ids = []
+    for _ in range(1_200):
+        stream_ids.append(peers.begin_call())
+        peers.client.send_data(stream_ids[-1], message_of(1)[:-1])
+        if len(stream_ids) > 1:
+            peers.client.reset_stream(stream_ids.pop(0))
+
+
+def cancel_polls(peers):
+    calls = [peers.call() for _ in range(100)]
+    for call in calls:
+        peers.client.reset_stream(call.stream_id)
+
+
+def cancel_poll_after_poll(peers):
+    for _ in range(1_100):
+        call = peers.call()
+        peers.now += 0.001
+        peers.client.reset_stream(call.stream_id)
+        peers.exchange()
+        call.finish("reset")
+
+
+def send_oversized(peers):
+    assert peers.upload(peers.begin_call(), message_of((1 << 20) + 1)) == 0
+
+
+def send_compressed(peers):
+    stream_id = peers.begin_call(headers=[("grpc-encoding", "gzip")])
+    assert peers.upload(stream_id, b"\1" + message_of(100_000)[1:]) == 0
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize(
+    "act", [time_out_calls, cancel_polls, cancel_poll_after_poll, send_oversized, send_compressed]
+)
+def test_calls_that_fail_are_read_to_their_end_and_delay_no_later_one(peers, act):
+    act(peers)
+    peers.exchange()
+    assert peers.server.pause_s <= 0
+    assert peers.upload(peers.begin_call(), message_of(100_000)) == 0
+    assert (peers.server.pause_s <= 0, peers.server.error) == (True, None)
+    assert peers.server.buffered < 10
+
+
+def test_flood_is_over_with_the_next_real_call(peers):
+    peers.exchange(frames.PingFrame(0).serialize() * 2_000)
+    assert peers.server.pause_s > 0
+    peers.call()
+    assert peers.server.pause_s <= 0
+
+
+def test_idle_connection_gets_a_goaway_unless_it_has_calls(peers):
+    late = GrpcLimits().idle_s + 1
+    call = peers.call()
+    assert peers.server.overdue(late) == "idle"
+    call.finish("20000")
+    peers.exchange()
+    assert peers.server.overdue(late) is None
+    assert peers.exchange() == [events.ConnectionTerminated]
+    assert (peers.server.is_done, peers.server.error) == (True, None)
