@@ -11,6 +11,7 @@ write.
 
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from typing import Final, final
 
@@ -112,6 +113,8 @@ class ProduceCalls:
             call.finish("reset")
             return
         facts = await self._context.facts.topics.get(topic, deadline_of(call))
+        with suppress(CallRefused):  # Then only the broker checks the size.
+            await self._context.facts.first_limit()
         self._start(call, sender, topic, facts, given)
 
     def _start(

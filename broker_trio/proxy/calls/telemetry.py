@@ -66,7 +66,7 @@ class SettingsFacts(NamedTuple):
     """What the cluster adds to a client's settings. They are sent again when this changes."""
 
     group: SubscriptionGroupConfig | None
-    body_bytes_max: int
+    body_bytes_max: int  # 0 for a consumer
 
 
 @final
@@ -245,7 +245,7 @@ class TelemetryCalls:
         try:
             if key := stream.group_key:
                 await self._context.facts.groups.get(key, trio.current_time() + LOOKUP_S)
-            elif stream.client is not None:
+            elif not stream.settings.HasField("subscription"):
                 await self._context.facts.first_limit()
         except CallRefused as refusal:
             if refusal.code in NOT_FOUND and not stream.has_ended:
@@ -266,7 +266,8 @@ class TelemetryCalls:
     def _send_settings_if_changed(
         self, stream: TelemetryStream, config: SubscriptionGroupConfig | None
     ) -> None:
-        facts = SettingsFacts(config, self._context.facts.body_bytes_max)
+        is_consumer = stream.settings.HasField("subscription")
+        facts = SettingsFacts(config, 0 if is_consumer else self._context.facts.body_bytes_max)
         if facts != stream.sent_facts:
             stream.sent_facts = facts
             status = pb.Status(code=StatusCode.OK)

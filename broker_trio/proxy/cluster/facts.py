@@ -34,7 +34,7 @@ from broker_trio.wire.frames.command import Command, Ext
 from broker_trio.wire.java_properties import parse_config
 
 TYPES: Final = ("NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", LITE_TYPE)
-BODY_BYTES: Final = 4 << 20  # until a broker has said its own limit
+BODY_BYTES: Final = 4 << 20  # for a broker that names no limit
 BODY_BYTES_MAX: Final = 15 << 20  # a larger frame would end the connection that all clients share
 ABSENT_S: Final = 300.0  # time for which a broker that no nameserver knows stays in a route
 ASIDE_S: Final = 1.0  # timeout of a request whose response is optional
@@ -130,16 +130,20 @@ class ClusterFacts:
         self._nameservers = Nameservers(masters.calls, nameservers)
         self.topics = FactCache(self._load_topic, tasks, masters.now)
         self.groups = FactCache(self._load_group, tasks, masters.now)
-        self.body_bytes_max = BODY_BYTES
+        self.body_bytes_max = BODY_BYTES_MAX
         self._has_limit = False
         self._brokers = FactCache(self._load_broker, tasks, masters.now)
 
     def refresh(self) -> None:
-        """Follow the brokers' limit on bodies: the highest counts, and each checks its own."""
-        known = [facts for name in self._masters.names() if (facts := self._brokers.peek(name))]
-        if known:
+        """Follow the brokers' limit on bodies: the highest counts, and each checks its own.
+
+        A broker that has not named its limit yet may take any body.
+        """
+        known = [self._brokers.peek(name) for name in self._masters.names()]
+        if any(known):
             self._has_limit = True
-            self.body_bytes_max = min(max(one.body_bytes_max for one in known), BODY_BYTES_MAX)
+            highest = max(one.body_bytes_max if one else BODY_BYTES_MAX for one in known)
+            self.body_bytes_max = min(highest, BODY_BYTES_MAX)
 
     async def first_limit(self) -> None:
         """Wait briefly for the limit on bodies, unless it is known. Raises `CallRefused`."""

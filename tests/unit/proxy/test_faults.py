@@ -1,10 +1,14 @@
 """What clients see when a master, a nameserver or the proxy goes away."""
 
+from functools import partial
+
 import pytest
 import trio
 
 from broker_trio.sim.scenarios.proxy import requests
 from broker_trio.sim.scenarios.proxy.channel import CallBroken
+from broker_trio.store.config import StoreConfig
+from broker_trio.testing import options
 from tests.unit.proxy.rig import EMPTY, OK, ids
 
 pytestmark = pytest.mark.rocketmq(proxies=1)
@@ -38,6 +42,18 @@ async def test_without_a_master_calls_time_out_in_time_and_the_route_stays(rig):
         assert (status.code, "unknown" in status.message) == (50400, False)
     assert (await caller.receive_by(requests.receive("g", "t", poll_s=1)))[0].code == 50400
     assert await caller.call("QueryRoute", requests.route("t")) == route
+
+
+@pytest.mark.medium
+async def test_new_proxy_takes_the_largest_body_of_its_brokers_at_once(rig, monkeypatch):
+    monkeypatch.setattr(options, "StoreConfig", partial(StoreConfig, message_size_max=8 << 20))
+    await rig.mq.restart_broker()
+    await rig.mq.create_topic("t", queues=2)
+    await rig.mq.restart_proxy()
+    caller = await rig.caller()
+    await caller.send("large", bytes(6_000_000), timeout_s=30)
+    status = await caller.status("SendMessage", requests.send("t", "m", bytes((8 << 20) + 1)), 30)
+    assert (status.code, "limit 8388608" in status.message) == (41301, True)
 
 
 async def test_send_of_unknown_outcome_is_not_repeated(rig):
