@@ -1,7 +1,8 @@
 """Handles the gRPC calls of producers: SendMessage, EndTransaction and RecallMessage.
 
 A send is checked, gets a queue, and goes to that queue's master. It waits while there is no master.
-Once a master may have stored it, the proxy never repeats it, and leaves a retry to the client.
+Once a master may have stored it, the proxy never repeats it, and leaves a retry to the client. A
+send whose client gives up while it waits here is dropped.
 
 Tasks are expensive, so a send gets one only to wait: for its topic's route, for *room*
 (`SendWindow` limits the sends that are under way to a broker), for the message before it in the
@@ -123,6 +124,7 @@ class ProduceCalls:
         host = host_of(call.connection.peer_address)
         messages = self._convert_messages(given, topic, facts, host, sender.client_id)
         send = OpenSend(call, sender, topic, facts, messages, deadline_of(call))
+        _require_awaited(call)
         queue = self._choose_queue(topic, facts, messages[0])
         if not self._start_attempt(send, queue):
             first = partial(self._attempt, send, messages[0], queue)
@@ -213,9 +215,10 @@ class ProduceCalls:
         header = _make_send_header(send.sender, send.topic, queue, message)
         window = self._windows[broker]
         is_shared = await window.enter(send.sender.client_id, send.deadline)
+        check = partial(_require_awaited, send.call)
         try:
             response = await self._masters.attempt(
-                broker, _SEND, header, send.deadline, message.body
+                broker, _SEND, header, send.deadline, message.body, check
             )
         finally:
             window.leave(send.sender.client_id, is_shared=is_shared)
@@ -314,6 +317,12 @@ class ProduceCalls:
         if response.code:
             raise refusal_of(name, response)
         succeed(call, pb.RecallMessageResponse(message_id=str(response.ext.get("msgId", ""))))
+
+
+def _require_awaited(call: GrpcCall) -> None:
+    """Refuse a send that its client has given up, because later ones may have passed it."""
+    if call.is_lost:
+        raise CallRefused(StatusCode.REQUEST_TIMEOUT, "the client gave up before the send left")
 
 
 def _make_send_header(

@@ -243,12 +243,18 @@ class BrokerMasters:
         header: Header | Ext | None,
         deadline: float,
         body: bytes | BodyOf = b"",
+        check: Callable[[], None] | None = None,
     ) -> Command:
-        """Send a request once. Returns a master's response, or raises `MasterAway`."""
+        """Send a request once. Returns a master's response, or raises `MasterAway`.
+
+        `check` runs after the wait for a connection, and may raise to keep the request back.
+        """
         address = self._find_address(broker_name)
         remoting = self._remoting
         if remoting.spoken(address) is None:
             await self._wait_for_connection(broker_name, address, deadline)
+        if check is not None:
+            check()
         if (serialize := remoting.spoken(address)) is None:
             raise self._note_fault(broker_name, address, f"no connection to {address}")
         attempt = MasterAttempt(broker_name, address, self.now(), deadline)

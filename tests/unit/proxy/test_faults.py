@@ -44,6 +44,33 @@ async def test_without_a_master_calls_time_out_in_time_and_the_route_stays(rig):
     assert await caller.call("QueryRoute", requests.route("t")) == route
 
 
+@pytest.mark.parametrize("how", ["resets", "closes"])
+@pytest.mark.parametrize("awaited", ["master", "route"])
+async def test_send_that_was_given_up_is_not_stored_behind_a_later_one(rig, how, awaited):
+    impatient, caller = await rig.caller(), await rig.caller()
+    if awaited == "master":
+        await caller.call("QueryRoute", requests.route("t"))
+        await rig.mq.stop_broker()
+    else:
+        rig.network.cut("proxy-1", "nameserver-1")
+    await trio.sleep(0.1)
+    call = impatient.channel.open("SendMessage", 20)
+    impatient.channel.send(call, requests.send("t", "given up"), ends=True)
+    await trio.sleep(0.5)
+    if how == "closes":
+        await impatient.channel.stream.aclose()
+    else:
+        impatient.channel.cancel(call)
+    await trio.sleep(0.1)
+    rig.network.heal_all()
+    if awaited == "master":
+        rig.nursery.start_soon(restart_after, rig, 0.5)
+    await caller.send("later", timeout_s=20)
+    await trio.sleep(2)
+    assert [one.message_id for one in rig.mq.messages("t")] == ["later"]
+    assert rig.app.stats.calls_count == 0
+
+
 @pytest.mark.medium
 async def test_new_proxy_takes_the_largest_body_of_its_brokers_at_once(rig, monkeypatch):
     monkeypatch.setattr(options, "StoreConfig", partial(StoreConfig, message_size_max=8 << 20))
