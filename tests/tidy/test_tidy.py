@@ -52,6 +52,12 @@ def test_no_import_cycles():
     assert len(list(graphlib.TopologicalSorter(imports).static_order())) == len(names)
 
 
+def test_one_file_uses_the_binding_of_nghttp2():
+    imports = re.compile(r"(?m)^\s*(import|from) ngh2\b")
+    users = [path for path in SOURCES if imports.search(path.read_text())]
+    assert users == [ROOT / "broker_trio/proxy/grpc/http2.py"]
+
+
 @pytest.mark.medium
 def test_every_module_opens_with_a_sentence():
     """The first statement of a module is a docstring that ends its first line like a sentence."""

@@ -16,8 +16,10 @@ from broker_trio.ops.doctor.cluster_facts import ClusterSeen, gather_facts
 from broker_trio.ops.doctor.findings import Finding, FindingCounts
 from broker_trio.ops.doctor.groups import group_findings
 from broker_trio.ops.doctor.judge import judge
+from broker_trio.ops.doctor.proxies import http2_library
 from broker_trio.ops.doctor.retention import retention_findings
 from broker_trio.ops.doctor.security import security_findings
+from broker_trio.proxy import describe_http2
 
 
 class Checkup(NamedTuple):
@@ -55,7 +57,7 @@ async def check_cluster(cluster: Cluster, target: ClusterTarget, *, groups: bool
         seen = await gather_facts(cluster, target.connecting_plain)
     retained = await retention_findings(cluster, seen.brokers)
     findings = [to_cluster(finding, target) for finding in (*judge(seen), *retained, *secured)]
-    return Checkup(seen, [*findings, *consuming])
+    return Checkup(seen, [*findings, *http2_library(seen, describe_http2()), *consuming])
 
 
 def to_cluster(finding: Finding, target: ClusterTarget) -> Finding:

@@ -25,3 +25,9 @@ def proxies(seen: ClusterSeen) -> Iterator[Finding]:
             yield Finding("warn", "proxy", view.name, text, advice)
         else:
             yield Finding("ok", "proxy", view.name, f"{view.address}, version {view.version}")
+
+
+def http2_library(seen: ClusterSeen, installed: str | None) -> Iterator[Finding]:
+    """Name this installation's nghttp2 if the cluster has proxies. No system update reaches it."""
+    if seen.proxies and installed is not None:
+        yield Finding("ok", "HTTP/2", "this installation", installed)

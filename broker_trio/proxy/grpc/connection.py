@@ -22,11 +22,11 @@ from contextlib import suppress
 from math import inf
 from typing import Final, final
 
-import ngh2
 from hyperframe.frame import GoAwayFrame
 
 from broker_trio.model.errors import RemoteProtocolError, TooLarge
 from broker_trio.proxy.config import GrpcLimits
+from broker_trio.proxy.grpc import http2
 from broker_trio.proxy.grpc.call import (
     INTERNAL,
     NO_ERROR,
@@ -41,9 +41,10 @@ from broker_trio.proxy.grpc.http2 import (
     CONNECTION_WINDOW,
     HEADER_BYTES_MAX,
     STREAM_WINDOW,
+    Http2Error,
+    Http2Session,
     explain_error,
     explain_goaway,
-    start_http2,
 )
 from broker_trio.proxy.stats import ProxyStats
 from broker_trio.proxy.status import CallRefused, StatusCode
@@ -85,7 +86,7 @@ class GrpcConnection:
         self._stats = stats
         self._now = now
         self._wake = wake
-        self._session: ngh2.Connection | None = None  # A silent client costs only its socket.
+        self._session: Http2Session | None = None  # A silent client costs only its socket.
         self._calls: dict[int, GrpcCall] = {}  # by stream id, as are the next three
         self._responding: dict[int, GrpcCall] = {}  # wait for `output`, or for the client's window
         self._wanting: dict[int, GrpcCall] = {}  # wait for our window
@@ -106,12 +107,12 @@ class GrpcConnection:
 
     def receive(self, data: bytes) -> None:
         """Handle bytes from the client. Bad ones set `error`, here or in the next `output`."""
-        session = self._session = self._session or start_http2(self._limits.streams_max)
+        session = self._session = self._session or Http2Session(self._limits.streams_max)
         now = self._heard = self._now()
         self._flood_read_at = max(self._flood_read_at, now) + len(data) / WASTE_A_SECOND
         try:
             session.receive_data(data)
-        except ngh2.NGH2Error as error:
+        except Http2Error as error:
             self._close_after(explain_error(error))
             return
         self._undigested += len(data)
@@ -122,14 +123,14 @@ class GrpcConnection:
             self._grant()
         self._wake(self)
 
-    def _limit_undigested(self, session: ngh2.Connection) -> None:
+    def _limit_undigested(self, session: Http2Session) -> None:
         """Close the connection after too many bytes that were neither an event nor DATA.
 
         A client sends DATA until it learns that its stream was refused. nghttp2 drops those frames
         without an event, so only the connection's window shows them.
         """
-        if session.local_window_size != self._window_seen:
-            self._window_seen = session.local_window_size
+        if session.get_window() != self._window_seen:
+            self._window_seen = session.get_window()
             self._undigested = 0
             self._note_progress()
         elif self._undigested > UNDIGESTED_MAX:
@@ -145,21 +146,21 @@ class GrpcConnection:
         if self._rapid_resets < RAPID_RESETS_MAX:
             self._flood_read_at = -inf
 
-    def _handle_events(self, session: ngh2.Connection) -> None:
-        for event in session.events():
+    def _handle_events(self, session: Http2Session) -> None:
+        for event in session.take_events():
             self._undigested = 0
-            if type(event) is ngh2.DataReceived:
+            if type(event) is http2.DataReceived:
                 self._take_data(event.stream_id, event.data)
                 if event.end_stream:
                     self._handle_request_end(event.stream_id)
-            elif type(event) is ngh2.RequestReceived:
+            elif type(event) is http2.RequestReceived:
                 self._open(event.stream_id, dict(event.headers))
                 if event.end_stream:
                     self._handle_request_end(event.stream_id)
-            elif type(event) is ngh2.StreamClosed:
+            elif type(event) is http2.StreamClosed:
                 # Give the stream's bytes back to the connection's window. While the stream is open,
                 # that would renew its own window too, and let it send more than it was granted.
-                self._renew_windows(event.stream_id, self._window_used.pop(event.stream_id, 0))
+                session.renew_windows(event.stream_id, self._window_used.pop(event.stream_id, 0))
                 if event.error_code and (call := self._calls.get(event.stream_id)):
                     self._lose(call)
             else:
@@ -167,25 +168,25 @@ class GrpcConnection:
                 if self.is_closed:
                     return
 
-    def _handle_rare_event(self, event: ngh2.Event) -> None:
+    def _handle_rare_event(self, event: http2.Event) -> None:
         self.control_frames += 1
         match event:
-            case ngh2.PingAcknowledged():
+            case http2.PingAcknowledged():
                 self._pinged = None
                 self._confirming = []
                 if self._unconfirmed:
                     self._ping()
-            case ngh2.SettingsReceived():  # the first frame of every client
+            case http2.SettingsReceived():  # the first frame of every client
                 self.has_spoken = True
-            case ngh2.StreamReset():
+            case http2.StreamReset():
                 self._handle_reset(event.stream_id)
-            case ngh2.TrailersReceived():
+            case http2.TrailersReceived():
                 self._handle_request_end(event.stream_id)
-            case ngh2.GoAwayReceived():
+            case http2.GoAwayReceived():
                 self.is_draining = self._is_client_leaving = True
                 if event.error_code:
                     self.close()
-            case ngh2.ConnectionClosed():
+            case http2.ConnectionClosed():
                 self._close_after(explain_goaway(event) if event.error_code else None)
 
     def _handle_reset(self, stream_id: int) -> None:
@@ -211,8 +212,8 @@ class GrpcConnection:
         self.calls_opened += 1
         # Unlike nghttp2's count, this one includes reset calls whose handlers still run.
         if self.is_draining or len(self._calls) >= limits.streams_max:
-            with suppress(ngh2.NGH2Error):
-                self._live.reset_stream(stream_id, ngh2.ErrorCode.REFUSED_STREAM)
+            with suppress(Http2Error):
+                self._live.refuse_stream(stream_id)
             return
         call = self._calls[stream_id] = GrpcCall(self, stream_id, metadata, self._heard)
         self._last_stream_id = stream_id
@@ -242,7 +243,7 @@ class GrpcConnection:
             self._note_progress()
         # A stream's messages are small and handled at once. An ended call keeps no bytes either.
         if call is None or call.is_stream or call.trailers is not None:
-            self._renew_windows(stream_id, len(data))
+            self._live.renew_windows(stream_id, len(data))
         else:
             self._window_used[stream_id] = self._window_used.get(stream_id, 0) + len(data)
         if call is None or not _is_reading(call):
@@ -315,15 +316,9 @@ class GrpcConnection:
             del self._wanting[call.stream_id]
             call.granted = size
             self._granted += size
-            with suppress(ngh2.NGH2Error):  # nghttp2 has closed the stream.
-                self._live.set_local_window_size(size * WINDOW_PER_BYTE, stream_id=call.stream_id)
+            with suppress(Http2Error):  # nghttp2 has closed the stream.
+                self._live.set_window(call.stream_id, size * WINDOW_PER_BYTE)
             self._wake(self)
-
-    def _renew_windows(self, stream_id: int, size: int) -> None:
-        try:
-            self._live.acknowledge_received_data(size, stream_id)
-        except ngh2.ConnectionStateError:  # A later event says that the connection has ended.
-            return
 
     def _drop_request(self, call: GrpcCall) -> None:
         self._buffer(-len(call.received))
@@ -344,14 +339,14 @@ class GrpcConnection:
         try:
             if not call.has_headers:
                 call.has_headers = True
-                session.send_response(stream_id, call.headers)
+                session.send_headers(stream_id, call.headers)
             session.send_data(stream_id, data)
             # A call has `trailers` once it is finished. `_complete_write` sends them later if its
             # response needs a PING (`on_lost`), or if the client has sent GOAWAY.
             if call.trailers is not None and call.on_lost is None and not self._is_client_leaving:
                 session.send_trailers(stream_id, call.trailers)
                 call.has_trailers = True
-        except ngh2.NGH2Error:  # A later frame of the same read has closed the stream.
+        except Http2Error:  # A later frame of the same read has closed the stream.
             self._lose(call)
             return
         call.unsent += len(data)
@@ -376,7 +371,7 @@ class GrpcConnection:
             self._rapid_resets -= 1
         # Let the rest of a refused request arrive. HAProxy holds up all other calls until then.
         if not call.is_started:
-            self._renew_windows(call.stream_id, self._window_used.pop(call.stream_id, 0))
+            self._live.renew_windows(call.stream_id, self._window_used.pop(call.stream_id, 0))
         self.write(call, data)
 
     def output(self) -> tuple[bytes, int]:
@@ -386,11 +381,11 @@ class GrpcConnection:
             return b"", 0
         try:
             return self._take_output(session)
-        except ngh2.NGH2Error as error:  # The caller writes to all other connections too.
+        except Http2Error as error:  # The caller writes to all other connections too.
             self._close_after(explain_error(error))
             return b"", 0
 
-    def _take_output(self, session: ngh2.Connection) -> tuple[bytes, int]:
+    def _take_output(self, session: Http2Session) -> tuple[bytes, int]:
         """Return the frames to send, and how many bytes of responses they carry.
 
         Bytes that exceed the client's window stay in nghttp2 (`unsent`). `blocked_at` is when such
@@ -399,9 +394,9 @@ class GrpcConnection:
         data = session.data_to_send()
         self._handle_events(session)
         taken = 0
-        has_blocked_calls = session.queued_body_size() > 0
+        has_blocked_calls = session.count_unsent() > 0
         for call in list(self._responding.values()):
-            unsent = session.queued_body_size(call.stream_id) if has_blocked_calls else 0
+            unsent = session.count_unsent(call.stream_id) if has_blocked_calls else 0
             if unsent and (unsent < call.unsent or call.blocked_at is None):
                 call.blocked_at = self._now()
             taken += call.unsent - unsent
@@ -411,7 +406,7 @@ class GrpcConnection:
         if taken:  # The client answers a large response with many window updates.
             self._note_progress()
         # Completing the calls above may have queued PINGs and trailers.
-        if session.want_write and not self.is_closed:
+        if session.has_data_to_send() and not self.is_closed:
             data += session.data_to_send()
             self._handle_events(session)
         if self._farewell:
@@ -446,7 +441,7 @@ class GrpcConnection:
             self._pinged = self._now()
             self._confirming = self._unconfirmed
             self._unconfirmed = []
-            with suppress(ngh2.NGH2Error):
+            with suppress(Http2Error):
                 self._live.ping(PING)
             self._wake(self)
 
@@ -550,7 +545,7 @@ class GrpcConnection:
         return None
 
     @property
-    def _live(self) -> ngh2.Connection:
+    def _live(self) -> Http2Session:
         assert self._session is not None
         return self._session
 

@@ -1,10 +1,27 @@
-"""Sets up the server's end of an HTTP/2 connection in nghttp2, through the binding `ngh2`."""
+"""Runs the server's end of an HTTP/2 connection in nghttp2, through the binding `ngh2`.
 
-from typing import Final
+No other file uses that binding, whose interface may change with each minor release. Its events are
+passed on as they are, because converting them would cost time for each frame.
+"""
+
+from typing import Final, TypeAlias, final
 
 import ngh2
 
 from broker_trio.model.errors import RemoteProtocolError, TooLarge
+from broker_trio.proxy.grpc.call import Headers
+
+Http2Error: TypeAlias = ngh2.NGH2Error
+ConnectionClosed: TypeAlias = ngh2.ConnectionClosed
+DataReceived: TypeAlias = ngh2.DataReceived
+Event: TypeAlias = ngh2.Event
+GoAwayReceived: TypeAlias = ngh2.GoAwayReceived
+PingAcknowledged: TypeAlias = ngh2.PingAcknowledged
+RequestReceived: TypeAlias = ngh2.RequestReceived
+SettingsReceived: TypeAlias = ngh2.SettingsReceived
+StreamClosed: TypeAlias = ngh2.StreamClosed
+StreamReset: TypeAlias = ngh2.StreamReset
+TrailersReceived: TypeAlias = ngh2.TrailersReceived
 
 HEADER_BYTES_MAX: Final = 16 << 10
 STREAM_WINDOW: Final = 65_535  # HTTP/2's default
@@ -23,26 +40,77 @@ CONFIG: Final = ngh2.Configuration(
 )
 
 
-def start_http2(streams_max: int) -> ngh2.Connection:
-    """Return a new connection, with its first frames queued."""
-    session = ngh2.Connection(ngh2.Role.SERVER, CONFIG)
-    session.initiate_connection(
-        {
-            ngh2.Setting.MAX_CONCURRENT_STREAMS: streams_max,
-            ngh2.Setting.MAX_HEADER_LIST_SIZE: HEADER_BYTES_MAX,
-        }
-    )
-    session.set_local_window_size(CONNECTION_WINDOW)
-    return session
+@final
+class Http2Session:
+    """One connection, with its first frames queued. Each method may raise `Http2Error`."""
+
+    __slots__ = ("_connection",)
+
+    def __init__(self, streams_max: int) -> None:
+        self._connection = ngh2.Connection(ngh2.Role.SERVER, CONFIG)
+        self._connection.initiate_connection(
+            {
+                ngh2.Setting.MAX_CONCURRENT_STREAMS: streams_max,
+                ngh2.Setting.MAX_HEADER_LIST_SIZE: HEADER_BYTES_MAX,
+            }
+        )
+        self._connection.set_local_window_size(CONNECTION_WINDOW)
+
+    def receive_data(self, data: bytes) -> None:
+        self._connection.receive_data(data)
+
+    def take_events(self) -> list[Event]:
+        """Return the events that `receive_data` and `data_to_send` have caused."""
+        return self._connection.events()
+
+    def data_to_send(self) -> bytes:
+        return self._connection.data_to_send()
+
+    def has_data_to_send(self) -> bool:
+        return self._connection.want_write
+
+    def send_headers(self, stream_id: int, headers: Headers) -> None:
+        self._connection.send_response(stream_id, headers)
+
+    def send_data(self, stream_id: int, data: bytes) -> None:
+        self._connection.send_data(stream_id, data)
+
+    def send_trailers(self, stream_id: int, trailers: Headers) -> None:
+        self._connection.send_trailers(stream_id, trailers)
+
+    def count_unsent(self, stream_id: int | None = None) -> int:
+        """Return the queued bytes of one response, or of all."""
+        return self._connection.queued_body_size(stream_id)
+
+    def ping(self, data: bytes) -> None:
+        self._connection.ping(data)
+
+    def refuse_stream(self, stream_id: int) -> None:
+        """Reset a stream with the code that lets its client repeat the request."""
+        self._connection.reset_stream(stream_id, ngh2.ErrorCode.REFUSED_STREAM)
+
+    def get_window(self) -> int:
+        """Return how many bytes the client may still send on the connection."""
+        return self._connection.local_window_size
+
+    def set_window(self, stream_id: int, size: int) -> None:
+        self._connection.set_local_window_size(size, stream_id=stream_id)
+
+    def renew_windows(self, stream_id: int, size: int) -> None:
+        """Give received bytes back to the windows of their stream and of the connection."""
+        try:
+            self._connection.acknowledge_received_data(size, stream_id)
+        except ngh2.ConnectionStateError:  # A later event says that the connection has ended.
+            return
 
 
-def explain_error(error: ngh2.NGH2Error) -> RemoteProtocolError:
+def explain_error(error: Http2Error) -> RemoteProtocolError:
     """Describe input on which the library has given up at once."""
     kind = TooLarge if isinstance(error, ngh2.DenialOfServiceError) else RemoteProtocolError
     return kind(f"no valid HTTP/2: {error}")
 
 
-def explain_goaway(closed: ngh2.ConnectionClosed) -> RemoteProtocolError:
+def explain_goaway(closed: ConnectionClosed) -> RemoteProtocolError:
     """Describe input that the library has answered with a GOAWAY."""
     kind = TooLarge if closed.error_code == ngh2.ErrorCode.FRAME_SIZE_ERROR else RemoteProtocolError
     detail = closed.debug_data.decode(errors="replace")

@@ -1,11 +1,14 @@
 """Proxies as operators see them: in the nameservers' list, in `doctor`, and through a ledger."""
 
+import re
 from contextlib import aclosing
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 import trio
 
+from broker_trio import proxy
 from broker_trio.client.access.credentials import Credentials
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.options import Options
@@ -39,6 +42,16 @@ async def test_doctor_lists_proxies_and_warns_of_a_killed_one(autojump_clock, ro
         await trio.sleep(16)
         assert "has sent no heartbeat" in dict(await findings())["warn"]
         assert await proxies_of(cluster_of(mq), mq.nameservers) == [rocketmq.proxy]
+
+
+def test_nghttp2_of_an_unknown_binding_is_not_guessed(monkeypatch):
+    monkeypatch.setattr(proxy, "NGHTTP2_BY_NGH2", {})
+    assert proxy.describe_http2().endswith("whose version of nghttp2 this release does not know")
+
+
+def test_pinned_binding_has_its_nghttp2_listed():
+    pins = (Path(__file__).parents[3] / ".ci" / "pins.txt").read_text()
+    assert re.findall(r"(?m)^ngh2==(\S+)", pins)[0] in proxy.NGHTTP2_BY_NGH2
 
 
 def test_list_of_proxies_is_bounded_and_forgets(monkeypatch):

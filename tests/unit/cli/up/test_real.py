@@ -4,6 +4,7 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -13,6 +14,7 @@ from urllib.request import urlopen
 
 import pytest
 
+from broker_trio.runtime.network import split_address
 from tests.unit.cli.commands import invoke
 from tests.unit.cli.up.real_up import COMMAND, DEADLINE_S, Up, running
 from tests.waiting import wait_for
@@ -71,6 +73,20 @@ def list_outputs(ready: dict[str, Any]) -> Iterator[tuple[str, str]]:
     for path in ("/", "/events"):
         with urlopen(ready["console"] + path, timeout=DEADLINE_S) as response:
             yield f"console {path}", re.sub(r"<[^>]*>", " ", response.read().decode())
+
+
+def test_doctor_names_the_bundled_nghttp2(tmp_path: Path) -> None:
+    with running(tmp_path, "--single") as up:
+        ready = up.line()
+        option = ("-n", ";".join(ready["nameservers"]))
+        # `up` starts the proxy at its first connection.
+        socket.create_connection(split_address(ready["proxies"][0]["address"])).close()
+        named = r"HTTP/2 +this installation: .*ngh2 \d"
+        wait_for(
+            lambda: re.search(named, invoke("doctor", *option, env={"COLUMNS": "300"}).stdout),
+            "the line on HTTP/2",
+            DEADLINE_S,
+        )
 
 
 def test_outputs_name_replicas_alike_before_and_after_a_switchover(tmp_path: Path) -> None:
