@@ -26,6 +26,7 @@ Both tools would split a plain path at its spaces.
 DEPENDENCY_GROUPS: Final = ("dev", "lint", "docs", "browser", "ops", "recipes", "mutation")
 TOOLS: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "broker-trio-ci")
 RECENT_GO: Final = "go-nocgo=1.26"  # Debian 12's cannot build the benchmarks' load.
+RUST: Final = "rust=1.96"  # Debian 12's cannot build the dependencies of the client.
 SEAWEEDFS: Final = "seaweedfs=4.18"  # Its options change between releases.
 INOTIFY_LIMIT: Final = Path("/proc/sys/fs/inotify/max_user_instances")
 INOTIFY_ENOUGH: Final = 1024
@@ -69,6 +70,7 @@ def extend_path() -> None:
         TOOLS / "uv/bin",
         TOOLS / "actionlint/bin",
         TOOLS / "seaweedfs/bin",
+        TOOLS / "rust/bin",
         "/usr/sbin",
         "/sbin",
     ]
@@ -143,6 +145,8 @@ def provide(needs: Iterable[Need]) -> None:
         from_conda_forge("actionlint", TOOLS / "actionlint")
     if Need.S3 in needed and shutil.which("weed") is None:
         from_conda_forge(SEAWEEDFS, TOOLS / "seaweedfs")
+    if Need.RUST in needed and shutil.which("cargo") is None:
+        from_conda_forge(RUST, TOOLS / "rust")
     if Need.CLIENTS in needed:
         run("tests/peers/peers", "setup")
     if Need.HOSTS in needed and int(INOTIFY_LIMIT.read_text()) < INOTIFY_ENOUGH:

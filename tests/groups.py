@@ -37,6 +37,7 @@ class Need(Enum):
     BROWSER = auto()
     EMULATOR = auto()
     RECENT_GO = auto()
+    RUST = auto()
     S3 = auto()
     ROOT = auto()
     HOSTS = auto()
@@ -160,9 +161,11 @@ GROUPS: Final = (
     Group("pairs", 500, NETWORKS,
           (*_files("interop", "drill automatic_failover"), "tests/interop/test_pair"), workers=2),
     Group("bucket", 90, (*CLIENTS, Need.S3), ("tests/interop/test_bucket",)),
-    Group("overload", 110, CLIENTS, ("tests/interop/overload/",), workers=2),
+    Group("overload", 170, CLIENTS, ("tests/interop/overload/",), workers=2),
     Group("promises", 40, CLIENTS, ("tests/interop/promises/",)),
-    Group("balancers", 120, (*CLIENTS, Need.BALANCERS), _files("interop", "balancers")),
+    Group("balancers", 140, (*CLIENTS, Need.BALANCERS), _files("interop", "balancers")),
+    Group("rust-spring", 150, (*CLIENTS, Need.MICROMAMBA, Need.RUST),
+          _files("interop", "rust spring"), workers=2),
     Group("secured", 120, MONITORED, ("tests/interop/secured/",), workers=2),
     Group("from-apache", 250, CLIENTS,
           _files("interop", "mixed migrate migrate_comparison lite_move files"), workers=2),

@@ -1,4 +1,7 @@
-"""The examples of docs/clients.md run as they stand, but for addresses and names."""
+"""The examples of docs/clients.md run as they stand, but for addresses and names.
+
+Rust's takes minutes to compile, so ../test_rust.py runs it outside the gate.
+"""
 
 import re
 import subprocess
@@ -16,7 +19,7 @@ FILES = {"java": "Hello.java", "python": "hello.py", "node": "hello.js"}
 
 @pytest.mark.parametrize("title", EXAMPLES)
 def test_example_prints_its_message(open_site, tmp_path, title):
-    assert len(EXAMPLES) == len(re.findall(r"```(?!sh)\w", PAGE))
+    assert len(EXAMPLES) == len(re.findall(r"```(?!sh|toml|rust)\w", PAGE))
     language, topic = title.split()[0].lower(), title.replace(" ", "-")
     done = open_site.command("topic", "create", topic)
     assert done.returncode == 0, done.stderr
