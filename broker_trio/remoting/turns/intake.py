@@ -264,7 +264,7 @@ class RequestIntake:
                 return TurnEnd.STALLED
         # The peer has left, so skip a request that expects a response. A pop, for example, would
         # hide messages that nobody gets.
-        elif session.closed and not command.is_oneway:
+        elif session.closed and not command.may_ignore_response:
             session.share.work += 1
             return None
         elif command.code != HEART_BEAT:

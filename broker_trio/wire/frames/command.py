@@ -52,6 +52,6 @@ class Command(msgspec.Struct, gc=False):
     def may_ignore_response(self) -> bool:
         """Whether its sender may never learn of a refusal.
 
-        Apache's Go client does not set the one-way flag, so any of its sends may be one-way.
+        Apache's Go client does not set the one-way flag, so any of its requests may be one-way.
         """
         return self.is_oneway or self.language == LanguageCode.GO

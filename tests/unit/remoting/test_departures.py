@@ -107,6 +107,19 @@ async def test_close_behind_unread_bytes_is_noticed_before_the_next_connection_s
     assert dispatcher.opaques == [*stored, 2]
 
 
+async def test_decision_of_go_is_handled_after_it_has_left(nursery):
+    dispatcher = CongestedServer()
+    server = RemotingServer(RealNetwork(), dispatcher, RemotingLimits())
+    address = split_address(await nursery.start(server.serve, LOOPBACK))
+    codes = [RequestCode.SEND_MESSAGE, RequestCode.END_TRANSACTION]
+    with socket.create_connection(address) as client:
+        client.sendall(b"".join(encode(Command(code, language=LanguageCode.GO)) for code in codes))
+    await until(lambda: any(one.closed for one in server.connections.values()))
+    dispatcher.congestion = 0.0
+    await until(lambda: not server.connections)
+    assert sorted(dispatcher.handled) == codes
+
+
 async def test_client_that_closes_its_sending_half_gets_the_response_to_its_send(nursery):
     dispatcher = CongestedServer()
     dispatcher.congestion = 0.0
