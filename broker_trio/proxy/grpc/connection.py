@@ -10,7 +10,7 @@ larger window, and such messages get theirs oldest first, up to `GRANTED_MAX` to
 
 CPU time is shared by turns (turns.py), whatever a client sends and however its calls end. Only a
 *flood* is also read slowly (`pause_s`): a long run of bytes in which no call begins, moves or ends,
-or of calls that arrive together with their own reset.
+or a client that resets its calls as it makes them, and has hardly ever waited for a response.
 
 A call is *lost* when no response can reach its client. A response with received messages is
 followed by a PING, whose ack proves that the client has read it. If the connection ends before that
@@ -57,7 +57,9 @@ WINDOW_PER_BYTE: Final = 2  # nghttp2 gives back what padding has used only at h
 UNDIGESTED_MAX: Final = 4 * HEADER_BYTES_MAX  # nghttp2 would read a CONTINUATION of 16 MiB
 WASTE_BURST: Final = 32 << 10  # bytes of a flood that are read at once
 WASTE_A_SECOND: Final = 8 << 10  # and after those; some 500 small frames
-RAPID_RESETS_MAX: Final = 1_000  # beyond the calls that got a response; then they are a flood
+RAPID_RESETS_MAX: Final = 1_000
+RAPID_RESETS_PER_RESPONSE: Final = 100
+"""How many more each response allows. An overloaded Java client writes calls that have expired."""
 PING: Final = b"received"
 
 
@@ -97,7 +99,7 @@ class GrpcConnection:
         self._is_client_leaving = False  # The client has sent GOAWAY.
         self._opened = self._heard = now()
         self._flood_read_at = -inf  # when a slow reader would have read the flood so far
-        self._rapid_resets = 0
+        self._rapid_resets_left = RAPID_RESETS_MAX
         self._pinged: float | None = None  # when the unacknowledged PING was queued
         self._confirming: list[Callable[[], None]] = []  # `on_lost` of responses before that PING
         self._unconfirmed: list[Callable[[], None]] = []  # and of those behind it
@@ -143,7 +145,7 @@ class GrpcConnection:
 
     def _note_progress(self) -> None:
         """Note that a call has begun, moved or ended, so that what came before was no flood."""
-        if self._rapid_resets < RAPID_RESETS_MAX:
+        if self._rapid_resets_left > 0:
             self._flood_read_at = -inf
 
     def _handle_events(self, session: Http2Session) -> None:
@@ -193,9 +195,8 @@ class GrpcConnection:
         call = self._calls.get(stream_id)
         if call is None:
             return
-        # A timeout may arrive with its call too, after a pause. But then later calls lie between.
         if call.began == self._heard and stream_id == self._last_stream_id:
-            self._rapid_resets = min(self._rapid_resets + 1, 2 * RAPID_RESETS_MAX)
+            self._rapid_resets_left = max(self._rapid_resets_left - 1, -RAPID_RESETS_MAX)
         self._note_progress()
         self._lose(call)
 
@@ -209,7 +210,6 @@ class GrpcConnection:
         stats = self._stats
         limits = self._limits
         self._note_progress()
-        self.calls_opened += 1
         # Unlike nghttp2's count, this one includes reset calls whose handlers still run.
         if self.is_draining or len(self._calls) >= limits.streams_max:
             with suppress(Http2Error):
@@ -217,6 +217,7 @@ class GrpcConnection:
             return
         call = self._calls[stream_id] = GrpcCall(self, stream_id, metadata, self._heard)
         self._last_stream_id = stream_id
+        self.calls_opened += 1
         is_known = call.is_grpc and self._service.open(call)
         has_room = stats.call_shares.has_room(call.tenant, limits.calls_max)
         stats.call_shares.add(call.tenant, 1)
@@ -367,8 +368,7 @@ class GrpcConnection:
             return
         if call.is_timed:
             stats.durations[call.method].observe(self._now() - call.began)
-        if self._rapid_resets:
-            self._rapid_resets -= 1
+        self._rapid_resets_left += RAPID_RESETS_PER_RESPONSE
         # Let the rest of a refused request arrive. HAProxy holds up all other calls until then.
         if not call.is_started:
             self._live.renew_windows(call.stream_id, self._window_used.pop(call.stream_id, 0))

@@ -254,6 +254,16 @@ def time_out_calls(peers):
             peers.client.reset_stream(stream_ids.pop(0))
 
 
+def write_expired_calls(peers):
+    """As Java does when it is so far behind that each call's reset is queued before it leaves."""
+    for _ in range(20):
+        peers.call().finish("20000")
+    for _ in range(20):
+        for _ in range(100):
+            peers.client.reset_stream(peers.begin_call())
+        peers.exchange()
+
+
 def cancel_polls(peers):
     calls = [peers.call() for _ in range(100)]
     for call in calls:
@@ -280,8 +290,12 @@ def send_compressed(peers):
 
 @pytest.mark.medium
 @pytest.mark.parametrize(
-    "act", [time_out_calls, cancel_polls, cancel_poll_after_poll, send_oversized, send_compressed]
-)
+    "act",
+    [
+        time_out_calls, write_expired_calls, cancel_polls, cancel_poll_after_poll, send_oversized,
+        send_compressed,
+    ],
+)  # fmt: skip
 def test_calls_that_fail_are_read_to_their_end_and_delay_no_later_one(peers, act):
     act(peers)
     peers.exchange()
