@@ -339,7 +339,7 @@ class Connection:
             self._park_request(request)
         elif not isinstance(result, Response):
             self._start_task(request, result)
-        elif result.delay_s:
+        elif result.delay_s and not self._closed:
             self._delay_response(request, result)
         else:
             request.respond(result)

@@ -5,6 +5,7 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
+from broker_trio.broker.config import QuotasSection
 from broker_trio.model.codes import LanguageCode
 from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.wire.frames.command import ONEWAY
@@ -65,6 +66,18 @@ async def test_oneway_sends_are_stored_before_those_of_the_next_connection(world
 async def test_another_host_does_not_wait_for_what_a_connection_has_left(world):
     before, total = await reconnect_while_the_slave_hangs(world, JAVA, ONEWAY, "other")
     assert before < TAKEN + LEFT < total
+
+
+@simulated(4)
+async def test_refusals_of_a_quota_for_a_closed_connection_hold_up_no_later_one(world):
+    pair = await started(world, SYNC, "sync")
+    await pair.send(1)
+    pair.parts("a").send.admission.quotas.configure(QuotasSection(topic_messages_per_s={"*": 1}))
+    old = await OldRoute.to(pair, "a")
+    await write_sends(old, range(5_000), flag=ONEWAY)
+    await old.stream.aclose()
+    with trio.fail_after(2):
+        await (await OldRoute.to(pair, "a")).ask(send_of(0))
 
 
 @simulated(3)
