@@ -2,6 +2,7 @@
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendCallback;
@@ -12,8 +13,9 @@ import org.apache.rocketmq.common.message.Message;
 public class Flood implements SendCallback {
     private final DefaultMQProducer producer = new DefaultMQProducer("flood");
     private final AtomicInteger failed = new AtomicInteger();
+    private final Semaphore room = new Semaphore(Integer.getInteger("inFlight", Integer.MAX_VALUE));
     private CountDownLatch unfinished;
-    private volatile String lastError = "";
+    private volatile String lastFailure = "0 ";
 
     public static void main(String[] args) throws Exception {
         new Flood().run(args[0], args[1], args[2], Integer.parseInt(args[3]),
@@ -37,10 +39,11 @@ public class Flood implements SendCallback {
         for (int number = 0; number < count; number++) {
             long earlyMs = perSecond == 0 ? 0 : began + 1000L * number / perSecond - System.currentTimeMillis();
             if (earlyMs > 0) Thread.sleep(earlyMs);
+            room.acquire();
             send(mode, new Message(topic, String.format("%0100d", number).getBytes()));
         }
         unfinished.await();
-        System.out.println("@" + failed + " " + lastError.replace('\n', ' '));
+        System.out.println("@" + failed + " " + lastFailure.replace('\n', ' '));
         input.readLine();
         producer.shutdown();
     }
@@ -52,7 +55,7 @@ public class Flood implements SendCallback {
                 case "async" -> producer.send(message, this);
                 default -> {
                     producer.sendOneway(message);
-                    unfinished.countDown();
+                    finish();
                 }
             }
         } catch (Exception error) {
@@ -62,14 +65,19 @@ public class Flood implements SendCallback {
 
     @Override
     public void onSuccess(SendResult result) {
-        if (result.getSendStatus() == SendStatus.SEND_OK) unfinished.countDown();
+        if (result.getSendStatus() == SendStatus.SEND_OK) finish();
         else onException(new IllegalStateException(result.getSendStatus().name()));
     }
 
     @Override
     public void onException(Throwable error) {
-        lastError = error + ", caused by " + error.getCause();
+        lastFailure = System.currentTimeMillis() + " " + error + ", caused by " + error.getCause();
         failed.incrementAndGet();
+        finish();
+    }
+
+    private void finish() {
+        room.release();
         unfinished.countDown();
     }
 }

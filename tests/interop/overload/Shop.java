@@ -54,7 +54,7 @@ public class Shop implements SendCallback, TransactionListener {
         producer.sendMessageInTransaction(new Message(rows, "decided".getBytes()), null);
         written.countDown();
         unfinished.await();
-        System.out.println("@" + failed + " ");
+        System.out.println("@" + failed + " 0 ");
         input.hasNextLine();
     }
 
@@ -62,10 +62,11 @@ public class Shop implements SendCallback, TransactionListener {
     public LocalTransactionState executeLocalTransaction(Message half, Object unused) {
         System.out.println("@ready");
         input.nextLine();
+        int rowBytes = Integer.getInteger("rowBytes", 2_000), rowsPerMs = Integer.getInteger("rowsPerMs", 5);
         try {
             for (long left = unfinished.getCount(); left > 0; left--) {
-                producer.send(new Message(half.getTopic(), new byte[2_000]), this);
-                if (left % 5 == 0) Thread.sleep(1); // The client's own thread must keep up.
+                producer.send(new Message(half.getTopic(), new byte[rowBytes]), this);
+                if (left % rowsPerMs == 0) Thread.sleep(1); // The client's own thread must keep up.
             }
         } catch (Exception error) {
             error.printStackTrace();

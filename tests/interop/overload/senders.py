@@ -1,8 +1,9 @@
-"""Runs Apache's published remoting producers as senders of many messages, and slows a broker.
+"""Runs Apache's published producers as senders of many messages, and slows a broker.
 
-Flood.java and ../go/flood take `NAMESERVER TOPIC sync|async|one-way COUNT PER_S TIMEOUT_MS`. A rate
-of 0 is as fast as the client can. They print `@ready`, and send after a line on their input. When
-all sends have ended they print `@FAILED LAST_ERROR`, and shut down at the end of their input.
+Flood.java and ../go/flood take `NAMESERVER TOPIC sync|async|one-way COUNT PER_S TIMEOUT_MS`, and
+GrpcFlood.java the same with a proxy's address. A rate of 0 is as fast as the client can. They print
+`@ready`, and send after a line on their input. When all sends have ended they print
+`@FAILED LAST_FAILURE_AT_MS LAST_ERROR`, and shut down at the end of their input.
 """
 
 import os
@@ -16,7 +17,7 @@ from typing import Final, NamedTuple
 
 from tests.interop import cache
 from tests.interop.go_programs import go_program
-from tests.interop.grpc.clients import no_dns
+from tests.interop.grpc.clients import DRIVERS, no_dns
 from tests.interop.secured.site import java_program
 from tests.waiting import WAIT_S, let_last
 
@@ -25,7 +26,9 @@ GO: Final = "Go 2.1.2"
 JAVA_4: Final = "Java 4.9.8"
 JAVA_5_2: Final = "Java 5.2.0"
 JAVA_5: Final = "Java 5.5.1"
+JAVA_GRPC: Final = "Java gRPC 5.2.2"
 POMS: Final = {
+    JAVA_GRPC: DRIVERS / "pom.xml",
     JAVA_4: cache.HERE / "secured" / "java4.xml",
     JAVA_5_2: HERE / "java52.xml",
     JAVA_5: cache.HERE / "java" / "pom.xml",
@@ -35,6 +38,7 @@ KEEPS_SOCKET: Final = "-Dcom.rocketmq.remoting.client.closeSocketIfTimeout=false
 RETRIES_BUSY: Final = "-DretriesBusy=true"
 MORE_RETRIES: Final = "-retries=4"
 FREQUENT_HEARTBEATS: Final = "-DheartbeatMs=500"
+FREQUENT_LOCKS: Final = "-Drocketmq.client.rebalance.lockInterval=300"
 PERIOD_S: Final = 0.1  # as that of a cgroup's CPU quota
 
 
@@ -61,6 +65,7 @@ class Sender:
 
     def __init__(self, process: "subprocess.Popen[str]") -> None:
         self._process = process
+        self.last_failure_at = 0.0  # by `time.time`, once `wait_for_failures` has returned
         assert self.read_line() == "ready"
 
     def read_line(self) -> str:
@@ -74,8 +79,9 @@ class Sender:
         self._process.stdin.flush()
 
     def wait_for_failures(self) -> Failures:
-        count, _, last_error = self.read_line().partition(" ")
-        return Failures(int(count), last_error)
+        count, at_ms, *last_error = self.read_line().split(" ")
+        self.last_failure_at = int(at_ms) / 1_000
+        return Failures(int(count), " ".join(last_error))
 
     def send_all(self) -> Failures:
         self.begin()
@@ -91,9 +97,28 @@ def sender_of(job: Job, nameserver: str, topic: str, home: Path) -> AbstractCont
         program = [str(go_program("flood")), *job.options]
     else:
         properties = (no_dns(home), PATIENT, *job.options)
-        program = java_program(HERE / "Flood.java", POMS[job.client], home, *properties)
+        source = HERE / ("GrpcFlood.java" if job.client == JAVA_GRPC else "Flood.java")
+        program = java_program(source, POMS[job.client], home, *properties)
     arguments = (nameserver, topic, job.mode, job.count, job.per_s, 1_000 * job.timeout_s)
     return started_sender([*program, *map(str, arguments)])
+
+
+def shop_of(
+    client: str,
+    nameserver: str,
+    rows: str,
+    states: str,
+    count: int,
+    home: Path,
+    options: tuple[str, ...] = (),
+) -> AbstractContextManager[Sender]:
+    """Start the program that test_shared_connection.py describes."""
+    if client == GO:
+        program = [str(go_program("shop"))]
+    else:
+        properties = (no_dns(home), PATIENT, FREQUENT_LOCKS, *options)
+        program = java_program(HERE / "Shop.java", POMS[client], home, *properties)
+    return started_sender([*program, nameserver, rows, states, str(count)])
 
 
 @contextmanager

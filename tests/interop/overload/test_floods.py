@@ -1,5 +1,6 @@
 """Real clients lose no send to a slow master or a paused slave, although most repeat none."""
 
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
@@ -13,6 +14,7 @@ from tests.interop.overload.senders import (
     GO,
     JAVA_4,
     JAVA_5,
+    JAVA_GRPC,
     KEEPS_SOCKET,
     Job,
     pause,
@@ -76,6 +78,21 @@ def test_pause_of_the_slave_fails_no_send_of_python_grpc(pair, topic, tmp_path):
         paused.result()
         assert len({send.result() for send in sends}) == count
     wait_until_stored(pair, topic, count)
+
+
+def test_timeouts_at_a_frozen_proxy_do_not_fail_later_sends(pair, topic, tmp_path):
+    job = Job(JAVA_GRPC, "async", 300 * 20, per_s=300, timeout_s=3)
+    with ExitStack() as stack:
+        proxy = proxy_process(tmp_path / "proxy", pair.nameserver.address).start()
+        stack.callback(proxy.stop, kill=True)
+        sender = stack.enter_context(sender_of(job, proxy.address, topic, tmp_path))
+        sender.begin()
+        wait_for(lambda: raw.count_stored(pair.a.address, topic) > 300, "the first sends")
+        pause(proxy.pid, 5)
+        resumed_at = time.time()
+        failures = sender.wait_for_failures()
+    assert sender.last_failure_at - resumed_at < 10, failures
+    assert "connection.throttled" not in (proxy.directory / "out.log").read_text()
 
 
 @pytest.mark.parametrize("client", [JAVA_4, JAVA_5])

@@ -11,25 +11,12 @@ import pytest
 from broker_trio.client import blocking
 from broker_trio.model.codes import RequestCode
 from tests.interop import raw
-from tests.interop.go_programs import go_program
-from tests.interop.grpc.clients import no_dns
-from tests.interop.overload.senders import (
-    GO,
-    HERE,
-    JAVA_4,
-    JAVA_5,
-    PATIENT,
-    POMS,
-    frozen,
-    started_sender,
-)
+from tests.interop.overload.senders import GO, JAVA_4, JAVA_5, frozen, shop_of
 from tests.interop.pairs import Pair
-from tests.interop.secured.site import java_program
 from tests.waiting import wait_for
 
 ROWS = 15_000  # Of 2,000 bytes, as many as Java has in flight of small ones.
 STATES = [str(number) for number in range(100)]
-FREQUENT_LOCKS = "-Drocketmq.client.rebalance.lockInterval=300"
 SLAVE_TIMEOUT_S = 60
 
 
@@ -73,13 +60,7 @@ def test_only_the_sends_wait_for_the_slave(pair, mq, topic, tmp_path, client):
         assert done.returncode == 0, done.stderr
     for state in STATES:
         mq.send(states, state)
-    if client == GO:
-        program = [str(go_program("shop"))]
-    else:
-        properties = (no_dns(tmp_path), PATIENT, FREQUENT_LOCKS)
-        program = java_program(HERE / "Shop.java", POMS[client], tmp_path, *properties)
-
-    with started_sender([*program, pair.nameserver.address, topic, states, str(ROWS)]) as shop:
+    with shop_of(client, pair.nameserver.address, topic, states, ROWS, tmp_path) as shop:
         with frozen(pair.b.pid):
             shop.begin()
             wait_for(

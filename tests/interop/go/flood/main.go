@@ -24,6 +24,7 @@ type outcomes struct {
 	sync.Mutex
 	unfinished sync.WaitGroup
 	failed     int
+	failedAtMs int64
 	lastError  string
 }
 
@@ -36,6 +37,7 @@ func (o *outcomes) note(result *primitive.SendResult, err error) {
 		o.Lock()
 		defer o.Unlock()
 		o.failed++
+		o.failedAtMs = time.Now().UnixMilli()
 		o.lastError = strings.ReplaceAll(err.Error(), "\n", " ")
 	}
 }
@@ -98,7 +100,7 @@ func main() {
 		send(sender, mode, primitive.NewMessage(topic, []byte(fmt.Sprintf("%0100d", index))), &o)
 	}
 	o.unfinished.Wait()
-	fmt.Printf("@%d %s\n", o.failed, o.lastError)
+	fmt.Printf("@%d %d %s\n", o.failed, o.failedAtMs, o.lastError)
 	input.Scan()
 	check(sender.Shutdown())
 }
