@@ -2,13 +2,25 @@
 
 from functools import partial
 
-from tests.bench.benchmarks import client, failover, growth, grpc, lite, peaks, rate, route, store
+from tests.bench.benchmarks import (
+    client,
+    failover,
+    growth,
+    grpc,
+    lite,
+    pauses,
+    peaks,
+    rate,
+    route,
+    store,
+)
 
 BENCHMARKS = {
     "rate": partial(rate.measure_beside_apache, is_secured=False),
     "rate-secured": partial(rate.measure_beside_apache, is_secured=True),
     "release": rate.measure_beside_release,
     "peaks": peaks.measure,
+    "pauses": pauses.measure,
     "grpc": partial(grpc.measure, is_secured=False),
     "grpc-secured": partial(grpc.measure, is_secured=True),
     "client": client.measure,

@@ -21,32 +21,33 @@ def choose_flags(cluster: Cluster, consumer: str) -> dict[str, object]:
     return LOAD | {"kind": f"grpc-{consumer}", "proxy": cluster.proxy.address, "name": name}
 
 
-def measure(run: Run, *, is_secured: bool) -> Table:
-    def take_turn(consumer: str, cluster: Cluster) -> Figures:
-        seconds = run.choose(TURN_S, quick=0.5)
-        outcome = go_load.complete(cluster, **choose_flags(cluster, consumer), seconds=seconds)
-        figures = outcome.list_figures()
-        figures["per_core"] = 1e6 / figures["proxy_us"]
-        figures["memory_mb"] = machine.memory_mb(cluster.proxy.pid)
-        return figures
+def take_turn(run: Run, consumer: str, cluster: Cluster) -> Figures:
+    seconds = run.choose(TURN_S, quick=0.5)
+    outcome = go_load.complete(cluster, **choose_flags(cluster, consumer), seconds=seconds)
+    figures = outcome.list_figures()
+    figures["per_core"] = 1e6 / figures["proxy_us"]
+    figures["memory_mb"] = machine.memory_mb(cluster.proxy.pid)
+    return figures
 
+
+def measure(run: Run, *, is_secured: bool) -> Table:
     ours = run.start(OurCluster, is_secured=is_secured)
     apache = run.start(ApacheCluster, is_secured=is_secured)
     sides = {OURS: ours, APACHE: apache}
     for cluster in sides.values():
         cluster.start_proxy()
-        take_turn("simple", cluster)
+        take_turn(run, "simple", cluster)
         if is_secured:
             go_load.require_signatures(cluster, **choose_flags(cluster, "simple"))
     run.warm(
         [apache.proxy, apache.master],
-        lambda: mean(take_turn(consumer, apache)["proxy_us"] for consumer in CONSUMERS),
+        lambda: mean(take_turn(run, consumer, apache)["proxy_us"] for consumer in CONSUMERS),
     )
     for cluster in sides.values():
         run.isolate(cluster, cluster.proxy)
     rows = []
     for consumer in CONSUMERS:
-        rounds = run.take_turns(consumer, sides, partial(take_turn, consumer))
+        rounds = run.take_turns(consumer, sides, partial(take_turn, run, consumer))
         for title, figure in (
             (f"**{consumer} consumers:** the proxy's CPU time for a message, µs", "proxy_us"),
             ("messages for each second of that CPU time", "per_core"),

@@ -3,6 +3,7 @@
 from functools import partial
 
 from broker_trio.native import SWITCH
+from tests.bench.benchmarks import grpc
 from tests.bench.benchmarks.peaks import MANY_THREADS
 from tests.bench.harness import go_load, machine
 from tests.bench.harness.pages import Table
@@ -85,7 +86,18 @@ def measure_beside_release(run: Run) -> Table:
         run.isolate(cluster, cluster.master)
         take_turn(run, cluster)  # This creates the topics and groups.
     rounds = run.take_turns("highest rate", sides, partial(take_turn, run))
-    return Table(
-        ["messages a second, beside", OURS, "the other", "ours ÷ the other"],
-        [[other, *rounds.compare(OURS, other, "per_s")] for other in (PREVIOUS, WITHOUT_C)],
-    )
+    rows = [
+        [f"messages a second, beside {other}", *rounds.compare(OURS, other, "per_s")]
+        for other in (PREVIOUS, WITHOUT_C)
+    ]
+    sides.pop(WITHOUT_C).kill()
+    rounds = run.take_turns("peak", sides, partial(take_turn_in_peak, run))
+    title = f"p99 of a quiet service among 5,000 threads, ms, beside {PREVIOUS}"
+    rows.append([title, *rounds.compare(OURS, PREVIOUS, "p99_ms")])
+    for cluster in sides.values():
+        cluster.start_proxy()
+        run.isolate(cluster, cluster.proxy)
+    rounds = run.take_turns("proxy", sides, partial(grpc.take_turn, run, "simple"))
+    title = f"the proxy's CPU time for a message, µs, beside {PREVIOUS}"
+    rows.append([title, *rounds.compare(OURS, PREVIOUS, "proxy_us")])
+    return Table(["", OURS, "the other", "ours ÷ the other"], rows)

@@ -229,8 +229,8 @@ class OurCluster(Cluster):
         """Run `broker-trio` against a cluster that is not secured, and require success."""
         cache.run([sys.executable, "-m", "broker_trio", *words, "-n", self.nameserver.address])
 
-    def wait_until_in_sync(self) -> None:
-        """Wait until either replica is the master, and counts the other's copy."""
+    def wait_until_in_sync(self) -> tuple[ServerProcess, ServerProcess]:
+        """Wait until either replica is the master, and counts the other's copy. Return both."""
         body = pair_bodies.encode(pair_bodies.Naming(broker_name=BROKER_NAME))
 
         def read_status(broker: ServerProcess) -> MemberStatus:
@@ -243,6 +243,8 @@ class OurCluster(Cluster):
             return has_both_roles and len(by_state[PairState.MASTER].kept.settled.members) == 2
 
         wait_for(is_in_sync, "a slave that is in sync")
+        first, second = self.brokers
+        return (first, second) if read_status(first).state is PairState.MASTER else (second, first)
 
     def _finish_start(self) -> None:
         # The first page imports the HTTP application, which must not count as a load's cost.
