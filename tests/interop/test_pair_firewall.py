@@ -104,7 +104,7 @@ def test_status_names_a_fault_that_spares_handshakes(
 ) -> None:
     wait_until_probed(pair)
     if lost == "data":
-        cables.drop_packets("a", "tcp", "dport", "1-32767", "tcp", "flags", "psh", "/", "psh")
+        cables.drop_packets("a", "tcp", "dport", "1-32767", "tcp", "flags", "&", "psh", "==", "psh")
     else:
         cables.lose_large_packets("a")
     wait_for(lambda: "drops data, and for a wrong MTU" in read_status(pair), "the cause")
