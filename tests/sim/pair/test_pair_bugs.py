@@ -258,7 +258,7 @@ BUGS: list[tuple[Patch, str, int]] = [
     (cuts_to_the_confirm_offset, "pair_power", 0),
     (ignores_the_floor, "pair_mistakes", 0),
     (goes_on_in_its_epoch, "pair_power", 2),
-    (keeps_its_id_without_its_tail, "pair_power", 29),
+    (keeps_its_id_without_its_tail, "pair_power", 37),
     (shows_what_is_not_confirmed, "pair_power", 0),
 ]
 """What, which scenario finds it, and with which seed."""
