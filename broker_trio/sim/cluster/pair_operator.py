@@ -49,7 +49,7 @@ HOST: Final = "operator"
 ASK_S: Final = 2.0
 ACTION_S: Final = 15.0
 POLL_S: Final = 0.2  # each poll opens a new connection
-LATE: Final = "no answer in time"
+LATE: Final = "no answer within the time limit"
 # Who accepts a loss, why and when, as `--accept-loss` records it.
 RISK: Final = Risk("simulated", "nobody else is left", 1)
 

@@ -61,7 +61,7 @@ CAUSES = {
     hang_disk: "its disk hangs",
     forbid_writes: "brokerPermission",
     drain: "no write permission at ns0",
-    lose_routes: "requests of pair/1 to ns0:9876, ns1:9876, ns2:9876 fail",
+    lose_routes: "pair/1 cannot connect to ns0:9876, ns1:9876, ns2:9876",
 }
 
 

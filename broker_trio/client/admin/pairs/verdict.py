@@ -485,20 +485,22 @@ def _list_silent(view: PairView) -> str:
 
 
 def _advise_on_unreachable_master(view: PairView, seen: str) -> Instruction:
-    if loses_data(view):
-        text = (
-            f"the master runs and accepts connections ({seen}), but neither this host nor its "
-            "slave gets a response: check its host for a firewall that drops data, and for a wrong "
-            "MTU that drops large packets (ping -M do -s 1472 HOST)"
-        )
-        return _advise_on_replacing(view, text) or Instruction("wait", text)
     causes = _list_silent(view)
     suspects = "the certificates" if view.tls_refused else "DNS and the network from this host"
-    text = (
-        f"{UNREACHABLE} ({causes or 'it is not registered'}); {seen}: "
-        f"check {suspects}, and do not promote"
-    )
+    advice = _advise_on_lost_data(view) if loses_data(view) else ", and do not promote"
+    text = f"{UNREACHABLE} ({causes or 'it is not registered'}); {seen}: check {suspects}{advice}"
     return Instruction("wait", text, "broker-trio doctor")
+
+
+def _advise_on_lost_data(view: PairView) -> str:
+    """Leave the promotion to the reader: a master that serves every client can look the same."""
+    text = (
+        ". It accepts connections, but its slave gets no response either: check its host for a "
+        "firewall that drops data, and for a wrong MTU (ping -M do -s 1472 HOST)"
+    )
+    if promotion := _advise_on_replacing(view, text):
+        text += f". Only if the clients' sends fail, run `{promotion.command}`"
+    return text
 
 
 def _advise_on_missing_master(view: PairView) -> Instruction:

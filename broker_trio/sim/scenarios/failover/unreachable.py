@@ -285,9 +285,10 @@ async def _check_advice_on_lost_data(run: Unattended) -> None:
     await trio.sleep(WATCHED_S)
     advice = verdict(await run.base.operator.poll()).instruction
     is_named = "drops data" in advice.text and "MTU" in advice.text
-    run.claim(is_named and advice.verb == "promote", f"the advice is {advice}", "I50")
+    command = f"broker-trio promote {run.base.operator.label(SLAVE)} --one-copy"
+    run.claim(is_named and command in advice.text, f"the advice is {advice}", "I50")
     run.watch.has_operator = True
-    await run.base.operator.follow()
+    await run.base.operator.promote(SLAVE)
     await run.serves(SLAVE)
 
 

@@ -144,8 +144,9 @@ def test_lost_data_is_blamed_only_if_the_slave_gets_no_response_either(is_slave_
     fields = missing(ADDRESSES[1]) if is_slave_unanswered else missing()
     seen = view(slave(**fields), hearing=HEARD, probes=ProbeReport(master=REACHED, slave=REACHED))
     advice = verdict(seen._replace(timed_out=frozenset({ADDRESSES[1]}))).instruction
-    assert ("MTU" in advice.text, advice.command == PROMOTE) == (is_slave_unanswered,) * 2
+    assert ("MTU" in advice.text, PROMOTE in advice.text) == (is_slave_unanswered,) * 2
     assert ("do not promote" in advice.text) != is_slave_unanswered
+    assert advice.verb == "wait", "the master may be serving its clients"
 
 
 @pytest.mark.parametrize(
