@@ -126,6 +126,8 @@ def roll_back(pair: Pair, older: str, version: str) -> None:
     server.start()
     pair.wait_healthy()
     assert pair.command("pair", "resume", NAME).returncode == 0
+    # A slave may have asked the master just before that one resumed, and learns it a second later.
+    wait_for(lambda: "paused" not in pair.status(pair.b).takeover.obstacle, "the end of the pause")
     assert Probe(pair.a.address).once() == "0"
 
 

@@ -141,6 +141,7 @@ class Autopilot:
         self._not_outranked_at = now
         self._not_ahead_at = now
         self._not_behind_at = now
+        self._pause_changed_at = NEVER
         self._peer_paused_until = NEVER
         self._peer_stopping_until = NEVER
         self._peer_left: Cause | None = None
@@ -194,7 +195,8 @@ class Autopilot:
         self.memory.peer_is_auto = theirs is not None
         if theirs is None:  # The peer runs with manual failover.
             return
-        self._peer_paused_until = sent + theirs.paused_ms / 1_000
+        if sent > self._pause_changed_at:  # An older status would bring back a pause that ended.
+            self._peer_paused_until = sent + theirs.paused_ms / 1_000
         self._peer_stopping_until = sent + STOPPING_S if theirs.stopping else NEVER
         # With `_peer_left` set, a master degrades without waiting for the slave's timeout. It is
         # cleared once the peer responds with a working disk, and is not stopping.
@@ -474,6 +476,7 @@ class Autopilot:
 
     async def suspend(self, for_ms: int) -> None:
         """T9: pause automatic actions for `for_ms`; 0 ends a pause. Raises `StoreFailed`."""
+        self._pause_changed_at = self._clock.monotonic()
         self._peer_paused_until = NEVER
         await self.memory.pause(for_ms)
 
