@@ -468,14 +468,27 @@ def _advise_on_cut_off_master(view: PairView, fact: str) -> Instruction:
 
 def _advise_on_replacing(view: PairView, repair: str) -> Instruction | None:
     """Advise a promotion beside the repair of a master that still runs, if that would work."""
+    best = _find_replacement(view)
+    if best is None:
+        return None
+    text = f"{repair}, or promote {view.describe(best)}"
+    return Instruction("promote", text, _build_promote_command(best))
+
+
+def _find_replacement(view: PairView) -> MemberStatus | None:
+    """Return the slave whose promotion would be safe, and would reach the nameservers."""
     best = successor(view)
     if best is None or best is view.last_master:
         return None
     if against_promoting(view, best) or is_unheard(view, best):
         return None
-    option = " --one-copy" if kept_of(best).settled.min == 2 else ""
-    text = f"{repair}, or promote {view.describe(best)}"
-    return Instruction("promote", text, f"broker-trio promote {quote(label(best))}{option}")
+    return best
+
+
+def _build_promote_command(slave: MemberStatus) -> str:
+    """Return the command that lets a slave acknowledge sends without its master."""
+    option = " --one-copy" if kept_of(slave).settled.min == 2 else ""
+    return f"broker-trio promote {quote(label(slave))}{option}"
 
 
 def _list_silent(view: PairView) -> str:
@@ -498,8 +511,9 @@ def _advise_on_lost_data(view: PairView) -> str:
         ". It accepts connections, but its slave gets no response either: check its host for a "
         "firewall that drops data, and for a wrong MTU (ping -M do -s 1472 HOST)"
     )
-    if promotion := _advise_on_replacing(view, text):
-        text += f". Only if the clients' sends fail, run `{promotion.command}`"
+    best = _find_replacement(view)
+    if best is not None:
+        text += f". Only if the clients' sends fail, run `{_build_promote_command(best)}`"
     return text
 
 
