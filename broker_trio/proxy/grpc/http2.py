@@ -1,7 +1,7 @@
 """Runs the server's end of an HTTP/2 connection in nghttp2, through the binding `ngh2`.
 
 No other file uses that binding, whose interface may change with each minor release. Its events are
-passed on as they are, because converting them would cost time for each frame.
+left as they are, because converting them would cost time for each frame.
 """
 
 from typing import Final, TypeAlias, final
