@@ -183,14 +183,18 @@ async def test_an_error_of_the_body_leaves_as_itself() -> None:
 
 
 async def test_a_partition_gives_no_response_and_loses_nothing(rocketmq: RocketMQ) -> None:
-    """Inside it sends time out with an unknown outcome; after it everything works again."""
-    async with talk_to(rocketmq.nameservers) as talk:
+    """A send that waits it out is stored. One that times out has an unknown outcome."""
+    async with talk_to(rocketmq.nameservers) as talk, talk_to(rocketmq.nameservers) as hasty:
         await talk.send("orders", b"before")
-        patient_s, talk.calls.timeout_s = talk.calls.timeout_s, 0.15
-        with rocketmq.partition(), pytest.raises((NoAnswer, Unreachable)):
-            await talk.send("orders", b"inside")
-        talk.calls.timeout_s = patient_s
-        await talk.send("orders", b"after")
+        await hasty.send("hasty", b"before")
+        patient_s, hasty.calls.timeout_s = hasty.calls.timeout_s, 0.15
+        async with trio.open_nursery() as nursery:
+            with rocketmq.partition():
+                nursery.start_soon(talk.send, "orders", b"inside")
+                with pytest.raises((NoAnswer, Unreachable)):
+                    await hasty.send("hasty", b"inside")
+        hasty.calls.timeout_s = patient_s
+        await hasty.send("orders", b"after")
     assert bodies(rocketmq, "orders") == [b"before", b"inside", b"after"]
 
 
