@@ -9,14 +9,11 @@ from collections.abc import Callable
 from enum import Enum
 from typing import Any, NamedTuple
 
-import msgspec
-
 from broker_trio.client.connect import Client
 from broker_trio.client.consume.queues.delivered import Delivered
 from broker_trio.client.consume.received import Received
 from broker_trio.client.errors import InvalidArgument
-from broker_trio.client.produce.aliases import is_model
-from broker_trio.client.produce.codecs import JSON, RAW, TEXT, Codec, Json, Pydantic, list_members
+from broker_trio.client.produce.codecs import RAW, TEXT, Codec, Json, can_json_read
 
 
 class ArgumentSource(Enum):
@@ -91,23 +88,7 @@ def _choose_codec(function: Callable[..., object], parameter: inspect.Parameter)
         return RAW
     if kind is str:
         return TEXT
-    if kind is object:
-        return JSON
-    if is_model(kind):
-        return Pydantic(kind)
-    try:
-        # Building a schema refuses unsupported types now. A decoder would accept any class, and
-        # then fail on every payload.
-        for member in list_members(kind):
-            msgspec.json.schema(member, schema_hook=_describe_model)
-        return Json(kind)
-    except (TypeError, NameError) as error:
+    if not can_json_read(kind):
         why = f"JSON cannot be decoded as {kind!r}, the type of {parameter.name}: pass codec=…"
-        raise refuse_handler(function, why) from error
-
-
-def _describe_model(kind: type) -> dict[str, Any]:
-    """The JSON schema of a Pydantic model inside another type."""
-    if not is_model(kind):
-        raise NotImplementedError
-    return {"type": "object"}
+        raise refuse_handler(function, why)
+    return Json(kind)

@@ -1,81 +1,55 @@
-"""Writes and reads pydantic models so that fields with aliases are read back as they were sent.
+"""Finds the keys under which pydantic's fields are written, so that they are read back.
 
-By default pydantic writes a field's name and reads only its alias. The library is not imported:
-this module looks at `model_fields` and `model_config`.
+By default pydantic writes a field's name and reads only its alias, and a field may have one alias
+for writing and another for reading.
 """
 
-import inspect
-from collections.abc import Iterator
-from functools import lru_cache
-from typing import Any, Final, NamedTuple, get_args
+from typing import Any, NamedTuple
 
-MODELS_CACHED_MAX: Final = 1_024
+from broker_trio.client.produce.annotations import (
+    read_config,
+    read_fields,
+    read_pydantic_fields,
+    walk_annotation,
+)
 
 
 class AliasRules(NamedTuple):
-    """Which forms of its own JSON a model, with its nested models, can read back.
+    """What the aliases in an annotation, with its nested classes, mean for its JSON."""
 
-    `reads_default`: what pydantic writes by default. `reads_aliases`: what it writes with
-    `by_alias=True`. `needs_names`: reading the default form needs `by_name=True`.
-    """
-
-    reads_default: bool
-    reads_aliases: bool
-    needs_names: bool
+    has_aliases: bool  # whether `by_alias=True` writes a key that is read back
+    unread_aliases: frozenset[tuple[str, str]]  # name and alias, where it writes one that is not
+    unread_names: frozenset[str]  # the names that are read only with `by_name=True`
+    reads_default: bool  # whether pydantic reads what it writes by default
 
 
-def is_model(kind: object) -> bool:
-    """Whether it is a pydantic 2 model or one of its instances."""
-    return hasattr(kind, "model_validate_json")
-
-
-def dump_model(value: Any, *, prefers_aliases: bool) -> bytes:
-    """The model's JSON. If it reads back both forms, `prefers_aliases` decides."""
-    kind: Any = type(value)
-    rules = _find_rules(kind)
-    if rules.reads_aliases and (prefers_aliases or not rules.reads_default):
-        text: str = value.model_dump_json(by_alias=True)
-    else:
-        text = value.model_dump_json()
-    return text.encode()
-
-
-def load_model(model: Any, body: bytes) -> Any:
-    """The validated model. Raises pydantic's `ValidationError`."""
-    if _find_rules(model).needs_names:
-        return model.model_validate_json(body, by_name=True)
-    return model.model_validate_json(body)
-
-
-@lru_cache(MODELS_CACHED_MAX)
-def _find_rules(model: Any) -> AliasRules:
-    reads_default = reads_aliases = True
-    has_aliases = False
-    for one in _walk_models(model, set()):
-        config = one.model_config
-        for name, field in one.model_fields.items():
+def find_alias_rules(kind: Any) -> AliasRules:
+    has_aliases, reads_default = False, True
+    unread_aliases, unread_names = set(), set()
+    for part in walk_annotation(kind):
+        config = read_config(part)
+        fields = read_pydantic_fields(part)
+        for name, field in fields.items():
             alias = field.serialization_alias or name
             accepted = _list_accepted_keys(name, field.validation_alias, config)
-            has_aliases |= alias != name
-            reads_aliases &= alias in accepted
-            reads_default &= (alias if config.get("serialize_by_alias") else name) in accepted
-    can_take_names = "by_name" in inspect.signature(model.model_validate_json).parameters  # 2.11
+            default = alias if config.get("serialize_by_alias") else name
+            reads_default &= default in accepted
+            if name not in accepted:
+                unread_names.add(name)
+            if alias in accepted:
+                has_aliases |= alias != name
+            elif alias != default:
+                unread_aliases.add((name, alias))
+        # pydantic also applies aliases to a plain dataclass, which msgspec writes by its names.
+        if isinstance(part, type) and not fields and any(map(_sets_alias, walk_annotation(part))):
+            unread_names.update(read_fields(part))
     return AliasRules(
-        reads_default, reads_aliases and has_aliases, can_take_names and not reads_default
+        has_aliases, frozenset(unread_aliases), frozenset(unread_names), reads_default
     )
 
 
-def _walk_models(kind: Any, seen: set[type]) -> Iterator[Any]:
-    """Each model in an annotation, and those in their fields."""
-    if isinstance(kind, type) and hasattr(kind, "model_rebuild") and kind not in seen:
-        seen.add(kind)
-        model: Any = kind
-        model.model_rebuild(raise_errors=False)  # resolves forward references, if it has any
-        yield model
-        for field in model.model_fields.values():
-            yield from _walk_models(field.annotation, seen)
-    for argument in get_args(kind):
-        yield from _walk_models(argument, seen)
+def _sets_alias(part: Any) -> bool:
+    return "alias_generator" in read_config(part) or bool(getattr(part, "validation_alias", None))
 
 
 def _list_accepted_keys(name: str, alias: Any, config: Any) -> list[object]:
@@ -86,3 +60,18 @@ def _list_accepted_keys(name: str, alias: Any, config: Any) -> list[object]:
     keys = [path[0] for path in paths if len(path) == 1]
     by_name = config.get("populate_by_name") or config.get("validate_by_name")
     return [*keys, name] if by_name else keys
+
+
+def merge_keys(named: Any, aliased: Any, rules: AliasRules) -> Any:
+    """Join two dumps of one value: each field gets its alias, unless that is not read back."""
+    if not isinstance(aliased, list | dict) or type(named) is not type(aliased):
+        return aliased
+    if len(named) != len(aliased):  # a serializer of the application tells the two apart
+        return aliased
+    if isinstance(aliased, list):
+        return [merge_keys(*items, rules) for items in zip(named, aliased, strict=True)]
+    merged = {}
+    for name, alias in zip(named, aliased, strict=True):
+        key = name if (name, alias) in rules.unread_aliases else alias
+        merged[key] = merge_keys(named[name], aliased[alias], rules)
+    return merged

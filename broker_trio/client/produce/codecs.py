@@ -2,15 +2,17 @@
 
     await mq.send("orders", order, codec=Json(Order))       message.decode(Json(Order))
 
-`Json` and `Msgpack` take pydantic models and any type that msgspec supports, dataclasses among
-them; `Pydantic` takes only a model. Any object with the methods `encode` and `decode` is a codec.
-`RAW` and `TEXT` do what happens to bytes and text without a codec, and `encode_typed` what happens
-to a model, a dataclass or a struct.
+`Json` and `Msgpack` hand an annotation to pydantic or to msgspec, as `annotations.py` decides;
+`Pydantic` always hands it to pydantic. Any object with the methods `encode` and `decode` is a
+codec. `RAW` and `TEXT` do what happens to bytes and text without a codec, and `encode_typed` what
+happens to all other bodies.
 """
 
-from collections.abc import Iterator
+import json
+import warnings
+from collections.abc import Callable, Collection
 from dataclasses import Field, is_dataclass
-from functools import partial
+from functools import lru_cache, partial
 from types import UnionType
 from typing import (
     Annotated,
@@ -31,9 +33,30 @@ import msgspec
 
 from broker_trio.client.causes import describe_decode_error, describe_error
 from broker_trio.client.errors import BodyUnreadable, MessageIllegal
-from broker_trio.client.produce.aliases import dump_model, is_model, load_model
+from broker_trio.client.produce.annotations import (
+    BINARY,
+    belongs_to_pydantic,
+    can_msgspec_read,
+    is_model,
+    is_pydantic_dataclass,
+    is_pydantic_part,
+    list_members,
+    name_annotation,
+    walk_annotation,
+)
+from broker_trio.client.produce.pydantic_types import (
+    CLASSES_CACHED_MAX,
+    PydanticJson,
+    json_of_class,
+    validate_dataclasses,
+)
+from broker_trio.client.produce.unions import BestFit
 
 T = TypeVar("T")
+Decode = Callable[[bytes], Any]
+
+_BEYOND_JSON: Final = (*BINARY, Any, object, dict, list, tuple)
+"""The types in which MessagePack may have bytes or times, which JSON would turn into text."""
 
 
 class Codec(Protocol[T]):
@@ -69,42 +92,93 @@ class Text:
             raise BodyUnreadable(f"not UTF-8: {error.reason}") from error
 
 
-def _model_to_json(value: Any, *, prefers_aliases: bool = False) -> msgspec.Raw:
-    if not is_model(value):
-        raise TypeError(f"objects of type {type(value).__name__} cannot be encoded")
-    return msgspec.Raw(dump_model(value, prefers_aliases=prefers_aliases))
+def _pydantic_to_json(value: Any, *, prefers_aliases: bool = False) -> msgspec.Raw:
+    """Encode for msgspec what it does not know."""
+    kind: type = type(value)
+    if not (is_model(kind) or is_pydantic_part(kind)):
+        raise TypeError(f"objects of type {kind.__name__} cannot be encoded")
+    return msgspec.Raw(json_of_class(kind).encode(value, prefers_aliases=prefers_aliases))
 
 
-def _model_to_builtins(value: Any) -> object:
-    return msgspec.json.decode(_model_to_json(value))
+def _pydantic_to_builtins(value: Any) -> object:
+    return msgspec.json.decode(_pydantic_to_json(value))
 
 
-def _model_from_builtins(kind: Any, value: object) -> object:
-    """Decode a nested pydantic model for msgspec, which adds the path to a `ValueError`."""
-    if not is_model(kind):
+def _pydantic_from_builtins(kind: Any, value: object) -> object:
+    """Decode for msgspec what it does not know. It adds the path to a `ValueError`."""
+    if not (is_model(kind) or is_pydantic_part(kind)):
         return value  # msgspec reports that its type is wrong
     try:
-        return load_model(kind, msgspec.json.encode(value))
+        return json_of_class(kind).decode(msgspec.json.encode(value))
     except ValueError as error:
         raise ValueError(f"not a {kind.__name__}: {describe_error(error)}") from error
 
 
+def _make_pydantic_decoder(kind: Any, msgspec_types: Collection[object] = BINARY) -> Decode | None:
+    """None if the annotation is not for pydantic."""
+    if not belongs_to_pydantic(kind, msgspec_types):
+        return None
+    try:
+        return Pydantic(kind).decode
+    except TypeError as error:
+        if get_origin(kind) is not Annotated or not can_json_read(inner := get_args(kind)[0]):
+            return None  # msgspec knows other classes, such as those of attrs
+        # Such as a discriminator that a member lacks. Release 0.12.0 has accepted that.
+        name = name_annotation(kind)
+        warnings.warn(f"the metadata of {name} is ignored: {error}", stacklevel=2)
+        return Json(inner).decode
+
+
+def _make_msgspec_decoder(kind: Any, make: Callable[..., Any], format_name: str) -> Decode:
+    """`make` is msgspec's `Decoder` of one format. Raises `TypeError`."""
+    decoder = make(kind, dec_hook=_pydantic_from_builtins)
+    has_dataclasses = any(map(is_pydantic_dataclass, walk_annotation(kind, is_model)))
+
+    def decode(body: bytes) -> Any:
+        value = decoder.decode(body)
+        if has_dataclasses:
+            try:
+                validate_dataclasses(value)
+            except ValueError as error:
+                why = describe_error(error)
+                raise BodyUnreadable(f"not the {format_name} that is expected: {why}") from error
+        return value
+
+    return decode
+
+
+def _make_json_decoder(kind: Any) -> Decode:
+    if decode := _make_pydantic_decoder(kind):
+        return decode
+    try:
+        return _make_msgspec_decoder(kind, msgspec.json.Decoder, "JSON")
+    except TypeError:  # msgspec takes only unions that it can tell apart by a tag or a shape
+        if len(members := list_members(kind)) < 2:
+            raise
+    # pydantic chooses among its own members, and only its choice competes with the others.
+    if own := tuple(member for member in members if _make_pydantic_decoder(member)):
+        members = [Union[own], *(one for one in members if one not in own)]  # noqa: UP007
+    decoders = [(name_annotation(member), Json(member).decode) for member in members]
+    return BestFit(decoders, (JSON.encode, encode_typed)).decode  # by names, and by aliases
+
+
+def can_json_read(kind: Any) -> bool:
+    """Whether a library supports the annotation, so that `Json(kind)` can decode some body."""
+    return bool(_make_pydantic_decoder(kind)) or all(
+        _make_pydantic_decoder(member) or can_msgspec_read(member) for member in list_members(kind)
+    )
+
+
 @final
 class Json(Generic[T]):
-    """JSON of pydantic models, structs, dataclasses, typed dicts and builtins, also nested.
+    """JSON of pydantic's types, structs, dataclasses, typed dicts and builtins, also nested.
 
-    Of a union such as `Placed | Paid`, a body is read as the type that it fits best.
+    pydantic reads an annotation that has one of its types, and msgspec any other.
     """
 
     def __init__(self, kind: type[T] | UnionType) -> None:
-        self._encoder = msgspec.json.Encoder(enc_hook=_model_to_json)
-        self._decoder: msgspec.json.Decoder[Any] | _UnionDecoder
-        try:
-            self._decoder = msgspec.json.Decoder(kind, dec_hook=_model_from_builtins)
-        except TypeError:  # msgspec takes only unions that it can tell apart by a tag or a shape
-            if len(members := list_members(kind)) < 2:
-                raise
-            self._decoder = _UnionDecoder(members)
+        self._encoder = msgspec.json.Encoder(enc_hook=_pydantic_to_json)
+        self._decode = _make_json_decoder(kind)
 
     def encode(self, value: T, /) -> bytes:
         try:
@@ -114,87 +188,24 @@ class Json(Generic[T]):
 
     def decode(self, body: bytes, /) -> T:
         try:
-            value: T = self._decoder.decode(body)
+            value: T = self._decode(body)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             why = describe_decode_error(error)
             raise BodyUnreadable(f"not the JSON that is expected: {why}") from error
         return value
 
 
-def list_members(kind: Any) -> list[Any]:
-    """The types of a union, also behind `Annotated` or a `type` statement; else only `kind`."""
-    if get_origin(kind) in (Union, UnionType):
-        return [member for argument in get_args(kind) for member in list_members(argument)]
-    inner = get_args(kind)[0] if get_origin(kind) is Annotated else getattr(kind, "__value__", None)
-    members = [] if inner is None else list_members(inner)
-    return members if len(members) > 1 else [kind]
-
-
-@final
-class _UnionDecoder:
-    """Decodes a body as the member of a union that fits it best.
-
-    Several types may accept a body, because they ignore unknown fields. The best one drops the
-    fewest fields, then adds the fewest defaults, then converts the least.
-    """
-
-    def __init__(self, members: list[Any]) -> None:
-        self._codecs: list[tuple[str, Codec[Any]]] = [
-            (getattr(one, "__name__", str(one)), Pydantic(one) if is_model(one) else Json(one))
-            for one in members
-        ]
-
-    def decode(self, body: bytes) -> Any:
-        given = msgspec.json.decode(body)
-        fitting: list[tuple[str, object]] = []
-        problems = []
-        for name, codec in self._codecs:
-            try:
-                fitting.append((name, codec.decode(body)))
-            except BodyUnreadable as error:
-                problems.append(f"{name} ({str(error).partition(': ')[2]})")
-        if not fitting:
-            raise BodyUnreadable(f"none of {', '.join(problems)}")
-        if len(fitting) > 1:
-            leaves = set(_walk_leaves(given))
-            distances = [_measure_distance(leaves, value) for _, value in fitting]
-            least = min(distances)
-            fitting = [one for one, far in zip(fitting, distances, strict=True) if far == least]
-        if len(fitting) > 1:
-            names = " and ".join(name for name, _ in fitting)
-            raise BodyUnreadable(f"it fits {names} equally: give each a Literal field as its type")
-        return fitting[0][1]
-
-
-def _walk_leaves(value: object, path: tuple[object, ...] = ()) -> Iterator[tuple[object, object]]:
-    """Each scalar of decoded JSON, with the keys that lead to it."""
-    if not isinstance(value, dict | list):
-        yield path, value
-    elif not value:
-        yield path, ()
-    else:
-        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
-            yield from _walk_leaves(item, (*path, key))
-
-
-def _measure_distance(given: set[tuple[object, object]], value: object) -> tuple[int, int, int]:
-    """How many of a body's fields the decoded value lacks, adds, and has with another value."""
-    given_paths = {path for path, _ in given}
-    distances = []
-    for body in (JSON.encode(value), encode_typed(value)):  # by names, and by aliases
-        own = set(_walk_leaves(msgspec.json.decode(body)))
-        paths = {path for path, _ in own}
-        distances.append((len(given_paths - paths), len(paths - given_paths), len(given - own)))
-    return min(distances)
-
-
 @final
 class Msgpack(Generic[T]):
     """MessagePack of the same types as `Json`; smaller than JSON."""
 
-    def __init__(self, kind: type[T]) -> None:
-        self._encoder = msgspec.msgpack.Encoder(enc_hook=_model_to_builtins)
-        self._decoder = msgspec.msgpack.Decoder(kind, dec_hook=_model_from_builtins)
+    def __init__(self, kind: type[T] | UnionType) -> None:
+        self._encoder = msgspec.msgpack.Encoder(enc_hook=_pydantic_to_builtins)
+        self._decode: Decode
+        if decode_json := _make_pydantic_decoder(kind, _BEYOND_JSON):
+            self._decode = lambda body: decode_json(_msgpack_to_json(body))
+        else:
+            self._decode = _make_msgspec_decoder(kind, msgspec.msgpack.Decoder, "MessagePack")
 
     def encode(self, value: T, /) -> bytes:
         try:
@@ -204,14 +215,46 @@ class Msgpack(Generic[T]):
 
     def decode(self, body: bytes, /) -> T:
         try:
-            return self._decoder.decode(body)
+            value: T = self._decode(body)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             why = describe_decode_error(error)
             raise BodyUnreadable(f"not the MessagePack that is expected: {why}") from error
+        return value
+
+
+def _msgpack_to_json(body: bytes) -> bytes:
+    """Python's `json` keeps an infinite number, for which msgspec would write `null`."""
+    value = msgspec.msgpack.decode(body)
+    try:
+        return json.dumps(msgspec.to_builtins(value, str_keys=True), ensure_ascii=False).encode()
+    except TypeError as error:
+        raise BodyUnreadable(f"not the MessagePack that is expected: {error}") from error
+
+
+@final
+class Pydantic(Generic[T]):
+    """JSON that pydantic writes and validates, of a model or any annotation that it supports."""
+
+    def __init__(self, model: type[T] | UnionType) -> None:
+        self._name = name_annotation(model)
+        self._is_model = is_model(model)
+        self._json = PydanticJson(model)
+
+    def encode(self, value: T, /) -> bytes:
+        kind: type = type(value)  # a subclass of the model may have aliases of its own
+        writer = json_of_class(kind) if self._is_model else self._json
+        return writer.encode(value, prefers_aliases=False)
+
+    def decode(self, body: bytes, /) -> T:
+        try:
+            value: T = self._json.decode(body)
+        except ValueError as error:
+            raise BodyUnreadable(f"not a {self._name}: {describe_error(error)}") from error
+        return value
 
 
 class Model(Protocol):
-    """A pydantic 2 model, as far as `Pydantic` uses it: the library itself is not imported."""
+    """A pydantic 2 model, as far as it is used here: the library itself is optional."""
 
     def model_dump_json(self) -> str: ...
 
@@ -225,45 +268,32 @@ class Dataclass(Protocol):
     __dataclass_fields__: ClassVar[dict[str, Field[Any]]]
 
 
-M = TypeVar("M", bound=Model)
 Body = bytes | str | Model | Dataclass | msgspec.Struct
 """What can be sent without a codec."""
 
-_TYPED: Final = msgspec.json.Encoder(enc_hook=partial(_model_to_json, prefers_aliases=True))
+_TYPED: Final = msgspec.json.Encoder(enc_hook=partial(_pydantic_to_json, prefers_aliases=True))
 
 
 def is_typed(body: object) -> bool:
     """Whether it is an instance of a pydantic model, a dataclass or a struct."""
-    if isinstance(body, type):
-        return False
-    return isinstance(body, msgspec.Struct) or is_dataclass(body) or is_model(body)
+    return isinstance(body, msgspec.Struct) or is_dataclass(type(body)) or is_model(type(body))
 
 
 def encode_typed(body: object) -> bytes:
-    """The JSON of a body without a codec, with a model's aliases. Raises `MessageIllegal`."""
+    """The JSON of a body without a codec, with pydantic's aliases. Raises `MessageIllegal`."""
+    kind: type = type(body)
     try:
+        if _is_dataclass_for_pydantic(kind):
+            return json_of_class(kind).encode(body, prefers_aliases=True)
         return _TYPED.encode(body)
     except (TypeError, ValueError, RuntimeError) as error:  # pydantic's is one of the last two
-        raise MessageIllegal(f"no JSON for this {type(body).__name__}: {error}") from error
+        raise MessageIllegal(f"no JSON for this {kind.__name__}: {error}") from error
 
 
-@final
-class Pydantic(Generic[M]):
-    """JSON of a pydantic model, which validates it when it is decoded."""
-
-    def __init__(self, model: type[M]) -> None:
-        self._model = model
-
-    def encode(self, value: M, /) -> bytes:
-        return dump_model(value, prefers_aliases=False)
-
-    def decode(self, body: bytes, /) -> M:
-        try:
-            value: M = load_model(self._model, body)
-        except ValueError as error:
-            why = describe_error(error)
-            raise BodyUnreadable(f"not a {self._model.__name__}: {why}") from error
-        return value
+@lru_cache(CLASSES_CACHED_MAX)
+def _is_dataclass_for_pydantic(kind: type) -> bool:
+    """msgspec would write it as any dataclass, without its aliases and serializers."""
+    return is_pydantic_dataclass(kind) and belongs_to_pydantic(kind)
 
 
 RAW: Final = Raw()

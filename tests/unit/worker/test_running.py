@@ -290,4 +290,4 @@ async def test_one_pydantic_mistake_is_one_cause_in_the_payload_and_in_the_handl
     causes = sorted({one.properties[OUR_DLQ_CAUSE] for one in cluster.dead_letters("g")})
     assert len(causes) == 2
     assert causes[0] == "ValidationError: cents: int_parsing"
-    assert causes[1].endswith("not a Payment: cents: int_parsing - at `$[*]`")
+    assert causes[1].endswith("not a list[Payment]: *.cents: int_parsing")

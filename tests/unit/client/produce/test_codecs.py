@@ -85,7 +85,8 @@ def test_values_that_have_no_body(codec: Codec[Any]):
     [
         (Pydantic(Model), [b'{"number":"a"}', b'{"number":"b"}'], "Model: number: int_parsing"),
         (Pydantic(Model), [b"one", b"{ two"], "not a Model: json_invalid"),
-        (Json(list[Model]), [b"[{}]", b'[{"number":1},{}]'], "number: missing - at `$[*]`"),
+        (Json(list[Model]), [b"[{}]", b'[{"number":1},{}]'], "Model]: *.number: missing"),
+        (Json(list[Struct]), [b"[{}]", b'[{"number":1},{}]'], "`number` - at `$[*]`"),
         (Json(Literal["new"]), [b'"a"', b'"b"'], "Invalid enum value"),
         (JSON, [b"x", b"  x"], "invalid character"),
         (TEXT, [b"\xff", b"a\xfe"], "invalid start byte"),

@@ -118,7 +118,7 @@ async def test_a_handler_of_a_union_gets_what_was_sent_without_a_codec(rocketmq_
         await app.caught_up()
     assert got == [*EVENTS, *EVENTS, EVENTS[0]]
     (dead,) = rocketmq_simulated.dead_letters("g")
-    assert "none of Placed (orderId: missing), Shipped" in dead.dead_letter_cause
+    assert "none of Placed | Shipped (Placed.orderId: missing, Shipped." in dead.dead_letter_cause
 
 
 @pytest.mark.parametrize(

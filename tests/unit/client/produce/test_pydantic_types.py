@@ -1,0 +1,303 @@
+"""pydantic reads its own types wherever they stand, and still reads the bodies of 0.12.0."""
+
+import subprocess
+import sys
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from math import inf
+from typing import Annotated, Any, Literal, NewType
+
+import attrs
+import msgspec
+import pydantic
+import pytest
+from pydantic import BaseModel, ConfigDict, Field, HttpUrl, PositiveInt
+from pydantic.alias_generators import to_camel
+
+from broker_trio import BodyUnreadable, InvalidArgument, Json, Msgpack, Pydantic
+from broker_trio.client.produce.codecs import encode_typed
+from broker_trio.worker.signatures import read_signature
+
+
+def decode_as_handler(kind, body):
+    def handle(payload): ...
+
+    handle.__annotations__["payload"] = kind
+    return read_signature(handle, None).decode(body)
+
+
+class Created(BaseModel):
+    id: int
+    customer: str
+
+    @pydantic.model_validator(mode="before")
+    @classmethod
+    def rename_user(cls, data):
+        return {"customer" if key == "user" else key: value for key, value in data.items()}
+
+
+class Deleted(BaseModel):
+    id: int
+
+
+class Noted(msgspec.Struct):
+    note: str
+
+
+@pytest.mark.parametrize("kind", [Created | Deleted, Deleted | Created, Created | Noted | Deleted])
+def test_a_validator_for_an_old_field_name_counts_in_a_union(kind):
+    assert decode_as_handler(kind, b'{"id":1,"user":"ada"}') == Created(id=1, customer="ada")
+    assert decode_as_handler(kind, b'{"id":1}') == Deleted(id=1)
+
+
+class Card(BaseModel):
+    type: Literal["card"] = "card"
+    number: str
+
+
+class Sepa(BaseModel):
+    type: Literal["sepa"] = "sepa"
+    iban: str
+
+
+Payment = Annotated[Card | Sepa, Field(discriminator="type")]
+
+
+@pytest.mark.parametrize("kind", [Payment, Payment | None, Payment | Noted])
+def test_a_body_without_its_discriminator_is_refused(kind):
+    assert decode_as_handler(kind, b'{"type":"sepa","iban":"x"}') == Sepa(iban="x")
+    with pytest.raises(BodyUnreadable, match="union_tag_not_found"):
+        decode_as_handler(kind, b'{"iban":"x"}')
+
+
+def test_a_discriminator_that_a_member_lacks_is_ignored_with_a_warning():
+    kind = Annotated[Card | Deleted, Field(discriminator="type")]
+    with pytest.warns(UserWarning, match=r"is ignored: .*'Deleted' needs a discriminator field"):
+        assert decode_as_handler(kind, b'{"id":1}') == Deleted(id=1)
+
+
+class Unknown:
+    pass
+
+
+@pytest.mark.parametrize(
+    "kind", [Card | Unknown, tuple[Card, Unknown], Annotated[Unknown, Field(title="x")]]
+)
+def test_a_class_that_no_library_reads_is_refused_at_the_declaration(kind):
+    with pytest.raises(InvalidArgument, match="JSON cannot be decoded as"):
+        decode_as_handler(kind, b"{}")
+
+
+@pydantic.dataclasses.dataclass
+class Booking:
+    seats: int = Field(1, gt=0)
+
+
+@pydantic.dataclasses.dataclass
+class Ticket:
+    seats: PositiveInt
+    code: bytes = b""
+
+
+@dataclass
+class Plain:
+    seats: PositiveInt
+
+
+@dataclass
+class WithField:
+    seats: int = Field(1, gt=0)
+
+
+class Trip(msgspec.Struct):
+    bookings: dict[str, list[Booking]]
+
+
+@dataclass
+class Signed:
+    booking: Booking
+    signature: bytes = b""
+
+
+@pytest.mark.parametrize(
+    ("kind", "template"),
+    [
+        (Booking, '{"seats":%d}'),
+        (Ticket, '{"seats":%d}'),
+        (Plain, '{"seats":%d}'),
+        (WithField, '{"seats":%d}'),
+        (Booking | Noted, '{"seats":%d}'),
+        (list[Booking], '[{"seats":%d}]'),
+        (Trip, '{"bookings":{"a":[{"seats":%d}]}}'),
+        (Signed, '{"booking":{"seats":%d}}'),
+        (NewType("Seats", PositiveInt), "%d"),
+    ],
+)
+def test_constraints_hold_wherever_they_stand(kind, template):
+    assert "2" in repr(decode_as_handler(kind, (template % 2).encode()))
+    with pytest.raises(BodyUnreadable, match="greater_than"):
+        decode_as_handler(kind, (template % -1).encode())
+
+
+def test_a_pydantic_dataclass_in_a_struct_gets_its_defaults():
+    assert Json(Trip).decode(b'{"bookings":{"a":[{}]}}') == Trip({"a": [Booking(1)]})
+
+
+@pytest.mark.parametrize("decorate", [dataclass, pydantic.dataclasses.dataclass])
+def test_a_dataclass_may_have_a_union_of_models(decorate):
+    @decorate
+    class Order:
+        payment: Card | Sepa
+
+    order = Order(Sepa(iban="x"))
+    assert decode_as_handler(Order, encode_typed(order)) == order
+    assert Msgpack(Order).decode(Msgpack(Order).encode(order)) == order
+
+
+def test_the_codec_pydantic_takes_a_union():
+    codec = Pydantic(Card | Sepa)
+    assert codec.decode(codec.encode(Sepa(iban="x"))) == Sepa(iban="x")
+    with pytest.raises(BodyUnreadable, match=r"not a Card \| Sepa: Card.number: missing, Sepa"):
+        codec.decode(b"{}")
+
+
+class Camel(BaseModel):
+    model_config = ConfigDict(alias_generator=to_camel)
+    order_id: str
+    unit_price: int = Field(validation_alias="price")
+
+
+class Basket(BaseModel):
+    model_config = ConfigDict(alias_generator=to_camel)
+    all_lines: list[Camel]
+
+
+def test_a_validation_alias_leaves_the_keys_of_other_fields_alone():
+    basket = Basket(allLines=[Camel(orderId="é", price=3)])
+    body = '{"allLines":[{"orderId":"é","unit_price":3}]}'.encode()
+    assert encode_typed(basket) == Pydantic(Basket).encode(basket) == body
+    assert decode_as_handler(Basket, body) == basket
+
+
+class Aliased(BaseModel):
+    order_id: str = Field(alias="orderId")
+
+
+class Named(BaseModel):
+    order_id: str
+
+
+def test_a_name_behind_an_alias_takes_no_body_from_another_member():
+    values = [Aliased(orderId="a"), Named(order_id="b")]
+    assert (
+        Json(list[Aliased | Named]).decode(Pydantic(list[Aliased | Named]).encode(values)) == values
+    )
+
+
+@pydantic.dataclasses.dataclass(config=ConfigDict(alias_generator=to_camel))
+class CamelData:
+    order_id: str = "none"
+
+
+@dataclass
+class PlainAliased:
+    order_id: Annotated[str, Field(alias="orderId")] = "none"
+
+
+@dataclass
+class Attached:
+    data: bytes
+    card: Card
+
+
+@dataclass
+class Limited:
+    count: Annotated[int, msgspec.Meta(gt=0)]
+    card: Card
+
+
+@attrs.define
+class Defined:
+    card: Card
+
+
+CARD, CARD_JSON = Card(number="1"), '{"type":"card","number":"1"}'
+
+
+@pytest.mark.parametrize(
+    ("kind", "body", "value"),
+    [
+        (CamelData, '{"order_id":"a"}', CamelData(orderId="a")),
+        (PlainAliased, '{"order_id":"a"}', PlainAliased("a")),
+        (Ticket, '{"seats":1,"code":"/w=="}', Ticket(1, b"\xff")),
+        (Attached, f'{{"data":"/w==","card":{CARD_JSON}}}', Attached(b"\xff", CARD)),
+        (Attached | Sepa, f'{{"data":"/w==","card":{CARD_JSON}}}', Attached(b"\xff", CARD)),
+        (Defined | Sepa, f'{{"card":{CARD_JSON}}}', Defined(CARD)),
+        (tuple[Noted, Card], f'[{{"note":"a"}},{CARD_JSON}]', (Noted("a"), CARD)),
+    ],
+)
+def test_what_0_12_wrote_and_read_back_still_is(kind, body, value):
+    assert Json(kind).encode(value) == body.encode()
+    assert decode_as_handler(kind, body.encode()) == value
+    assert decode_as_handler(kind, encode_typed(value)) == value
+
+
+def test_a_constraint_of_msgspec_holds_beside_a_model():
+    with pytest.raises(BodyUnreadable, match="Expected `int` >= 1"):
+        Json(Limited).decode(encode_typed(Limited(0, CARD)))
+
+
+@dataclass
+class Measured:
+    limit: float
+    at: datetime
+    card: Card
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        (Measured, Measured(inf, datetime(2030, 1, 2, tzinfo=UTC), CARD)),
+        (tuple[Any, Card], (b"\xff", CARD)),
+        (dict[int, Card], {1: CARD}),
+    ],
+)
+def test_messagepack_keeps_what_json_lacks_beside_a_model(kind, value):
+    assert Msgpack(kind).decode(Msgpack(kind).encode(value)) == value
+
+
+def test_a_struct_may_have_any_class_of_pydantic():
+    class Link(msgspec.Struct):
+        url: HttpUrl
+
+    link = Link(HttpUrl("http://localhost/"))
+    assert decode_as_handler(Link, encode_typed(link)) == link
+    with pytest.raises(BodyUnreadable, match="not a HttpUrl: url_parsing"):
+        decode_as_handler(Link, b'{"url":"x"}')
+
+
+def test_a_models_own_methods_are_called():
+    class Short(BaseModel):
+        note: str | None = None
+
+        def model_dump_json(self, **options):
+            return super().model_dump_json(exclude_none=True, **options)
+
+        @classmethod
+        def model_validate_json(cls, json_data):
+            return super().model_validate_json(json_data.removeprefix(b"v1:"))
+
+    assert encode_typed(Short()) == b"{}"
+    assert decode_as_handler(Short, b"v1:{}") == Short()
+
+
+@pytest.mark.medium
+def test_other_types_need_no_pydantic():
+    program = """if True:
+        import dataclasses, sys
+        from broker_trio import Json
+        Order = dataclasses.make_dataclass("Order", [("id", int)])
+        assert Json(list[Order] | Order).decode(b'{"id":1}') == Order(1)
+        assert "pydantic" not in sys.modules
+    """
+    subprocess.run([sys.executable, "-c", program], check=True)
