@@ -11,6 +11,7 @@ import trio
 
 from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
 from broker_trio.model.hosts import encode_host
+from broker_trio.remoting.dispatch import Session
 from broker_trio.remoting.turns.scheduler import FairShare
 from broker_trio.wire.frames.command import Command
 
@@ -25,8 +26,8 @@ class DistantSession:
     is_tls = False
     user = ""
 
-    def __init__(self, peer_address: str) -> None:
-        """Stand for the client at this address.
+    def __init__(self, peer_address: str, relay: Session) -> None:
+        """Stand for the client at this address. `relay` is the other replica's connection.
 
         Raises `RemoteProtocolError` for an address that no record can hold.
         """
@@ -35,6 +36,7 @@ class DistantSession:
         except LocalProtocolError as error:
             raise RemoteProtocolError(str(error)) from error
         self.peer_address = peer_address
+        self._relay = relay
         self.share = FairShare()
 
     def send_oneway(self, command: Command) -> bool:
@@ -45,4 +47,5 @@ class DistantSession:
         raise trio.ClosedResourceError(f"request {command.code} cannot reach {self.peer_address}")
 
     def give_up(self) -> None:
-        """Do nothing, because this session is always closed."""
+        """Close the other replica's connection, which makes it close the client's."""
+        self._relay.give_up()

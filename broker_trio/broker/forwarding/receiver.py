@@ -102,7 +102,8 @@ class ForwardingReceiver:
         responses = _RoundResponses(request, commands)
         requests = []
         for index, command in enumerate(commands):
-            session = DistantSession(command.remark or "")  # The remark has the client's address.
+            # The remark has the client's address.
+            session = DistantSession(command.remark or "", request.session)
             deliver = partial(responses.deliver, index)
             requests.append(Request(session, command, request.received, deliver))
         self._replay.replay_requests(requests)

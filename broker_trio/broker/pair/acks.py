@@ -23,7 +23,8 @@ burst, that part is resolved at once.
 
 A late send is stored but not known to be safe. It gets FLUSH_DISK_TIMEOUT (10) if this disk was
 slow, SLAVE_NOT_AVAILABLE (11) if no slave is in sync, and FLUSH_SLAVE_TIMEOUT (12) if the slave's
-ack came too late or this replica lost the right to confirm.
+ack came too late or this replica lost the right to confirm. One that has stepped down sends none of
+these to a producer: see broker/produce/receipts.py.
 """
 
 from bisect import bisect_right
@@ -233,6 +234,11 @@ class Acks:
     @property
     def epoch_counter(self) -> int:
         return self._role.epoch.counter
+
+    @property
+    def has_stepped_down(self) -> bool:
+        """Return whether this replica was replaced or fenced, so that its log may be cut."""
+        return not self._role.leads
 
     def note_commit(self) -> None:
         """Note that a transaction commit was just appended. A one-way commit has no waiter."""

@@ -11,10 +11,15 @@ is the single sends that one connection delivered together.
 A message with WAIT=false never waits. A response is built when the wait ends, because the epoch
 record, and with it the meaning of SEND_OK, may have changed meanwhile. In a pair each response
 carries the counter of its epoch, by which a client can order the responses of different masters.
+
+A master that has stepped down closes the connections of its waiting sends instead of responding.
+The new master may have these messages or not, and no response code says that: with 10, 11 and 12
+the sends of Java and Go return normally, and any other code promises that nothing was stored. But
+every client of every release takes a closed connection for an unknown outcome.
 """
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import lru_cache, partial
 from itertools import groupby
 from typing import Final, final
@@ -24,7 +29,7 @@ import msgspec
 from broker_trio.broker.counters import Receipts
 from broker_trio.broker.pair.acks import REMARKS, AckOutcome
 from broker_trio.broker.role import BrokerRole
-from broker_trio.remoting.dispatch import PARKED, Burst, Parked, Request, Response
+from broker_trio.remoting.dispatch import PARKED, Burst, Parked, Request, Response, Session
 from broker_trio.store.store import Store
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.sends.reply import (
@@ -120,6 +125,7 @@ class SendReceipts:
             request.respond(Response(frame=reply))
         else:
             self._counts.fail(outcome, 1)
+            self._close_if_stepped_down([request.session])
             reply = SendReply(self._build_late_suffix(stored.log_end), stored.reply)
             request.respond(Response(outcome, REMARKS[outcome], reply.ext()))
 
@@ -143,12 +149,20 @@ class SendReceipts:
                 stored.respond(outcome, encode_replies(template, self._id_prefix, columns))
             return
         self._counts.fail(outcome, count)
+        self._close_if_stepped_down(burst.session for burst in stored.bursts)
         for index in range(begin, end):  # Some of them may be on this disk, and others not.
             serialize = Serialize(stored.serializations[index])
             sample = Command(outcome, remark=REMARKS[outcome], serialize=serialize)
             suffix = self._build_late_suffix(stored.log_ends[index])
             columns = stored.reply_columns(index, index + 1)
             stored.respond(outcome, encode_doubts(sample, suffix, self._id_prefix, columns))
+
+    def _close_if_stepped_down(self, sessions: Iterable[Session]) -> None:
+        """Close these connections, which then count and drop the responses that follow."""
+        acks = self._role.acks
+        if acks is not None and acks.has_stepped_down:
+            for session in sessions:
+                session.give_up()
 
     def _count_confirmed(self, count: int) -> SendSuffix:
         """Count confirmed sends, and return the fields that state their durability."""
