@@ -86,9 +86,13 @@ class BlockingClient:
     `mq.wait(mq.client.admin.topics.names)`.
     """
 
-    def __init__(self, client: Client, backend: Backend) -> None:
+    def __init__(
+        self, client: Client, backend: Backend = "asyncio", *, portal: BlockingPortal | None = None
+    ) -> None:
+        """With `portal`, `client` is open on that portal's event loop, and stays its owner's."""
         self._client = client
         self._backend = backend
+        self._portal = portal
         self._loop: LoopThread | None = None
         self._entered: AbstractContextManager[Client] | None = None
         self._process = process_id()
@@ -104,6 +108,7 @@ class BlockingClient:
             loop.stop(cancel=True)  # after Ctrl-C the client may be entered, and nobody leaves it
             raise
         self._loop = loop
+        self._portal = loop.portal
         self._entered = entered
         return self
 
@@ -120,7 +125,7 @@ class BlockingClient:
         try:
             return entered.__exit__(kind, error, trace)
         finally:
-            self._loop = self._entered = None
+            self._loop = self._portal = self._entered = None
             loop.stop()
 
     def start(self) -> Self:
@@ -150,16 +155,21 @@ class BlockingClient:
 
         Raises `ClientClosed` outside of `with`, and in a forked process.
         """
-        if self._loop is None:
+        if self._portal is None:
             raise ClientClosed("the client is not open: use with blocking.connect(…) as mq")
         if self._process != process_id():
             raise ClientClosed(FORKED)
-        return self._loop.portal
+        return self._portal
 
     @property
     def client(self) -> Client:
         """The awaitable client, whose methods `wait` calls."""
         return self._client
+
+    @property
+    def incomplete_sends(self) -> int:
+        """How many messages got a receipt that is not `complete` since the client was opened."""
+        return self._client.incomplete_sends
 
     @overload
     def send(

@@ -30,7 +30,7 @@ from broker_trio.client.consume.pull import Puller
 from broker_trio.client.consume.received import Received
 from broker_trio.client.consume.sql_filter import SqlFilter
 from broker_trio.client.consume.tag_filter import filters_of
-from broker_trio.client.errors import ClientClosed, InvalidArgument
+from broker_trio.client.errors import ClientClosed, InvalidArgument, NotDurable
 from broker_trio.client.events import EventStream
 from broker_trio.client.options import OptionNames, Options
 from broker_trio.client.produce.codecs import Body, Codec
@@ -208,6 +208,11 @@ class Client:
 
     # ---- sending
 
+    @property
+    def incomplete_sends(self) -> int:
+        """How many messages got a receipt that is not `complete` since the client was opened."""
+        return 0 if self._producer is None else self._producer.incomplete.count
+
     def _sender(self) -> Producer:
         if self._producer is None:
             self._producer = Producer(self.session, self.recall)
@@ -269,8 +274,13 @@ class Client:
           must have the type LITE. It excludes `ordering_key`, `delay`, `at` and `queue`.
 
         After a failure the client sends again, to another broker where there is one, with the same
-        message id. A message whose response was lost may therefore be stored twice; the option
-        `resend_unknown=False` prevents that.
+        message id. That includes a message whose response was lost, or which the broker stored
+        without its durability. It may therefore be stored twice; the option `resend_unknown=False`
+        prevents that.
+
+        If no attempt reaches that durability, the message may be lost. The send then logs a warning
+        and returns a receipt that is not `complete`; with `require_complete` it raises
+        `NotDurable`.
 
         Raises `InvalidArgument` before anything is sent. Raises `NoRoute`, `Unreachable` or
         `BrokerRefused` if the message was not stored, `NoAnswer` if it may have been. After a
@@ -278,19 +288,23 @@ class Client:
         """
         if codec is not None:
             body = _encode_body(body, codec)
-        return await (self._producer or self._sender()).send(
-            topic,
-            body,
-            tag,
-            keys,
-            properties,
-            ordering_key,
-            delay,
-            at,
-            queue,
-            timeout_s,
-            lite_topic,
-        )
+        producer = self._producer or self._sender()
+        try:
+            return await producer.send(
+                topic,
+                body,
+                tag,
+                keys,
+                properties,
+                ordering_key,
+                delay,
+                at,
+                queue,
+                timeout_s,
+                lite_topic,
+            )
+        except NotDurable as error:
+            return producer.incomplete.accept(error)[0]
 
     async def recall(self, handle: str, *, timeout_s: float | None = None) -> None:
         """Cancel a message that was sent with `delay` or `at`, by its `receipt.recall_handle`.
@@ -317,7 +331,8 @@ class Client:
         The other arguments are those of `send`, and apply to all messages.
 
         Raises `InvalidArgument` before anything is sent, later `BatchFailed` with the receipts of
-        the pieces that were stored.
+        the pieces that were stored. Its cause is `NotDurable` if a piece stayed incomplete, and
+        either `require_complete` is set or no time is left for the later pieces.
         """
         return await self._sender().send_batch(
             topic,

@@ -8,6 +8,7 @@
       Unreachable                the address cannot be reached, or no nameserver responds
         TlsRefused               a certificate was refused, or only one end speaks TLS
       NoAnswer                   no response in time: the request may have been carried out
+      NotDurable                 stored, but without the broker's durability: it may be lost
       NoReply                    a request was stored, and no reply came in time
       BrokerRefused              the broker or nameserver refused the request
         AccessRefused            because of the account: NotSignedIn, NotAllowed
@@ -18,7 +19,7 @@
 
 `retriable`: the same call may succeed later or at another broker, and repeating it does no harm.
 After `BatchFailed`, repeat only the messages without a receipt.
-`unknown`: the request may have been carried out although no response came.
+`unknown`: the request may have been carried out, although no response has confirmed that.
 """
 
 from collections.abc import Sequence
@@ -55,6 +56,7 @@ __all__ = [
     "NoReply",
     "NoRoute",
     "NotAllowed",
+    "NotDurable",
     "NotSignedIn",
     "RemoteProtocolError",
     "TlsRefused",
@@ -131,6 +133,27 @@ class NoAnswer(ClientError):
     def __init__(self, address: str, why: str) -> None:
         super().__init__(f"{address}: {why}")
         self.address = address
+
+
+class NotDurable(ClientError):
+    """No attempt of a send reached the broker's durability: see the option `require_complete`.
+
+    The message is stored, and may be delivered or lost. `receipts` has its incomplete receipt, or
+    one for each message of a batch's piece.
+    """
+
+    unknown = True
+
+    def __init__(self, receipts: "Sequence[Receipt]") -> None:
+        self.receipts = tuple(receipts)
+        first = self.receipts[0]
+        what = f"message {first.message_id}"
+        if len(self.receipts) > 1:
+            what = f"the batch that begins with {what}"
+        super().__init__(
+            f"{what} of topic {first.topic} is stored at {first.broker_name}, but may be lost: "
+            f"{first.status}"
+        )
 
 
 class NoReply(ClientError):

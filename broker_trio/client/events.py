@@ -91,6 +91,15 @@ class HeartbeatFailed(Event):
 
 
 @dataclass(frozen=True, slots=True)
+class SendIncomplete(Event):
+    """A send returned a receipt with this `status` that is not `complete`: it may be lost."""
+
+    topic: str
+    message_id: str
+    status: str
+
+
+@dataclass(frozen=True, slots=True)
 class TransactionUndecided(Event):
     """A decision did not reach its broker, or a check found none. The broker will ask again."""
 

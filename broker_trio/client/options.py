@@ -64,6 +64,14 @@ class Options:
     """Whether a message is sent again, with the same message id, when no response came: it may then
     be stored twice. False: such a send raises `NoAnswer`.
     """
+    resend_incomplete: bool | None = None
+    """The same for a message that was stored without the broker's durability, as when the slave
+    did not confirm it in time. None: as `resend_unknown`.
+    """
+    require_complete: bool = False
+    """Whether a send raises `NotDurable` if no attempt reached the broker's durability. Set it in
+    production. False: the send logs a warning, and returns a receipt that is not `complete`.
+    """
     fault_window_s: float = 1.0
     """How long sends avoid a failed broker. Doubles with each probe that takes longer to fail."""
     fault_window_max_s: float = 60.0
@@ -185,6 +193,8 @@ class OptionNames(TypedDict, total=False):
     send_timeout_s: float
     send_attempts_max: int | None
     resend_unknown: bool
+    resend_incomplete: bool | None
+    require_complete: bool
     fault_window_s: float
     fault_window_max_s: float
     route_poll_s: float

@@ -206,9 +206,7 @@ class TraceWriter:
             keys.update(found_by)
             count += 1
         try:
-            receipt = await self._send(TRACE_TOPIC, bytes(body), keys=sorted(keys))
-            if not receipt.complete:
-                self._report(count, f"the broker responded with {receipt.status}")
+            await self._send(TRACE_TOPIC, bytes(body), keys=sorted(keys))
         except ClientError as error:
             self._report(count, str(error))
         for _ in range(count):

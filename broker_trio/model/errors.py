@@ -29,7 +29,7 @@ class ClientError(BrokerTrioError):
 
     `retriable`: the same call may be made again, on another broker or later, without harm. After
     `BatchFailed`, repeat only the messages without a receipt.
-    `unknown`: the request may have been executed although no response came.
+    `unknown`: the request may have been executed, although no response has confirmed that.
     """
 
     retriable: bool = False

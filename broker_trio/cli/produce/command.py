@@ -7,7 +7,9 @@
 One sender sends the lines in their order, to one queue after the other; several are faster and
 guarantee no order. A line is read only when a sender is free, so that a slow cluster slows down the
 program that writes into the pipe. Each line is tried until its deadline, so that a failover costs
-time and no line. A line whose send got no response counts as unknown and is not sent again.
+time and no line. That includes a line that was stored without the broker's durability, which counts
+as unknown if no attempt does better. So does a line whose send got no response, which is sent again
+only with --resend-unknown.
 """
 
 import shlex
@@ -35,6 +37,7 @@ from broker_trio.cli.produce.stdin_lines import (
     stdin_reader,
 )
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.errors import NotDurable
 from broker_trio.client.produce.message import DelayLevel, SendNames
 from broker_trio.model.errors import BrokerTrioError
 from broker_trio.model.lite import check_lite_topic
@@ -210,6 +213,11 @@ def refuse_more(ctx: click.Context, _param: click.Parameter, words: tuple[str, .
     type=click.Path(path_type=Path, dir_okay=False),
     help="A new file for lines that were not stored.",
 )
+@click.option(
+    "--resend-unknown",
+    is_flag=True,
+    help="Also retry a line when no response came; it may then be stored twice.",
+)
 @click.option("--quiet", is_flag=True, help="Print only the summary, no receipts.")
 @cluster_command
 def produce(
@@ -225,6 +233,7 @@ def produce(
     senders: int,
     deadline_s: float,
     rejected: Path | None,
+    resend_unknown: bool,
     quiet: bool,
     as_json: bool,
     target: ClusterTarget,
@@ -235,7 +244,8 @@ def produce(
     counted and not sent.
 
     A receipt says how durable the message is: memory, disk, replicated or replicated_disk. A line
-    is retried during an outage, until its deadline.
+    is retried during an outage, until its deadline. So is one that was stored without the broker's
+    durability; if no attempt reaches that, its outcome is unknown.
     """
     if rejected is not None and rejected.exists():
         raise click.BadParameter(f"{rejected} exists already", param_hint="--rejected")
@@ -251,7 +261,13 @@ def produce(
             raise no_broker(target)
         if sys.stdin.isatty():
             click.echo("one message per line, Ctrl-D ends the input", err=True)
-        client = client_of(target, group, send_timeout_s=deadline_s, attempts_max=ATTEMPTS_MAX)
+        client = client_of(
+            target,
+            group,
+            send_timeout_s=deadline_s,
+            attempts_max=ATTEMPTS_MAX,
+            resend_unknown=resend_unknown,
+        )
         async with client as mq:
             # This command, for the hint that shows how to convert input in UTF-16.
             again = f"broker-trio produce{nameserver_option(target)} {shlex.quote(topic)}"
@@ -317,6 +333,8 @@ class Sending:
             receipt = await mq.send(self.topic, line.body, **named)
         except BrokerTrioError as error:
             self.tally.note(line, error, failure_of(error, self.target, changes=True))
+            if isinstance(error, NotDurable) and not self.quiet:
+                print_receipt(error.receipts[0], as_json=self.as_json)
             return
         self.tally.stored += 1
         if not self.quiet:

@@ -1,6 +1,6 @@
 """Sends messages: `Producer` checks and encodes them, `Deliveries` brings each to a broker.
 
 message.py has the checks and message ids, delivery.py the attempts of one send, retry.py the choice
-of queue and the brokers to avoid, receipt.py the response that a program gets, timers.py `delay`,
-`at` and recalls.
+of queue and the brokers to avoid, receipt.py the response that a program gets, incomplete.py the
+end of a send that was stored without the broker's durability, timers.py `delay`, `at` and recalls.
 """

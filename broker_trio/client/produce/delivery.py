@@ -4,14 +4,16 @@
     │                               │
     │                               ├─ refused for good ──────────────▶ raised at once
     │                               ├─ refused for now, not reached ──┐
-    │                               └─ no response (may be stored) ───┤ only with resend_unknown
+    │                               ├─ no response (may be stored) ───┤ only with resend_unknown
+    │                               └─ stored, but may be lost ───────┤ only with resend_incomplete
     └── another broker, fresh route where the refusal asks for it ◀───┘
 
 `Deliveries.deliver` runs this loop for sends, recalls and the decisions of transactions. Its caller
 passes `carry`, a function that makes one attempt at a given address and queue.
 
-At the deadline the last failure is raised, or one whose outcome is unknown if there was any. The
-failures of the other attempts are added to that exception as notes.
+At the deadline it raises the failure that says most about the message: `NotDurable` if an attempt
+stored it, else one whose outcome is unknown, else the last. The failures of the other attempts are
+added to that exception as notes.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterator
@@ -30,9 +32,11 @@ from broker_trio.client.errors import (
     NoAnswer,
     NoPermission,
     NoRoute,
+    NotDurable,
 )
 from broker_trio.client.events import BrokerSuspected, BrokerTrusted
 from broker_trio.client.produce.master_search import MasterSearch
+from broker_trio.client.produce.receipt import INCOMPLETE, with_attempts
 from broker_trio.client.produce.retry import (
     FaultWindows,
     attempt_s,
@@ -85,9 +89,15 @@ class _FailedAttempts(msgspec.Struct):
     brokers: frozenset[str] = frozenset()
     at_broker: bool = False  # whether the last attempt reached a broker
     route: KnownRoute | None = None  # by which the last attempt chose its queue
+    incomplete: NotDurable | None = None  # of the last attempt that stored the message
+    last_attempt: int = 0  # the number of the last attempt for which a broker was chosen
 
-    def add(self, error: ClientError) -> None:
+    def add(self, error: ClientError, attempt: int, broker_name: str | None) -> None:
         """Keep the failure. One of unknown outcome is dropped last, because it is raised."""
+        if broker_name is not None:
+            self.last_attempt = attempt
+        if isinstance(error, NotDurable):
+            self.incomplete = error
         if self.errors and str(self.errors[-1]) == str(error):
             self.errors.pop()
         self.errors.append(error)
@@ -116,11 +126,11 @@ def _add_whole_wait(error: ClientError, timeout_s: float) -> None:
 
 
 def retriable_at_master(error: ClientError) -> ClientError:
-    """Turn a slave's refusal of a recall or a decision into one that makes a send find the master.
+    """Have a recall or a decision repeated at the master if it was not durable, or met a slave.
 
-    Any other error is returned as it is.
+    A slave refuses them with SLAVE_NOT_AVAILABLE. Any other error is returned as it is.
     """
-    if isinstance(error, BrokerRefused) and error.code == ResponseCode.SLAVE_NOT_AVAILABLE:
+    if isinstance(error, BrokerRefused) and error.code in INCOMPLETE:
         return BrokerRefused(error.address, ResponseCode.SERVICE_NOT_AVAILABLE, error.remark)
     return error
 
@@ -186,7 +196,7 @@ class Deliveries:
                     within_s = await self._reconnect(topic, failed.route, address, within_s)
                 result = await carry(address, chosen, within_s, attempt)
             except ClientError as error:
-                failed.add(error)
+                failed.add(error, attempt, broker_name)
                 if self._gives_up(topic, failed.route, error, deadline):
                     break
                 await self._react_to_failure(topic, broker_name, error, deadline)
@@ -206,6 +216,11 @@ class Deliveries:
         self, target: _SendTarget, failed: _FailedAttempts, deadline: float
     ) -> _RoutedQueue:
         """The next attempt's route and queue, after a pause if that broker failed before."""
+        # The stored copy may survive, so its key stays with that queue. In another one, the
+        # repetition could be consumed before earlier messages of the key.
+        if target.ordering_key and failed.incomplete is not None:
+            stored = failed.incomplete.receipts[0]
+            target.queue = MessageQueue(target.topic, stored.broker_name, stored.queue_id)
         before = failed.route
         if not failed.count or failed.at_broker:
             failed.route = await self._find_route(target.topic, failed, deadline)
@@ -309,13 +324,18 @@ class Deliveries:
         # background.
         if routed is not None and routed.has_slave and _is_away(error):
             self.masters.search(topic)
-        # After an `unknown` outcome the message may be stored, and a resend could duplicate it.
-        again = self._session.options.resend_unknown if error.unknown else error.retriable
-        if again and self._now() < deadline:
+        if self._may_repeat(error) and self._now() < deadline:
             return False
         if isinstance(error, NoAnswer | Unreachable):
             self._routes.suspect()
         return True
+
+    def _may_repeat(self, error: ClientError) -> bool:
+        """After an `unknown` outcome a resend could duplicate the message, so options decide."""
+        options = self._session.options
+        if isinstance(error, NotDurable) and options.resend_incomplete is not None:
+            return options.resend_incomplete
+        return options.resend_unknown if error.unknown else error.retriable
 
     def _is_topic_unknown(self, topic: str, error: ClientError) -> bool:
         """Whether no nameserver knows the topic.
@@ -354,7 +374,11 @@ class Deliveries:
         if not failures:
             return NoRoute(topic, f"no attempt fitted into {timeout_s:g} s", certain=False)
         unknown = [error for error in failures if error.unknown]
-        raised = (unknown or failures)[-1]
+        raised = failed.incomplete or (unknown or failures)[-1]
+        if isinstance(raised, NotDurable):  # later attempts may have stored further copies
+            raised.receipts = tuple(
+                with_attempts(receipt, failed.last_attempt) for receipt in raised.receipts
+            )
         for number, error in enumerate(failures, 1):
             if error is not raised:
                 raised.add_note(f"attempt {number}: {error}")

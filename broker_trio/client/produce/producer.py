@@ -20,10 +20,17 @@ import anyio
 from msgspec.structs import replace
 
 from broker_trio.client.arguments import read_number, read_queue, read_text, wrong
-from broker_trio.client.errors import BatchFailed, BrokerRefused, ClientError, InvalidArgument
+from broker_trio.client.errors import (
+    BatchFailed,
+    BrokerRefused,
+    ClientError,
+    InvalidArgument,
+    NotDurable,
+)
 from broker_trio.client.produce.batch import body_of, pieces, receipt_of, receipts_of
 from broker_trio.client.produce.codecs import Body, is_typed
 from broker_trio.client.produce.delivery import Deliveries
+from broker_trio.client.produce.incomplete import IncompleteSends
 from broker_trio.client.produce.message import (
     Delay,
     Message,
@@ -67,6 +74,7 @@ class Producer:
         self._session = session
         self._options = session.options
         self.deliveries = Deliveries(session)
+        self.incomplete = IncompleteSends(session)
         self._ids = MessageIds(session.entropy, session.options.wall_ms)
         tracing = tracing_of(session.client_id, wanted=session.options.tracing)
         self._span = no_span if tracing is None else tracing.sending
@@ -87,7 +95,8 @@ class Producer:
     ) -> Awaitable[Receipt]:
         """Store one message: see `Client.send`. Await the result at once.
 
-        For speed, this is not a coroutine, and it takes its arguments by position.
+        For speed, this is not a coroutine, and it takes its arguments by position. It raises
+        `NotDurable` whatever the options say, so that the caller passes it to `incomplete.accept`.
         """
         if type(topic) is not str:
             topic = read_text("topic", topic)
@@ -169,7 +178,9 @@ class Producer:
         if self._session.traces is not None:
             self._session.traces.sent(message, receipt, address, response, int(header[_BORN_MS]))
         if handle := response.ext.get("recallHandle"):
-            return TimerReceipt(*receipt).bound(str(handle), self._recall)
+            receipt = TimerReceipt(*receipt).bound(str(handle), self._recall)
+        if response.code:
+            raise NotDurable([receipt])
         return receipt
 
     async def recall(self, handle: str, timeout_s: float | None) -> None:
@@ -231,6 +242,7 @@ class Producer:
         """Store the half message of a transaction; `sending` gets the id of each attempt.
 
         Each attempt has a new id, so that a check can roll back one whose response was lost.
+        Raises `NotDurable` whatever the options say.
         """
         topic = read_text("topic", topic)
         queue = read_queue(topic, queue)
@@ -310,7 +322,16 @@ class Producer:
                     )
                 except ClientError as error:
                     missing = [None] * (len(outgoing) - len(receipts))
-                    raise BatchFailed([*receipts, *missing], error) from error
+                    # The repetitions of an incomplete piece may have left no time for the others.
+                    can_finish = len(missing) == len(piece) or anyio.current_time() < deadline
+                    if (
+                        isinstance(error, NotDurable)
+                        and can_finish
+                        and not options.require_complete
+                    ):
+                        receipts += self.incomplete.accept(error)
+                    else:
+                        raise BatchFailed([*receipts, *missing], error) from error
         return receipts
 
     async def _send_piece(
@@ -342,6 +363,8 @@ class Producer:
             if (traces := self._session.traces) is not None:
                 for message, receipt in zip(piece, receipts, strict=True):
                     traces.sent(message, receipt, address, response, int(header[_BORN_MS]))
+            if response.code:
+                raise NotDurable(receipts)
             return receipts
 
         return await self.deliveries.deliver(
@@ -374,13 +397,16 @@ class Producer:
                 left_s = deadline - anyio.current_time()
                 return await self._send_one(message, address, queue, left_s, attempt)
 
-            return await self.deliveries.deliver(
-                topic,
-                carry,
-                timeout_s=self._choose_timeout_s(timeout_s),
-                ordering_key=_read_ordering_key(named.get("ordering_key")),
-                queue=queue,
-            )
+            try:
+                return await self.deliveries.deliver(
+                    topic,
+                    carry,
+                    timeout_s=self._choose_timeout_s(timeout_s),
+                    ordering_key=_read_ordering_key(named.get("ordering_key")),
+                    queue=queue,
+                )
+            except NotDurable as error:
+                return self.incomplete.accept(error)[0]
 
     async def send_reply(
         self,

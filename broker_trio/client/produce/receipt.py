@@ -15,14 +15,15 @@ from typing import Final, NamedTuple, Self
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import ClientClosed, InvalidArgument
 
-STORED: Final = frozenset(
+INCOMPLETE: Final = frozenset(
     {
-        ResponseCode.SUCCESS,
         ResponseCode.FLUSH_DISK_TIMEOUT,
         ResponseCode.SLAVE_NOT_AVAILABLE,
         ResponseCode.FLUSH_SLAVE_TIMEOUT,
     }
 )
+"""The codes of a write that the broker stored, but not as durably as it is configured for."""
+STORED: Final = INCOMPLETE | {ResponseCode.SUCCESS}
 """The codes with which a broker answers the send of a message that it stored."""
 
 
@@ -112,3 +113,11 @@ class TimerReceipt(Receipt):
 
     def __getstate__(self) -> dict[str, str | None]:
         return {"_handle": self._handle}  # a client cannot be pickled
+
+
+def with_attempts(receipt: Receipt, attempts: int) -> Receipt:
+    """A copy of the receipt with this number of attempts."""
+    copy = receipt._replace(attempts=attempts)
+    if isinstance(receipt, TimerReceipt):  # its handle is no field, so `_replace` drops it
+        vars(copy).update(vars(receipt))
+    return copy

@@ -25,7 +25,13 @@ import msgspec
 from broker_trio.client.arguments import read_text, wrong
 from broker_trio.client.consume.error_log import LOGGER, one_line
 from broker_trio.client.consume.received import Received
-from broker_trio.client.errors import BrokerRefused, ClientError, InvalidArgument, InvalidName
+from broker_trio.client.errors import (
+    BrokerRefused,
+    ClientError,
+    InvalidArgument,
+    InvalidName,
+    NotDurable,
+)
 from broker_trio.client.events import RouteLost, TransactionUndecided
 from broker_trio.client.produce.codecs import Body
 from broker_trio.client.produce.delivery import retriable_at_master
@@ -147,7 +153,10 @@ class ClientTransactions:
             self._deciding[message_id] = None
 
         try:
-            receipt = await self._producer.send_half(topic, body, group, sending, **named)
+            try:
+                receipt = await self._producer.send_half(topic, body, group, sending, **named)
+            except NotDurable as error:  # that half message is rolled back below
+                (receipt,) = error.receipts
             transaction, header = Transaction(receipt), _header_of(receipt, group)
             try:
                 _check_complete(receipt)

@@ -19,7 +19,7 @@ async def send_message(
     properties: Mapping[str, str] | None = None,
     lite_topic: str | None = None,
 ) -> "Receipt":
-    """Send the message at most once, with a client of its own."""
+    """Send the message with a client of its own. Raises `NotDurable` if it may be lost."""
     async with client_of(target, "broker-trio-message") as mq:
         return await mq.send(
             topic, body, tag=tag, keys=keys, properties=properties or {}, lite_topic=lite_topic

@@ -2,6 +2,7 @@
 
 BrokerRefused, NoRoute    Failure             Unreachable   NobodyReached
 NoAnswer                  NobodyReached for queries, OutcomeUnknown for changes
+NotDurable                OutcomeUnknown
 """
 
 import re
@@ -26,6 +27,7 @@ from broker_trio.client.errors import (
     ClientError,
     NoAnswer,
     NoRoute,
+    NotDurable,
     NotSignedIn,
 )
 from broker_trio.client.errors import TlsRefused as ClientTlsRefused
@@ -119,8 +121,8 @@ def failure_of(error: BaseException, target: "ClusterTarget", *, changes: bool) 
         # Without a topic, the error is about a broker that is unknown or has no master.
         advice = "broker-trio topic list" if error.topic else "broker-trio cluster list"
         return Failure(str(error), next_command(advice, target))
-    if isinstance(error, NoAnswer):
-        return _failure_of_silence(error, target, changes=changes)
+    if isinstance(error, NoAnswer | NotDurable):
+        return _failure_of_unknown(error, target, changes=changes)
     if isinstance(error, Unreachable) and not isinstance(error, TlsRefused):
         # When all nameservers have failed, `address` is a text without a port instead of host:port.
         if ":" not in error.address or error.address in target.nameservers:
@@ -141,7 +143,9 @@ def failure_of(error: BaseException, target: "ClusterTarget", *, changes: bool) 
     return error
 
 
-def _failure_of_silence(error: BaseException, target: "ClusterTarget", *, changes: bool) -> Failure:
+def _failure_of_unknown(error: BaseException, target: "ClusterTarget", *, changes: bool) -> Failure:
+    if isinstance(error, NotDurable):
+        return OutcomeUnknown(str(error), next_command("broker-trio doctor", target))
     if changes:
         return OutcomeUnknown(
             f"{error}; the request may have been executed", "check the result before you retry"

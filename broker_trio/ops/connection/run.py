@@ -106,9 +106,17 @@ def run_loop(main: Callable[[], Awaitable[T]]) -> T:
 
 
 def client_of(
-    target: ClusterTarget, group: str, *, send_timeout_s: float | None = None, attempts_max: int = 3
+    target: ClusterTarget,
+    group: str,
+    *,
+    send_timeout_s: float | None = None,
+    attempts_max: int = 3,
+    resend_unknown: bool = False,
 ) -> Client:
-    """A client of the cluster that sends each message at most once, within its timeout."""
+    """A client of the cluster whose sends succeed only with the broker's durability.
+
+    It repeats a send that was stored without it, and by default none that got no response.
+    """
     return connect(
         target.nameservers,
         group=group,
@@ -116,7 +124,9 @@ def client_of(
         nameserver_timeout_s=target.timeout_s,
         send_timeout_s=target.timeout_s if send_timeout_s is None else send_timeout_s,
         send_attempts_max=attempts_max,
-        resend_unknown=False,
+        resend_unknown=resend_unknown,
+        resend_incomplete=True,
+        require_complete=True,
         connect=target.connecting,
         user=target.identity.user,
         secret=target.identity.secret,

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Final, final
 from broker_trio.client.access.credentials import Credentials
 from broker_trio.client.connect import Client
 from broker_trio.client.consume.pull import Puller
-from broker_trio.client.errors import BrokerRefused, ClientError, InvalidArgument
+from broker_trio.client.errors import BrokerRefused, ClientError, InvalidArgument, NotDurable
 from broker_trio.client.options import OptionNames
 from broker_trio.client.produce.receipt import Durability, Receipt
 from broker_trio.installation import install_hint
@@ -100,6 +100,7 @@ def options_of(plan: WritingPlan, timeout_s: float) -> OptionNames:
         "send_timeout_s": timeout_s,
         "send_attempts_max": plan.attempts,
         "resend_unknown": plan.resend,
+        "require_complete": True,  # the ledger records incomplete receipts, and needs no warning
         "fault_window_s": FAULT_WINDOW_S,
         "fault_window_max_s": FAULT_WINDOW_S,
         "tracing": False,
@@ -115,6 +116,8 @@ def sender(mq: Client, plan: WritingPlan) -> Send:
             return sent_of(await mq.send(plan.topic, body, keys=(key,)))
         except InvalidArgument:
             raise
+        except NotDurable as error:
+            return sent_of(error.receipts[0])
         except ClientError as error:
             return failed(error, resend=plan.resend)
 

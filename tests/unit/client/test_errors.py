@@ -21,6 +21,7 @@ ARGUMENTS = {
     "ClientError": NoAnswer("b:1", "silent"),
     "Loss": Loss(messages=3),
     "Sequence[Receipt | None]": [RECEIPT, None],
+    "Sequence[Receipt]": [RECEIPT],
     "Mapping": {"b": NoAnswer("b:1", "silent")},
 }
 """A value for each type of argument; all others get a text."""

@@ -45,9 +45,8 @@ class RollBack(Exception):
 
 
 def _note_receipt(message: ModelMessage, receipt: Receipt, *, is_delayed: bool) -> None:
+    """Owe the message because its send has returned, as a program would that ignores receipts."""
     message.attempts = receipt.attempts
-    if not receipt.complete:
-        return
     message.acknowledge()
     message.broker = receipt.broker_name
     if not is_delayed:
@@ -58,7 +57,7 @@ def _note_receipt(message: ModelMessage, receipt: Receipt, *, is_delayed: bool) 
 
 @final
 class MixedProducer:
-    """One client that sends every form of message."""
+    """One client that sends every form of message. It needs the option `require_complete`."""
 
     def __init__(self, client: Client, model: DeliveryModel, tasks: trio.Nursery) -> None:
         self._client = client

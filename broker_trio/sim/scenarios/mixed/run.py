@@ -82,7 +82,12 @@ async def run_plan(plan: MixedPlan, world: World, *, plant: Plant = sound) -> Pa
 
         SimProxies(cluster).start()
     sender = client_on(
-        cluster, producer.HOST, route_poll_s=ROUTE_S, heartbeat_s=5.0, send_timeout_s=3.0
+        cluster,
+        producer.HOST,
+        route_poll_s=ROUTE_S,
+        heartbeat_s=5.0,
+        send_timeout_s=3.0,
+        require_complete=True,
     )
     async with sender, client_on(cluster, "operator") as operator, trio.open_nursery() as tasks:
         run = MixedRun(cluster, sender, operator, tasks, has_lite_topics=plan.has_lite_topics)

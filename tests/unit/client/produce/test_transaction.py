@@ -8,6 +8,7 @@ import trio
 
 from broker_trio import BrokerRefused, InvalidArgument, Json, NoAnswer
 from broker_trio.client.events import TransactionUndecided
+from broker_trio.client.produce.receipt import INCOMPLETE
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.testing.options import Options
@@ -167,8 +168,10 @@ async def test_a_commit_without_a_response_is_repeated_unless_apache_would_deliv
 
 
 async def test_doubtful_half_messages_are_never_delivered(rocketmq, monkeypatch):
-    """One is not on disk in time, so its block does not run. The next loses its response."""
-    ask, orders, troubles = Calls.ask, Orders(), ["lost", "late"]
+    """No attempt of the first is on disk in time, so its block does not run. The next succeeds
+    after one attempt that is late, and one that loses its response.
+    """
+    ask, orders, troubles = Calls.ask, Orders(), ["lost", *["late"] * 4]
 
     async def troubled(self, address, code, *args, **named):
         response = await ask(self, address, code, *args, **named)
@@ -179,7 +182,7 @@ async def test_doubtful_half_messages_are_never_delivered(rocketmq, monkeypatch)
         return response
 
     monkeypatch.setattr(Calls, "ask", troubled)
-    async with rocketmq.connect() as mq:
+    async with rocketmq.connect(send_attempts_max=3) as mq:
         mq.answer_checks("orders", orders.has, group="shop")
         with pytest.raises(BrokerRefused, match="did not run"):
             async with mq.transaction("orders", "late"):
@@ -187,7 +190,28 @@ async def test_doubtful_half_messages_are_never_delivered(rocketmq, monkeypatch)
         async with mq.transaction("orders", "once") as sent:
             orders.ids.add(sent.message_id)
         await trio.sleep(ROUND_S)
-    assert bodies(rocketmq) == orders.asked == [b"once"]
+    assert bodies(rocketmq) == [b"once"]
+    assert sorted(orders.asked) == [b"late", b"late", b"once", b"once"]
+
+
+@pytest.mark.parametrize("late", sorted(INCOMPLETE))
+async def test_commit_that_is_not_durable_is_repeated(rocketmq, monkeypatch, late):
+    ask, decisions = Calls.ask, []
+
+    async def troubled(self, address, code, *args, **named):
+        response = await ask(self, address, code, *args, **named)
+        if code == RequestCode.END_TRANSACTION:
+            decisions.append(code)
+            if len(decisions) == 1:
+                raise BrokerRefused(address, late, "stored, but")
+        return response
+
+    monkeypatch.setattr(Calls, "ask", troubled)
+    async with rocketmq.connect() as mq:
+        mq.answer_checks("orders", Orders().has, group="shop")
+        async with mq.transaction("orders", "x") as sent:
+            pass
+    assert (len(decisions), sent.confirmed, bodies(rocketmq)) == (2, True, [b"x"])
 
 
 async def test_a_dead_letter_goes_back_as_a_plain_message(rocketmq):
