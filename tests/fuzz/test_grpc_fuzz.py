@@ -201,7 +201,7 @@ class RandomProxy:
         assert served.buffered == self.stats.buffered_bytes == buffered
         assert served._granted == sum(call.granted for call in calls)
         assert self.stats.working_bytes == sum(call.working for call in calls)
-        assert self.stats.calls_count == len(calls) <= LIMITS.streams_max
+        assert self.stats.calls_count == len(calls) <= 2 * LIMITS.streams_max
         assert {*served._wanting, *served._responding} <= set(served._calls)
         assert len(served._window_used) <= LIMITS.streams_max
         assert all(call.trailers is None for call in self.working), "a handler was not told"

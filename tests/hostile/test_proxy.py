@@ -229,7 +229,7 @@ async def test_reset_calls_count_until_their_work_has_ended(rig):
             caller.channel.send(call, requests.send("t", "m"), ends=True)
             await trio.sleep(0.02)
             caller.channel.cancel(call)
-        assert rig.app.stats.calls_count == 5
+        assert rig.app.stats.calls_count == 2 * 5
         await trio.sleep(3)
     assert is_empty(rig)
 

@@ -11,12 +11,13 @@ write.
 """
 
 from collections import defaultdict
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Final, final
 
 import msgspec
+import trio
 
 from broker_trio.client.routes.calls import number_of
 from broker_trio.model.addresses import host_of
@@ -214,7 +215,8 @@ class ProduceCalls:
         broker = queue.broker_name
         header = _make_send_header(send.sender, send.topic, queue, message)
         window = self._windows[broker]
-        is_shared = await window.enter(send.sender.client_id, send.deadline)
+        with _ending_when_lost(send.call):
+            is_shared = await window.enter(send.sender.client_id, send.deadline)
         check = partial(_require_awaited, send.call)
         try:
             response = await self._masters.attempt(
@@ -323,6 +325,20 @@ def _require_awaited(call: GrpcCall) -> None:
     """Refuse a send that its client has given up, because later ones may have passed it."""
     if call.is_lost:
         raise CallRefused(StatusCode.REQUEST_TIMEOUT, "the client gave up before the send left")
+
+
+@contextmanager
+def _ending_when_lost(call: GrpcCall) -> Iterator[None]:
+    """End a wait with `CallRefused` as soon as the client gives up, so that its call is freed."""
+    _require_awaited(call)
+    with trio.CancelScope() as waiting:
+        call.on_lost = waiting.cancel
+        try:
+            yield
+        finally:
+            call.on_lost = None
+    if waiting.cancelled_caught:
+        _require_awaited(call)
 
 
 def _make_send_header(

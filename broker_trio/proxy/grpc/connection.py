@@ -60,6 +60,9 @@ WASTE_A_SECOND: Final = 8 << 10  # and after those; some 500 small frames
 RAPID_RESETS_MAX: Final = 1_000
 RAPID_RESETS_PER_RESPONSE: Final = 100
 """How many more each response allows. An overloaded Java client writes calls that have expired."""
+CALLS_PER_STREAM: Final = 2
+"""nghttp2 limits the open streams. But a reset call goes on until its broker responds, while its
+client may open the next one: that must not be refused when all calls of a connection time out."""
 PING: Final = b"received"
 
 
@@ -210,8 +213,7 @@ class GrpcConnection:
         stats = self._stats
         limits = self._limits
         self._note_progress()
-        # Unlike nghttp2's count, this one includes reset calls whose handlers still run.
-        if self.is_draining or len(self._calls) >= limits.streams_max:
+        if self.is_draining or len(self._calls) >= CALLS_PER_STREAM * limits.streams_max:
             with suppress(Http2Error):
                 self._live.refuse_stream(stream_id)
             return

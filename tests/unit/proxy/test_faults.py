@@ -5,6 +5,7 @@ from functools import partial
 import pytest
 import trio
 
+from broker_trio.proxy.cluster import send_window
 from broker_trio.sim.scenarios.proxy import requests
 from broker_trio.sim.scenarios.proxy.channel import CallBroken
 from broker_trio.store.config import StoreConfig
@@ -69,6 +70,29 @@ async def test_send_that_was_given_up_is_not_stored_behind_a_later_one(rig, how,
     await trio.sleep(2)
     assert [one.message_id for one in rig.mq.messages("t")] == ["later"]
     assert rig.app.stats.calls_count == 0
+
+
+async def test_client_whose_calls_all_time_out_may_open_as_many_again(rig, monkeypatch):
+    monkeypatch.setattr(send_window, "OWN_SENDS", 2)
+    monkeypatch.setattr(send_window, "SHARED_SENDS", 1)
+    await rig.limit(streams_max=6)
+    caller = await rig.caller()
+    await caller.send("first")
+    rig.mq.slow(1.0)
+    for _ in range(3):
+        calls = [caller.channel.open("SendMessage", 20) for _ in range(6)]
+        for call in calls:
+            caller.channel.send(call, requests.send("t", "given up"), ends=True)
+        await trio.sleep(0.1)
+        for call in calls:
+            caller.channel.cancel(call)
+        await trio.sleep(0.1)
+        assert rig.app.stats.calls_count == 3, "only the sends at the broker go on"
+    async with trio.open_nursery() as nursery:
+        for _ in range(6):
+            nursery.start_soon(partial(caller.send, "later", timeout_s=20))
+    stored = [one.message_id for one in rig.mq.messages("t")]
+    assert stored == ["first", *3 * ["given up"], *6 * ["later"]]
 
 
 @pytest.mark.medium
