@@ -25,7 +25,8 @@ ROUNDS = 3
 MANUAL = AS_DEPLOYED | {"BROKER_TRIO__REPLICATION__TAKEOVER": "manual"}
 FLOOD_COUNTS = {JAVA_5: 150_000, JAVA_GRPC: 30_000}
 IN_FLIGHT = "-DinFlight=500"  # Without a limit, the client slows itself down.
-BEFORE_S, PAUSE_S, AFTER_S = 5, 5, 15
+LIMITS = {"500 in flight": (IN_FLIGHT,), "no limit": ("-Xmx3g",)}  # Its backlog needs that heap.
+BEFORE_S, PAUSE_S, AFTER_S = 2, 5, 11
 DEFAULT_TIMEOUT_S = 3
 PATIENT_S = 200
 SLAVE_SHARE = 0.02
@@ -53,13 +54,13 @@ def measure_highest_rate(run: Run, cluster: OurCluster, client: str) -> float:
     return job.count / seconds
 
 
-def measure_recovery(run: Run, client: str, per_s: int, fault: tuple[OurCluster, str]) -> Figures:
+def measure_recovery(run: Run, job: Job, fault: tuple[OurCluster, str]) -> Figures:
     cluster, role = fault
     before_s, pause_s, after_s = run.choose((BEFORE_S, PAUSE_S, AFTER_S), quick=(1, 1, 1))
     master, slave = cluster.wait_until_in_sync()
     frozen = {"master": master, "slave": slave, "proxy": cluster.proxy}[role]
-    job = Job(client, "async", per_s * (before_s + pause_s + after_s), per_s, DEFAULT_TIMEOUT_S)
-    with start_sender(cluster, job) as sender:
+    count = job.per_s * (before_s + pause_s + after_s)
+    with start_sender(cluster, job._replace(count=count)) as sender:
         sender.begin()
         let_last("the load before the pause", before_s)
         pause(frozen.pid, pause_s)
@@ -104,11 +105,13 @@ def measure(run: Run) -> Table:
         if client == JAVA_GRPC:
             faults["frozen proxy"] = (cluster, "proxy")
         per_s = round(measure_highest_rate(run, cluster, client) / 2)
-        recover = partial(measure_recovery, run, client, per_s)
-        rounds = run.take_turns(client, faults, recover, ROUNDS)
-        for fault in faults:
-            figures = [rounds.median(fault, figure) for figure in ("failed", "seconds")]
-            rows.append([client, fault, per_s, *figures, None])
+        for limit, options in LIMITS.items():
+            job = Job(client, "async", 0, per_s, DEFAULT_TIMEOUT_S, options)
+            load = f"{client}, {limit}"
+            rounds = run.take_turns(load, faults, partial(measure_recovery, run, job), ROUNDS)
+            for fault in faults:
+                figures = [rounds.median(fault, figure) for figure in ("failed", "seconds")]
+                rows.append([load, fault, per_s, *figures, None])
     count = run.choose(75_000, quick=200)
     rounds = run.take_turns("import", {JAVA_5: count}, partial(measure_import, cluster), ROUNDS)
     failed, ratio = (rounds.median(JAVA_5, figure) for figure in ("failed", "ratio"))
