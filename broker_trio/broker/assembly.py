@@ -235,6 +235,7 @@ class BrokerParts(BrokerCore):
             offsets=self.offsets,
             sessions=self.sessions,
             losses=self._loss_guard,
+            waits=self.filter_waits,
             held=self.held,
             sql=self.sql,
             stats=stats,
@@ -286,7 +287,8 @@ class BrokerParts(BrokerCore):
         )
         self.pop = BrokerPop(
             state,
-            admission=self.admission,
+            dead_letters=self._dead_letters,
+            waits=self.filter_waits,
             reader=self._reader,
             groups=groups,
             sessions=sessions,

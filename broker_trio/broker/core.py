@@ -16,6 +16,7 @@ from broker_trio.broker.balance.unread import UnreadFinder
 from broker_trio.broker.balance.wanted import WantedMessages
 from broker_trio.broker.config import BrokerConfig, Settings
 from broker_trio.broker.confirming import ChangeConfirmer
+from broker_trio.broker.consume.filter_waits import FilterWaits
 from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.consume.loss_causes import LossCauses
 from broker_trio.broker.consume.loss_guard import LossGuard
@@ -33,6 +34,7 @@ from broker_trio.broker.pair.stream.table_sync import Tables
 from broker_trio.broker.pop.state import PoppedLeases
 from broker_trio.broker.pop.table import LeaseTable
 from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.produce.dead_letters import DeadLetterWriter
 from broker_trio.broker.produce.delays import DelayedDelivery
 from broker_trio.broker.produce.quotas import Quotas
 from broker_trio.broker.produce.replies import ReplyRelay
@@ -181,6 +183,17 @@ class BrokerCore:
         self.sql = SqlFilters(self.store.reader)
         self._reader = ConsumerReader(
             self.store.reader, self.sql, self.topics, self.groups, self.settings
+        )
+        self._dead_letters = DeadLetterWriter(self.store, self.admission, self.topics, self.stats)
+        self.filter_waits = FilterWaits(
+            sessions=self.sessions,
+            groups=self.groups,
+            offsets=self.offsets,
+            queues=self.store.queues,
+            sql=self.sql,
+            dead_letters=self._dead_letters,
+            role=self.role,
+            clock=clock,
         )
         host = decode_host(self.store.store_host)
         self.replies = ReplyRelay(self.sessions, self.admission, self.stats, clock, config, host)

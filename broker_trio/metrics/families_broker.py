@@ -182,6 +182,10 @@ BROKER_FAMILIES: Final = table(
     gauge("brokertrio_consumer_subscriptions",
         "Different subscriptions among the group's members; absent while they agree.",
         "consumer_group"),
+    gauge("brokertrio_consumer_filter_wait_ratio",
+        "How long a queue has waited for a member that wants its messages, as a share of the "
+        "group's filter wait; absent while none waits.",
+        "consumer_group"),
     counter("brokertrio_requests_rejected_total",
         "Requests rejected with SYSTEM_BUSY at a limit, or because their code is unsupported.",
         "processor reason",

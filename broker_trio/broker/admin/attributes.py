@@ -10,14 +10,15 @@ each does.
 from collections.abc import Callable
 from typing import Final
 
+from broker_trio.broker.consume.known_filters import decode_filters
 from broker_trio.model import lite
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.group import PAUSED_SINCE
+from broker_trio.model.group import DIFFERING_FILTERS, FILTER_WAIT, FILTER_WAIT_MAX_S, PAUSED_SINCE
 from broker_trio.model.names import check_topic
 from broker_trio.model.settings.placement import RESERVE_TIME
 
-Values = frozenset[str] | range | Callable[[str], None]
+Values = frozenset[str] | range | Callable[[str], object]
 """The allowed texts, the allowed numbers, or a check that raises `ValueError`."""
 
 BOOLEANS: Final = frozenset({"true", "false"})
@@ -43,6 +44,8 @@ OF_TOPICS: Final[dict[str, Values]] = {
 OF_GROUPS: Final[dict[str, Values]] = {
     "priority.factor": range(101),
     PAUSED_SINCE: range(10**18),
+    FILTER_WAIT: range(FILTER_WAIT_MAX_S + 1),
+    DIFFERING_FILTERS: decode_filters,
     lite.LITE_BIND_TOPIC: check_topic,
     lite.LITE_SUB_MODEL: frozenset({lite.LITE_SHARED, lite.LITE_EXCLUSIVE}),
     lite.LITE_SUB_WILDCARD: BOOLEANS,

@@ -140,6 +140,8 @@ class OffsetAdmin:
             table: dict[MessageQueue, OffsetWrapper] = {}
             for topic in topics:
                 table.update(self._progress(group, sheets.get(topic), serialize))
+            if header.topic and serialize is Serialize.CBOR:
+                table = {at: self._with_undelivered(one, group, at) for at, one in table.items()}
             balances = [one.total for topic, one in sheets.items() if not named or topic in named]
             stats = ConsumeStats(
                 await self._with_times(table),
@@ -207,6 +209,14 @@ class OffsetAdmin:
             waiting=balance.retry_leases if is_popped else None,
             lag=balance.lag,
         )
+
+    def _with_undelivered(
+        self, progress: OffsetWrapper, group: str, queue: MessageQueue
+    ) -> OffsetWrapper:
+        """Add what `message track` needs to tell a consumed message from one that was passed."""
+        tally = self._offsets.tallies.find(f"{queue.topic}@{group}", queue.queue_id)
+        ranges = [] if tally is None else tally.list_undelivered(progress.consumer_offset)
+        return msgspec.structs.replace(progress, undelivered=ranges)
 
     async def _with_times(
         self, table: dict[MessageQueue, OffsetWrapper]

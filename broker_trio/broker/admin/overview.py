@@ -136,7 +136,7 @@ class OverviewAdmin:
         row.is_paused = settings is not None and is_paused(settings)
         if online is not None:
             row.members = len(online.channels)
-            row.disagrees = online.disagrees
+            row.disagrees = online.disagrees or online.waited_s is not None
         for topic in wanted:
             row.out_per_s += self._stats.span("GROUP_GET_NUMS", f"{topic}@{group}", MINUTE_S).rate
             counted = self._balances.count_lag(group, topic)

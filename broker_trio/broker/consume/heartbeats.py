@@ -143,5 +143,8 @@ class HeartbeatRequests:
         if own is not None and own.displaced is not None:
             own.displaced.note_use(request.session)
         body = encode_consumer_list(members, request.command.serialize)
-        fields = GetConsumerListByGroupResponseHeader(disagreement=group.disagreement())
+        fields = GetConsumerListByGroupResponseHeader(
+            disagreement=group.disagreement(),
+            is_resting=(own is not None and group.is_resting(own)) or None,
+        )
         return Response(ext=to_ext(fields), body=body)

@@ -66,6 +66,11 @@ class OnlineGroup(msgspec.Struct):
     disagreed: bool = False  # as last logged
     notifications: int = 0  # notifications since `notified_since` (monotonic seconds)
     notified_since: float = float("-inf")
+    asks_for_filter_wait: bool = False  # A member has, since the group was last without members.
+    # filter_waits.py sets the following.
+    filter_wait_s: int = 0
+    waited_s: float | None = None  # the longest present wait of a queue for another member
+    turn: frozenset[str] | None = None  # If set, only members with these topics get queues.
 
     @property
     def is_broadcasting(self) -> bool:
@@ -91,10 +96,33 @@ class OnlineGroup(msgspec.Struct):
             return self.subscriptions
         return {one.topic for variant in self.variants.values() for one in variant.subscriptions}
 
+    def is_resting(self, channel: Channel) -> bool:
+        """Whether a member gets no queues, because members with other topics have their turn."""
+        if self.turn is None or channel.variant is None:
+            return False
+        return channel.variant.key.topics != self.turn
+
     def disagreement(self) -> str | None:
-        """How the members differ, in one line; None if they agree."""
-        if not self.disagrees:
-            return None
+        """How the members differ, and what waits for that, in one line; None if neither."""
+        parts = [self._describe_members()] if self.disagrees else []
+        if self.waited_s is not None:
+            parts.append(self._describe_wait(self.waited_s))
+        elif parts and self.filter_wait_s:
+            parts.append(f"a message waits up to {self.filter_wait_s} s for a member that wants it")
+        return "; ".join(parts) or None
+
+    def _describe_wait(self, waited_s: float) -> str:
+        if waited_s < self.filter_wait_s:
+            return (
+                f"a queue has waited {waited_s:.0f} s of {self.filter_wait_s} s for a member that "
+                "wants its messages"
+            )
+        outcome = "messages become dead letters"
+        if self.turn is not None:
+            outcome = "members with different topics take turns"
+        return f"the filter wait of {self.filter_wait_s} s is over, so {outcome}"
+
+    def _describe_members(self) -> str:
         clients: dict[Variant, str] = {}
         for channel in self.channels.values():
             assert channel.variant is not None, f"{channel.client_id} has no subscriptions"

@@ -14,6 +14,9 @@ work the fair scheduler of connections does not limit.
 If a group changed a filter while its pull waited, the response asks for a pull at the same offset
 again. A response by the old filter would move it past messages that the new one wants.
 
+While a group with a filter wait has several filters (filter_waits.py), its pulls are read in a task
+and sorted. One that stops before another member's message is held like that of a paused group.
+
 The pull of a paused group commits its offset, and is held as if its queue had no more messages. It
 never reads afterwards, so that the next pull obeys a reset that was made during the pause.
 
@@ -30,23 +33,28 @@ import msgspec
 import trio
 
 from broker_trio.broker.config import BrokerConfig, Settings
+from broker_trio.broker.consume.filter_waits import FilterWaits
 from broker_trio.broker.consume.held_pulls import PAUSED_OFFSET, HeldPull, HeldPulls
+from broker_trio.broker.consume.known_filters import GroupFilters, ReadQueue
 from broker_trio.broker.consume.loss_guard import LossGuard
+from broker_trio.broker.consume.members import OnlineGroup
 from broker_trio.broker.consume.reading import (
     BACKLOG_MIN,
     BROADCASTING,
     BROKER,
     ConsumerReader,
-    Wanted,
     forbidden,
     note_undelivered,
     parse_subscription,
     wanted_by,
 )
 from broker_trio.broker.consume.sessions import Sessions
+from broker_trio.broker.consume.sorting import MessageSorter
 from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.counters import BrokerStats
 from broker_trio.broker.groups.offsets import NONE, ConsumerOffsets
+from broker_trio.broker.groups.queue_tally import Wanted
+from broker_trio.broker.pair.acks import REMARKS, AckOutcome
 from broker_trio.broker.pair.slave_reads import (
     REDIRECT_MS,
     STAY_SHARE,
@@ -57,6 +65,7 @@ from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import is_paused
+from broker_trio.model.names import is_retry
 from broker_trio.model.subscription import TAG, SubscriptionData
 from broker_trio.remoting.dispatch import PARKED, Later, Parked, Request, Response, Route
 from broker_trio.runtime.pauses.loop_lag import LoopLag
@@ -78,6 +87,9 @@ LITE_PULL_FLAG: Final = 16
 MASTER: Final = "0"
 COUNT_MAX: Final = 1_024
 SHORT_POLL_MS: Final = 1_000  # the longest hold while long polling is off
+STOPPED_POLL_MS: Final = 2_000  # the longest hold before a message that waits for another member
+PAUSED: Final = "the group is paused"
+STOPPED: Final = "the next message waits for a member whose filter selects it"
 BACKLOG_READS_MAX: Final = 32  # concurrent backlog reads; each takes time in every loop iteration
 DISK_READS_WHEN_LOADED: Final = 8  # pulls waiting for the disk at which the broker counts as loaded
 
@@ -117,6 +129,7 @@ class PullRequests:
         offsets: ConsumerOffsets,
         losses: LossGuard,
         sessions: Sessions,
+        waits: FilterWaits,
         held: HeldPulls,
         sql: SqlFilters,
         stats: BrokerStats,
@@ -132,6 +145,7 @@ class PullRequests:
         self._offsets = offsets
         self._losses = losses
         self._sessions = sessions
+        self._waits = waits
         self._held = held
         self._sql = sql
         self._stats = stats
@@ -161,7 +175,10 @@ class PullRequests:
         topic = header.topic
         queue_id = header.queue_id
         config = self._reader.check(group, topic, queue_id, create=True)
-        subscription = self._find_subscription(header, broadcast=config.consume_broadcast_enable)
+        filters = self._waits.find(config)
+        subscription = self._find_subscription(
+            request, header, filters, broadcast=config.consume_broadcast_enable
+        )
         wanted = wanted_by(subscription)
         paused = is_paused(config)
         reset_offset = self._offsets.redirect_pull(
@@ -176,8 +193,14 @@ class PullRequests:
         may_hold = header.sys_flag & SUSPEND != 0 and header.suspend_timeout_millis > 0
         if paused:
             if may_hold:
-                return self._hold_pull(request, header, None, paused=True)
-            return self._respond_while_paused(header)
+                return self._hold_pull(request, header, None, standstill=PAUSED)
+            return self._respond_in_place(header, PAUSED)
+        if filters is not None:
+            sorter = self._waits.make_sorter(filters, request.session, subscription)
+            if sorter is not None:
+                return partial(
+                    self._read_sorted, request, header, wanted, sorter, may_hold=may_hold
+                )
         # Most pulls of a consumer that keeps up find nothing, so they are held without a read. One
         # with an SQL92 filter is read anyway, because that compiles the filter.
         if may_hold and header.queue_offset == queue_end and not isinstance(wanted, str):
@@ -186,7 +209,12 @@ class PullRequests:
         return self._read_messages(request, header, wanted, may_hold=may_hold)
 
     def _find_subscription(
-        self, header: PullMessageRequestHeader, *, broadcast: bool
+        self,
+        request: Request,
+        header: PullMessageRequestHeader,
+        filters: GroupFilters | None,
+        *,
+        broadcast: bool,
     ) -> SubscriptionData:
         """Return the subscription that the pull brings, or else that of the group's heartbeats.
 
@@ -208,6 +236,10 @@ class PullRequests:
                 f"group {header.consumer_group} may not broadcast (consumeBroadcastEnable)",
             )
         group.shares_filter = True  # Members with different filters then affect each other.
+        if filters is not None or len(group.variants) > 1:
+            own = self._find_own_subscription(request, header.topic, group, filters)
+            if own is not None:
+                return own
         subscription = group.subscriptions.get(header.topic)
         if subscription is None:
             raise Refused(
@@ -224,6 +256,27 @@ class PullRequests:
             ResponseCode.SUBSCRIPTION_NOT_LATEST,
             "the subscription known here is older than the request's",
         )
+
+    def _find_own_subscription(
+        self, request: Request, topic: str, group: OnlineGroup, filters: GroupFilters | None
+    ) -> SubscriptionData | None:
+        """Return the subscription of the member that pulls, or None if the group's one applies.
+
+        Without a filter wait that is so for SQL92, as in RocketMQ. Its own tags always apply, since
+        its client would drop any others without the broker's knowledge. Raises `Refused`.
+        """
+        if filters is None:
+            variant = self._sessions.find_variant(group.name, request.session)
+        else:
+            variant = self._sessions.require_variant(group.name, request.session)
+            if not filters.differs:
+                return None
+        if is_retry(topic):
+            return SubscriptionData(topic)
+        for own in () if variant is None else variant.subscriptions:
+            if own.topic == topic and (filters is not None or own.expression_type == TAG):
+                return own
+        return None
 
     def _commit_offset(
         self, request: Request, header: PullMessageRequestHeader, queue_end: int
@@ -280,6 +333,14 @@ class PullRequests:
 
         `revision` is that of the group's subscriptions, from which `wanted` was taken.
         """
+        result = await self._wait_for_read(header, wanted)
+        if self._is_outdated(header, revision):
+            return self._respond_after_filter_change(header)
+        if result.count:
+            return self._respond_with_messages(header, result, wanted)
+        return self._respond_or_hold(request, header, result, wanted, may_hold=may_hold)
+
+    async def _wait_for_read(self, header: PullMessageRequestHeader, wanted: Wanted) -> GetResult:
         position = (header.topic, header.queue_id, header.queue_offset)
         count = _clamp_count(header.max_msg_nums)
         queue_end = self._store.queues.max_offset(header.topic, header.queue_id)
@@ -288,20 +349,84 @@ class PullRequests:
         self._disk_reads += 1
         try:
             async with limit:
-                result = await self._reader.get(wanted, position, count, header.max_msg_bytes)
+                return await self._reader.get(wanted, position, count, header.max_msg_bytes)
         finally:
             self._disk_reads -= 1
+
+    def _is_outdated(self, header: PullMessageRequestHeader, revision: int) -> bool:
+        """Return whether a pull that has waited would now be read with other filters."""
         if revision != self._sessions.revision(header.consumer_group):
+            return True
+        config = self._groups.get(header.consumer_group)
+        return config is not None and self._waits.differs(config, header.topic)
+
+    async def _read_sorted(
+        self,
+        request: Request,
+        header: PullMessageRequestHeader,
+        wanted: Wanted,
+        sorter: MessageSorter,
+        *,
+        may_hold: bool,
+    ) -> Response | Parked:
+        """Serve a pull of a group that has several filters. `wanted` is the pull's own."""
+        queue = ReadQueue(header.topic, header.queue_id)
+        if not sorter.begin_read(queue, header.queue_offset):
+            return self._stop_before_message(request, header, may_hold=may_hold)
+        joined = sorter.join_filters(queue)
+        result = await self._wait_for_read(header, joined)
+        if joined != sorter.join_filters(queue):
             return self._respond_after_filter_change(header)
-        if result.count:
-            return self._respond_with_messages(header, result, wanted)
+        passed, delivered = sorter.sort(queue, result)
+        if passed.count > len(delivered):
+            await self._confirm_dead_letters()
+        if passed.count:
+            response = self._respond_with_messages(header, passed, wanted)
+            response.body = delivered
+            if not delivered:
+                response.code = ResponseCode.PULL_RETRY_IMMEDIATELY
+            return response
+        if result.count and passed.next_begin_offset == header.queue_offset:
+            return self._stop_before_message(request, header, may_hold=may_hold)
+        return self._respond_or_hold(
+            request, header, passed, wanted, may_hold=may_hold, is_sorted=True
+        )
+
+    async def _confirm_dead_letters(self) -> None:
+        """Wait until they are as durable as a send, before the consumer may commit past them."""
+        self._store.write_out()
+        outcome = await self._role.confirmed(self._store.log.max_offset)
+        if outcome is not AckOutcome.OK:
+            remark = f"the dead letters of the group's filter wait are {REMARKS[outcome]}"
+            raise Refused(ResponseCode.SYSTEM_ERROR, remark)
+
+    def _stop_before_message(
+        self, request: Request, header: PullMessageRequestHeader, *, may_hold: bool
+    ) -> Response | Parked:
+        if not may_hold or self._redirects or request.session.closed:
+            return self._respond_in_place(header, STOPPED)
+        wait_ms = min(header.suspend_timeout_millis, STOPPED_POLL_MS)
+        header = msgspec.structs.replace(header, suspend_timeout_millis=wait_ms)
+        return self._hold_pull(request, header, None, standstill=STOPPED)
+
+    def _respond_or_hold(
+        self,
+        request: Request,
+        header: PullMessageRequestHeader,
+        result: GetResult,
+        wanted: Wanted,
+        *,
+        may_hold: bool,
+        is_sorted: bool = False,
+    ) -> Response | Parked:
+        """Finish a pull whose read in a task has found no message."""
         response = self._build_empty_response(header, result, wanted)
         if response.code != ResponseCode.PULL_NOT_FOUND or not may_hold or request.session.closed:
             return self._redirect_to_master(response)
         if self._store.queues.max_offset(header.topic, header.queue_id) != result.max_offset:
             # A message arrived during the read, so no wake-up would come for it.
             return self._redirect_to_master(response)
-        return self._hold_pull(request, header, wanted)
+        return self._hold_pull(request, header, wanted, is_sorted=is_sorted)
 
     # -- long polling -----------------------------------------------------------------------------
 
@@ -311,9 +436,14 @@ class PullRequests:
         header: PullMessageRequestHeader,
         wanted: Wanted,
         *,
-        paused: bool = False,
+        standstill: str = "",
+        is_sorted: bool = False,
     ) -> Parked:
-        """Give the pull to `HeldPulls`, which calls `_resume_pull`. Raises `Refused` at a limit."""
+        """Give the pull to `HeldPulls`, which calls `_resume_pull`. Raises `Refused` at a limit.
+
+        `standstill` says why no message may wake it. A pull that `is_sorted` is not read when it
+        wakes, but repeated by its consumer.
+        """
         held = self._held
         if held.full or request.session.parked_full:
             raise Refused(
@@ -348,11 +478,13 @@ class PullRequests:
             deadline=self._clock.monotonic() + wait_ms / 1_000,
             resume=partial(self._resume_pull, request, header, wanted, revision),
         )
-        # Choose the messages that wake the pull: none for a paused group, those that an SQL92
+        if is_sorted:
+            pull.resume = partial(self._respond_after_filter_change, header)
+        # Choose the messages that wake the pull: none in a standstill, those that an SQL92
         # expression may match, or those with one of the tag codes (all, if `wanted` is None).
-        if paused:
+        if standstill:
             pull.offset = PAUSED_OFFSET
-            pull.resume = partial(self._respond_while_paused, header)
+            pull.resume = partial(self._respond_in_place, header, standstill)
         elif isinstance(wanted, str):
             pull.may_match = partial(self._sql.may_match, wanted)
             pull.sql_length = len(wanted)
@@ -367,8 +499,8 @@ class PullRequests:
         """Run a held pull once more. Its permissions and its filter may have changed."""
         config = self._reader.check(header.consumer_group, header.topic, header.queue_id)
         if is_paused(config):
-            return self._respond_while_paused(header)
-        if revision != self._sessions.revision(header.consumer_group):
+            return self._respond_in_place(header, PAUSED)
+        if self._is_outdated(header, revision):
             return self._respond_after_filter_change(header)
         if (rewound := self._respond_after_loss(request, header)) is not None:
             return rewound  # This broker was a slave when the pull came.
@@ -386,8 +518,7 @@ class PullRequests:
         reads = self._offsets.pulled(
             group, header.topic, header.queue_id, next_offset, header.queue_offset
         )
-        is_new_filter = wanted is not None and not reads.has_filter
-        if is_new_filter or next_offset - header.queue_offset > result.count:
+        if wanted != reads.wanted or next_offset - header.queue_offset > result.count:
             self._count_undelivered(header, result, wanted)
         replica = self._role.replica
         suggested = MASTER if replica is None else self._suggest_broker(replica, header, result)
@@ -421,10 +552,10 @@ class PullRequests:
         ext = _build_ext(MASTER, next_offset, result.min_offset, result.max_offset)
         return Response(code, result.status.name, ext)
 
-    def _respond_while_paused(self, header: PullMessageRequestHeader) -> Response:
-        """Give a paused group no message, and the same offset again."""
+    def _respond_in_place(self, header: PullMessageRequestHeader, remark: str) -> Response:
+        """Give the consumer no message, and the same offset again."""
         ext = self._build_ext_at(header, header.queue_offset)
-        response = Response(ResponseCode.PULL_NOT_FOUND, "the group is paused", ext)
+        response = Response(ResponseCode.PULL_NOT_FOUND, remark, ext)
         return self._redirect_to_master(response)
 
     def _respond_after_filter_change(self, header: PullMessageRequestHeader) -> Response:

@@ -8,6 +8,7 @@ from typing import Final, final
 
 from broker_trio.broker.config import Settings
 from broker_trio.broker.consume.sql_filters import QueuePosition, SqlFilters, sql_of
+from broker_trio.broker.groups.queue_tally import Wanted
 from broker_trio.broker.groups.tallies import GroupTallies, runs_between, runs_of
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.topics import BrokerTopics
@@ -30,9 +31,6 @@ GROUP: Final = 2
 TOPIC: Final = 3
 BROADCASTING: Final = 4
 SUBSCRIBED: Final = 5
-
-Wanted = frozenset[int] | str | None
-"""A filter: tag codes, an SQL92 expression, or None for all messages."""
 
 _kept_subscription: Final = lru_cache(256)(build_subscription)
 
@@ -133,6 +131,8 @@ def note_undelivered(
     The counts go into the group's `tallies`, which must know of the read itself already. A filtered
     read reports only how many messages were damaged, so the first undelivered ones count as such.
     """
+    if got.status is not GetStatus.MESSAGE_WAS_REMOVING:
+        tallies.use_filter(key, queue_id, wanted, read.start)
     runs = []
     if len(read) > got.count:
         runs = runs_between(read.start, read.stop, map(queue_offset_of, got.records))

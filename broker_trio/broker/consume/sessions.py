@@ -17,6 +17,7 @@ an open connection and a heartbeat within 120 s.
 heartbeats.py serves the clients' requests, and notifications.py tells a group that it has changed.
 """
 
+from collections.abc import Callable
 from typing import Final, NamedTuple, final
 
 import msgspec
@@ -86,6 +87,8 @@ class Sessions:
         self.subscription_bytes_max = SUBSCRIPTION_BYTES_MAX
         self.channels = 0
         self.subscription_bytes = 0
+        self.on_change: list[Callable[[str], None]] = []  # after a consumer's heartbeat or leaving
+        self.each_second: list[Callable[[], Slices[None]]] = []
         self._held = held
         self._offsets: ConsumerOffsets
         self._revision = 0
@@ -109,8 +112,33 @@ class Sessions:
 
     def rebalancing_members(self, group: str) -> list[str]:
         """The members that share the group's queues: not the clients of proxies."""
-        channels = self._channels(True, group)
-        return [name for name, channel in channels.items() if channel.proxied_from is None]
+        consumers = self.consumers.get(group)
+        if consumers is None:
+            return []
+        return [
+            name
+            for name, channel in consumers.channels.items()
+            if channel.proxied_from is None and not consumers.is_resting(channel)
+        ]
+
+    def find_variant(self, group: str, session: Session) -> Variant | None:
+        """The subscriptions of the group's member at this connection, if it has sent them."""
+        for client_id in self._clients.get(session.id, ()):
+            channel = self.consumer_channel(group, client_id)
+            if channel is not None:
+                return channel.variant
+        return None
+
+    def require_variant(self, group: str, session: Session) -> Variant:
+        """Like `find_variant`, but raises `Refused`, after which clients try again."""
+        variant = self.find_variant(group, session)
+        if variant is None:
+            raise Refused(
+                ResponseCode.SUBSCRIPTION_NOT_EXIST,
+                f"this member of group {group} has not sent a heartbeat yet, and the group's "
+                "filter wait needs its own subscriptions",
+            )
+        return variant
 
     def subscription(self, group: str, topic: str) -> SubscriptionData | None:
         """The group's subscription to the topic, from its heartbeats."""
@@ -227,9 +255,12 @@ class Sessions:
         self.subscription_bytes += weight - variant.weight
         variant.subscriptions = subscriptions
         variant.weight = weight
+        variant.is_proxied = channel.proxied_from is not None
+        group.asks_for_filter_wait |= bool(data.asks_for_filter_wait)
         group.latest = variant
         group.fingerprint = fingerprint
         resubscribed = self._subscribe(group, subscriptions)
+        self._announce_change(group.name)
         group.log_disagreement()
         if (joined or resubscribed) and config.notify_consumer_ids_changed_enable:
             self._notifier.notify(group)
@@ -247,8 +278,19 @@ class Sessions:
             config = self._groups.get(data.group_name)
             if config is not None and config.notify_consumer_ids_changed_enable:
                 self._notifier.notify(group)
+        self._announce_change(group.name)
         group.log_disagreement()
         return True
+
+    def _announce_change(self, group: str) -> None:
+        for hook in self.on_change:
+            hook(group)
+
+    def give_turn(self, group: OnlineGroup, topics: frozenset[str] | None) -> None:
+        """Let only the members with these topics share the queues, or with None all members."""
+        if topics != group.turn:
+            group.turn = topics
+            self._notifier.notify(group)
 
     def _join_consumer(self, group: OnlineGroup, channel: Channel, variant: Variant) -> bool:
         """As `_join`, for a member with these subscriptions."""
@@ -387,16 +429,20 @@ class Sessions:
             keys.discard(key)
             if not keys:
                 del self._of_session[channel.session.id]
-        # Remaining consumers are told to rebalance. A group without members is forgotten.
-        if channels:
-            config = self._groups.get(name)
-            if group and (config is None or config.notify_consumer_ids_changed_enable):
-                self._notifier.notify(group)
-        elif group is not None:
-            del self.consumers[name]
-            self._offsets.release_pulled(name, group.subscriptions)
-        else:
+        if group is not None:
+            self._finish_leaving(group)
+        elif not channels:
             del self.producers[name]
+
+    def _finish_leaving(self, group: OnlineGroup) -> None:
+        """Tell the remaining consumers to rebalance, or forget a group that has none."""
+        config = self._groups.get(group.name)
+        if not group.channels:
+            del self.consumers[group.name]
+            self._offsets.release_pulled(group.name, group.subscriptions)
+        elif config is None or config.notify_consumer_ids_changed_enable:
+            self._notifier.notify(group)
+        self._announce_change(group.name)
 
     def _stop_producing(self, client_id: str, group: str) -> None:
         del self._producing[client_id][group]
@@ -449,13 +495,18 @@ class Sessions:
             return self.producers.get(name, {})
         return self.consumers[name].channels if name in self.consumers else {}
 
+    def _pass_second(self) -> Slices[None]:
+        for hook in self.each_second:
+            yield from hook()
+        yield from self._notifier.send_postponed()
+
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Send postponed notifications, and expire silent clients every 10 s, until cancelled."""
         task_status.started()
         scanned = self._clock.monotonic()
         while True:
             await trio.sleep(NOTIFY_INTERVAL_S)
-            await in_slices(self._notifier.send_postponed())
+            await in_slices(self._pass_second())
             now = self._clock.monotonic()
             if now - scanned >= SCAN_S:
                 scanned = now

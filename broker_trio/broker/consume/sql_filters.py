@@ -68,7 +68,7 @@ class SqlFilters:
 
     async def _check_in_turn(self, text: str) -> Response:
         await self._turn()
-        self._compile_selector(text)
+        self.compile_selector(text)
         return Response()
 
     def get_nowait(
@@ -82,7 +82,7 @@ class SqlFilters:
         if text in self._kept:  # or else the time of a failed compilation would renew it
             renewed = int((self._pulled_at - before) * RENEWED_PER_S)
             self._allowance = min(self._allowance + renewed, WORK_MAX)
-        sieve = Sieve(self._compile_selector(text), *position)
+        sieve = Sieve(self.compile_selector(text), *position)
         try:
             return self._count_matches(
                 self._reader.sift_nowait(sieve, count, size), sieve, position
@@ -100,7 +100,7 @@ class SqlFilters:
             return self.get_nowait(text, position, count, size)
         except trio.WouldBlock:
             async with self._cold:
-                sieve = Sieve(self._compile_selector(text), *position)
+                sieve = Sieve(self.compile_selector(text), *position)
                 result = await self._reader.sift(sieve, count, size)
                 self._allowance -= sieve.work
                 await self._turn()  # the next cold pull has had its own turn long ago
@@ -129,7 +129,8 @@ class SqlFilters:
         self.skipped += sieve.next_offset - position[2] - result.count
         return result
 
-    def _compile_selector(self, text: str) -> Selector:
+    def compile_selector(self, text: str) -> Selector:
+        """Return the compiled expression, which is kept for the next time. Raises `Refused`."""
         selector = self._kept.get(text)
         if selector is not None:
             return selector

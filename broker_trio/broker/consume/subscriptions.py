@@ -1,8 +1,8 @@
 """Compares the subscriptions of a group's members, and describes how they differ.
 
-A broker keeps one subscription for a group, but each member reads only its share of the queues.
-So members with different tags skip each other's messages, and with different topics some queues
-are read by nobody. As in RocketMQ this is not refused: a rolling deployment passes through it.
+Each member reads only its share of the queues. So members with different tags skip each other's
+messages, and with different topics some queues are read by nobody, unless filter_waits.py prevents
+it. As in RocketMQ a difference is not refused: a rolling deployment passes through it.
 """
 
 from collections.abc import Iterable, Mapping
@@ -38,6 +38,7 @@ class Variant(msgspec.Struct, eq=False):
     subscriptions: list[SubscriptionData] = []
     weight: int = 0  # in bytes
     members: int = 0
+    is_proxied: bool = False  # whether that heartbeat was a proxy's list of its clients
 
 
 def filter_key(subscription: SubscriptionData) -> FilterKey:

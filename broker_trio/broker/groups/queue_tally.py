@@ -9,7 +9,8 @@ tallies.py updates it, and broker/balance/ computes the counts for operators fro
               topic        │               │                │
 
 Skips are ranges of offsets, so a skip that is noticed twice counts once, and a reset to an earlier
-offset takes it back. Filtered messages are too many for that, and are only counted.
+offset takes it back. Filtered messages are too many for that, and are only counted. The last few
+filters are kept with the offsets between which they applied, which tells about any one message.
 
 A message is *seen* if a broker has read it for the group and has then watched the group pass it.
 Only that is evidence of a delivery. A message that a commit passes without such a read, as after a
@@ -22,11 +23,17 @@ from typing import Annotated, Final, NamedTuple
 import msgspec
 
 from broker_trio.wire.balance import SKIP_CAUSES, SkipCause
+from broker_trio.wire.bodies.offsets import UndeliveredRange
 from broker_trio.wire.dismissals import subtract_runs
 
 SKIPS_MAX: Final = 8  # ranges of one queue; earlier ones are kept as sums
 UNSEEN_MAX: Final = 8  # unseen ranges of one queue; earlier ones are kept as a sum
+FILTERS_MAX: Final = 4  # of one queue; of earlier ones only their count of messages is kept
+FILTER_CODES_MAX: Final = 20  # A filter with more tags, or more characters, is kept as unknown.
+FILTER_CHARS_MAX: Final = 200
 
+Wanted = frozenset[int] | str | None
+"""A filter: tag codes, an SQL92 expression, or None for all messages."""
 Offset = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 CauseNumber = Annotated[int, msgspec.Meta(ge=0, lt=len(SKIP_CAUSES))]
 
@@ -37,6 +44,14 @@ class SkippedRange(NamedTuple):
     begin: Offset
     end: Offset
     cause: CauseNumber
+
+
+class FilteredRange(NamedTuple):
+    """A filter has rejected messages from `begin` up to `end`. None stands for an unknown one."""
+
+    begin: Offset
+    end: Offset
+    selector: tuple[int, ...] | str | None
 
 
 class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
@@ -62,6 +77,7 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
     unseen: tuple[tuple[Offset, Offset], ...] = ()  # ascending ranges
     unseen_summed: Offset = 0  # an upper bound of further unseen messages, at unknown offsets
     rejected: Offset = 0  # the length of the run of filtered messages that ends at `filtered_to`
+    filters: tuple[FilteredRange, ...] = ()  # ascending; the last one ends at `filtered_to`
 
     @property
     def counted_from(self) -> int:
@@ -174,11 +190,17 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
         self.skips = kept
         self._sum_up_oldest()
 
-    def add_filtered(self, begin: int, end: int) -> None:
-        """Count a run of filtered messages, but none twice."""
+    def add_filtered(
+        self, begin: int, end: int, wanted: Wanted = None, wanted_from: int = 0
+    ) -> None:
+        """Count a run of filtered messages, but none twice.
+
+        `wanted` is their filter, and no other one has read the queue from `wanted_from` on.
+        """
         begin = max(begin, self.filtered_to)
         if begin >= end:
             return
+        self._note_filter(FilteredRange(begin, end, _shorten(wanted)), wanted_from)
         if not self.filtered:
             self.filtered_from = begin
         if begin > self.filtered_to:
@@ -187,12 +209,46 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
         self.filtered += end - begin
         self.filtered_to = end
 
+    def _note_filter(self, run: FilteredRange, wanted_from: int) -> None:
+        last = self.filters[-1] if self.filters else None
+        if last is not None and last.selector == run.selector and last.end >= wanted_from:
+            self.filters = (*self.filters[:-1], last._replace(end=run.end))
+        else:
+            self.filters = (*self.filters, run)[-FILTERS_MAX:]
+
+    def _cut_filters(self) -> None:
+        end = self.filtered_to
+        kept = (one for one in self.filters if one.begin < end)
+        self.filters = tuple(one._replace(end=min(one.end, end)) for one in kept)
+
+    def list_undelivered(self, passed_to: int) -> list[UndeliveredRange]:
+        """List where the messages before an offset were not all delivered, or may not have been."""
+        ranges = [UndeliveredRange(a, b, SKIP_CAUSES[cause]) for a, b, cause in self.skips]
+        for begin, end, selector in self.filters:
+            if isinstance(selector, str):
+                ranges.append(UndeliveredRange(begin, end, "filtered", expression=selector))
+            elif selector is not None:
+                ranges.append(UndeliveredRange(begin, end, "filtered", codes=list(selector)))
+        unknown = [(one.begin, one.end) for one in self.filters if one.selector is None]
+        if self.filtered:
+            known_from = self.filters[0].begin if self.filters else self.filtered_to
+            unknown.append((self.filtered_from, known_from))
+        if self.summed:
+            unknown.append((self.start, self.summed_to))
+        if self.has_filter:  # The broker that has read the unseen ones may have filtered them.
+            if self.unseen_summed:
+                unknown.append((self.start, self.unseen[0][0] if self.unseen else self.seen_to))
+            unknown += [*self.unseen, (self.seen_to, passed_to)]
+        ranges += [UndeliveredRange(begin, end, "unknown") for begin, end in unknown if begin < end]
+        return ranges
+
     def unsee(self, offset: int) -> None:
         """Forget what was seen from an offset on, and the last filtered run if it is in that."""
         count = self.pass_rejected(offset) - offset
         self.filtered -= count
         self.filtered_to -= count
         self.rejected -= count
+        self._cut_filters()
         self.unseen = tuple(subtract_runs(self.unseen, [(offset, max(self.seen_to, offset))]))
         self.seen_to = min(self.seen_to, offset)
 
@@ -211,6 +267,7 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
                 self.filtered * kept_span // max(self.filtered_to - self.filtered_from, 1)
             )
             self.filtered_to = offset
+            self._cut_filters()
         if offset <= max(self.start, self.unknown_to):
             self.has_gap = False
             self.unseen_summed = 0
@@ -227,6 +284,13 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
         self.summed = [(cause, count * kept_span // span) for cause, count in self.summed]
         self.summed_to = offset
         self.are_skips_estimated = True
+
+
+def _shorten(wanted: Wanted) -> tuple[int, ...] | str | None:
+    """Return a filter as `FilteredRange` keeps it."""
+    if isinstance(wanted, frozenset):
+        return tuple(sorted(wanted)) if len(wanted) <= FILTER_CODES_MAX else None
+    return wanted if wanted is not None and len(wanted) <= FILTER_CHARS_MAX else None
 
 
 def _join_adjacent(skips: list[SkippedRange]) -> list[SkippedRange]:

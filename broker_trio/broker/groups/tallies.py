@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from typing import Final, final
 
 from broker_trio.broker.groups.collaborators import ConnectedMembers, QueueRanges
-from broker_trio.broker.groups.queue_tally import QueueTally
+from broker_trio.broker.groups.queue_tally import QueueTally, Wanted
 from broker_trio.broker.groups.table import OffsetTable
 from broker_trio.broker.groups.topic_starts import TopicStarts
 from broker_trio.runtime.seams import Clock
@@ -46,6 +46,8 @@ class QueueReads:
     delivered_at: float | None = None  # by the monotonic clock
     is_held: bool = False  # whether a member that pulled them is still there
     has_filter: bool = False
+    wanted: Wanted = None  # the filter of the latest read
+    wanted_from: int = 0  # where it has replaced another one
     filtered_runs: deque[Run] | None = None  # those that the offset has not passed
 
 
@@ -212,6 +214,16 @@ class GroupTallies:
                 self._edit(key, queue_id).unsee(max(begin, offset))  # The filter may have changed.
         return reads
 
+    def use_filter(self, key: str, queue_id: int, wanted: Wanted, begin: int) -> None:
+        """Note the filter of the latest read, which began at this offset."""
+        reads = self.find_reads(key, queue_id)
+        if reads is None or reads.wanted == wanted:
+            return
+        self.count_filtered(key, queue_id, begin)  # These runs are the earlier filter's.
+        if reads.begin < begin or reads.has_filter:
+            reads.wanted_from = begin
+        reads.wanted = wanted
+
     def note_filtered(self, key: str, queue_id: int, runs: list[Run]) -> None:
         """Note what the filter of the latest read has rejected, which may be nothing.
 
@@ -296,7 +308,7 @@ class GroupTallies:
             tally.has_gap = True
         while runs and runs[0][0] < end:
             run_begin, run_end = runs[0]
-            tally.add_filtered(run_begin, min(run_end, end))
+            tally.add_filtered(run_begin, min(run_end, end), reads.wanted, reads.wanted_from)
             if run_end > end:
                 runs[0] = end, run_end
             else:

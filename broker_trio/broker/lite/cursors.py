@@ -27,8 +27,8 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.broker.consume.reading import Wanted
 from broker_trio.broker.consume.sql_filters import QueuePosition
+from broker_trio.broker.groups.queue_tally import Wanted
 from broker_trio.broker.lite.skips import add_skip, take_back_skips
 from broker_trio.broker.pop.leases import QueueLeases, lite_part_of
 from broker_trio.broker.pop.state import PopState

@@ -6,7 +6,7 @@ A heartbeat may contain anything, so its values are mapped to a small set of lab
 from collections.abc import Iterator
 from typing import Final
 
-from broker_trio.broker.consume.members import Channel
+from broker_trio.broker.consume.members import Channel, OnlineGroup
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.metrics.collector import PAUSE, STEP_LINES, Sample, sample
 from broker_trio.model.codes import LanguageCode, version_name
@@ -43,12 +43,19 @@ def client_samples(sessions: Sessions) -> Iterator[Sample]:
             seen += 1
             if seen % STEP_LINES == 0:
                 yield PAUSE
-        if group.disagrees:
-            yield sample("brokertrio_consumer_subscriptions", len(group.variants), group.name)
+        yield from _differences(group)
         system = "true" if is_system_group(group.name) else "false"
         labels = (CONSUME_MODES.get(group.consume_type, UNKNOWN), PROTOCOL, system)
         for client, count in members.items():
             yield sample("rocketmq_consumer_connections", count, group.name, *client, *labels)
+
+
+def _differences(group: OnlineGroup) -> Iterator[Sample]:
+    if group.disagrees:
+        yield sample("brokertrio_consumer_subscriptions", len(group.variants), group.name)
+    if group.waited_s is not None:
+        ratio = group.waited_s / group.filter_wait_s
+        yield sample("brokertrio_consumer_filter_wait_ratio", ratio, group.name)
 
 
 def _client(channel: Channel) -> tuple[str, str]:

@@ -17,6 +17,7 @@ from functools import partial
 from typing import Any, Final, final
 
 from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.consume.filter_waits import FilterWaits
 from broker_trio.broker.consume.reading import ConsumerReader, parse_subscription, wanted_by
 from broker_trio.broker.counters import BrokerStats
 from broker_trio.broker.pair.acks import REMARKS, AckOutcome
@@ -30,6 +31,7 @@ from broker_trio.broker.produce.retry_mover import RetryMover
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SubscriptionGroupConfig, is_paused
+from broker_trio.model.subscription import SubscriptionData
 from broker_trio.remoting.dispatch import PARKED, Later, Parked, Request, Response, Route
 from broker_trio.wire.access.rights import GET, SUB, named
 from broker_trio.wire.headers.base import to_ext
@@ -64,6 +66,7 @@ class PopRequests:
         chooser: QueueChooser,
         taker: PopTaker,
         reader: ConsumerReader,
+        waits: FilterWaits,
         mover: RetryMover,
         stats: BrokerStats,
         config: BrokerConfig,
@@ -72,6 +75,7 @@ class PopRequests:
         self._chooser = chooser
         self._taker = taker
         self._reader = reader
+        self._waits = waits
         self._mover = mover
         self._stats = stats
         self._broker_name = config.broker_name
@@ -110,14 +114,14 @@ class PopRequests:
             session=request.session.id,
         )
         check_wish(wish)
-        self.check_access(wish, create=True)
-        if header.exp or header.exp_type:
-            subscription = parse_subscription(header.topic, header.exp, header.exp_type)
-            wish.wanted = wanted_by(subscription)
-            # A filter by tags is a set of their hash codes. Two tags may have the same code, so
-            # the tags themselves are compared too before a message is leased.
-            if isinstance(wish.wanted, frozenset):
-                wish.tags = frozenset(tag.encode(errors="replace") for tag in subscription.tags_set)
+        group = self.check_access(wish, create=True)
+        subscription = parse_subscription(header.topic, header.exp, header.exp_type)
+        wish.wanted = wanted_by(subscription)
+        # A filter by tags is a set of their hash codes. Two tags may have the same code, so the
+        # tags themselves are compared too before a message is leased.
+        if isinstance(wish.wanted, frozenset):
+            wish.tags = frozenset(tag.encode(errors="replace") for tag in subscription.tags_set)
+        self._waits.note_pop(group, subscription)
         poll = Poll(
             request=request,
             group=wish.group,
@@ -126,10 +130,10 @@ class PopRequests:
             is_ordered=wish.is_ordered,
             is_pop=True,
             until=self.find_deadline(header.poll_time),
-            attempt=partial(self._try_pop, request, wish),
+            attempt=partial(self._try_pop, request, wish, subscription),
             respond_empty=partial(self.respond_empty, wish),
             attempt_id=name_attempt(wish),
-            filter_chars=len(header.exp or ""),
+            expression=header.exp or "",
         )
         return self._state.waiting.take(poll)
 
@@ -155,7 +159,9 @@ class PopRequests:
         )
         return Response(ResponseCode.POLLING_FULL, text, fields)
 
-    def _try_pop(self, request: Request, wish: PopWish) -> Response | Parked | None:
+    def _try_pop(
+        self, request: Request, wish: PopWish, subscription: SubscriptionData
+    ) -> Response | Parked | None:
         state = self._state
         group = self.check_access(wish)
         if not state.journal.leads:
@@ -164,9 +170,13 @@ class PopRequests:
         if is_paused(group):
             # Checked after `choose`, so that a new group starts now and not when it is resumed.
             return None
-        batch = self._taker.take(wish, group, queues)
+        filters = self._waits.find(group)
+        sorter = filters and self._waits.make_sorter(filters, request.session, subscription)
+        batch = self._taker.take(wish, group, queues, sorter)
         if not batch.deliveries:
             return None
+        if sorter is not None:  # These messages may have stopped the pops of other members.
+            state.waiting.wake(wish.group, wish.topic)
         self._stats.got(wish.topic, wish.group, len(batch.deliveries), batch.size)
         rest = self._taker.count_available(queues, is_ordered=wish.is_ordered)
         response = build_response(batch, state.pop_time(), rest, self._broker_name)

@@ -15,6 +15,7 @@ import trio
 
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.confirming import ChangeConfirmer
+from broker_trio.broker.consume.filter_waits import FilterWaits
 from broker_trio.broker.consume.reading import ConsumerReader
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.counters import BrokerStats
@@ -28,7 +29,7 @@ from broker_trio.broker.pop.popping import PopRequests
 from broker_trio.broker.pop.proxies import ProxyRoster
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.pop.taking import PopTaker, TopicSource
-from broker_trio.broker.produce.admission import Admission
+from broker_trio.broker.produce.dead_letters import DeadLetterWriter
 from broker_trio.broker.produce.retry_mover import RetryMover
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.metrics.collector import Sample, sample
@@ -44,7 +45,8 @@ class BrokerPop:
         self,
         state: PopState,
         *,
-        admission: Admission,
+        dead_letters: DeadLetterWriter,
+        waits: FilterWaits,
         reader: ConsumerReader,
         groups: BrokerGroups,
         sessions: Sessions,
@@ -56,7 +58,7 @@ class BrokerPop:
         config: BrokerConfig,
     ) -> None:
         self.state = state
-        self.dead_letters = PopDeadLetters(state.store, admission, state.topics, state.table, stats)
+        self.dead_letters = PopDeadLetters(state.store, dead_letters, state.table)
         taker = PopTaker(state, TopicSource(state, reader), self.dead_letters)
         chooser = QueueChooser(
             state,
@@ -72,6 +74,7 @@ class BrokerPop:
             chooser=chooser,
             taker=taker,
             reader=reader,
+            waits=waits,
             mover=mover,
             stats=stats,
             config=config,
@@ -79,6 +82,7 @@ class BrokerPop:
         self.acks = AckRequests(state, self.dead_letters, groups)
         self._proxies = ProxyRoster(state.table, sessions)
         groups.on_resume.append(state.waiting.wake_all)
+        waits.on_recheck.append(state.waiting.wake)
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (*self.pops.routes(), *self.acks.routes(), *self._proxies.routes())

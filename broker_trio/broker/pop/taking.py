@@ -7,6 +7,9 @@ an ack. A queue's *cursor* is the first offset that was never delivered. A pop t
     2  ready leases, in all queues; one that has had its attempts becomes a dead letter
     3  messages from each cursor on; those that the filter rejects only move it
 
+While a group with a filter wait has several filters, steps 2 and 3 each stop in a queue before a
+message that another member wants (broker/consume/sorting.py).
+
 An ordered queue gives nothing while one of its leases is not ready. If messages are not in memory,
 the pop returns what it has. If it has none, it awaits a read from the disk and begins again with
 that result at hand, so no decision rests on a state from before a wait. Such a read is *cold*, and
@@ -23,8 +26,11 @@ from typing import Final, NamedTuple, Protocol, final
 import msgspec
 import trio
 
-from broker_trio.broker.consume.reading import ConsumerReader, Wanted, note_undelivered
+from broker_trio.broker.consume.known_filters import ReadQueue
+from broker_trio.broker.consume.reading import ConsumerReader, note_undelivered
+from broker_trio.broker.consume.sorting import Fate, MessageSorter, SortedRead
 from broker_trio.broker.consume.sql_filters import QueuePosition
+from broker_trio.broker.groups.queue_tally import Wanted
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
 from broker_trio.broker.pop.leases import ATTEMPT, WAITING, PopLease, QueueLeases
 from broker_trio.broker.pop.state import PopState
@@ -55,7 +61,7 @@ class ColdRead(NamedTuple):
 
     position: QueuePosition
     records: int
-    is_filtered: bool
+    wanted: Wanted
     log_openings: int
 
 
@@ -109,6 +115,7 @@ class PopBatch:
     size: int = 0
     grant: int | None = None
     empty_reads: int = 0
+    sorter: MessageSorter | None = None
 
     @property
     def room(self) -> int:
@@ -177,7 +184,7 @@ class TopicSource:
         note = tallies.note_delivery if leased.count else tallies.note_read
         reads = note(queue.key, queue.queue_id, read.start, read.stop)
         reads.is_held = False  # Only a pull counts as in flight by its reads. A pop has leases.
-        if wanted is not None or len(read) > leased.count:
+        if wanted != reads.wanted or len(read) > leased.count:
             note_undelivered(tallies, queue.key, queue.queue_id, read, leased, wanted)
         tallies.count_read(queue.key, queue.queue_id, read.stop)
 
@@ -202,10 +209,15 @@ class PopTaker:
         return PopBatch(wish, queues, self._table.now_ms() + lasts_ms, attempts_max)
 
     def take(
-        self, wish: PopWish, group: SubscriptionGroupConfig, queues: list[QueueLeases]
+        self,
+        wish: PopWish,
+        group: SubscriptionGroupConfig,
+        queues: list[QueueLeases],
+        sorter: MessageSorter | None,
     ) -> PopBatch:
         """Lease what there is, which may be nothing. Raises `Refused` and `Unfinished`."""
         batch = self.begin_batch(wish, group, queues)
+        batch.sorter = sorter
         if wish.attempt_id and self.take_again(batch):
             return batch
         try:
@@ -253,7 +265,7 @@ class PopTaker:
     ) -> GetResult:
         """Read from memory, or raise `Unfinished` with the read from the device."""
         if wish.cold:
-            got = wish.cold.get(ColdRead(position, count, wanted is not None, self._log.openings))
+            got = wish.cold.get(ColdRead(position, count, wanted, self._log.openings))
             if got is not None:
                 return got
         try:
@@ -270,7 +282,7 @@ class PopTaker:
         self, wish: PopWish, position: QueuePosition, count: int, wanted: Wanted = None
     ) -> GetResult:
         """Read from the device, and keep the result for the pop's next try."""
-        key = ColdRead(position, count, wanted is not None, self._log.openings)
+        key = ColdRead(position, count, wanted, self._log.openings)
         wish.cold[key] = await self._source.get(position, count, wanted)
         return wish.cold[key]
 
@@ -321,20 +333,25 @@ class PopTaker:
     def _take_ready(self, batch: PopBatch, queue: QueueLeases) -> None:
         """Handle a queue's ready leases by ascending offset, until the batch is full.
 
-        Each lease is in one of four cases:
+        Each lease is in one of five cases:
 
         1. It has an *early ack*: in an ordered queue, it was acknowledged before an earlier
            message. If 4 timed out and 5 was acknowledged, redelivering 4 cancels that ack. But if 4
            became a dead letter or was lost, the ack stands, and the lease of 5 just ends.
         2. Its message has expired or is damaged. The lease ends, and is counted as lost.
-        3. It has attempts left. The message is delivered again.
-        4. It has none left. The message becomes a dead letter. If the log refuses that, the lease
-           is postponed, and an ordered pop stops here so that no later message overtakes it.
+        3. It has no attempts left. The message becomes a dead letter. If the log refuses that, the
+           lease is postponed, and an ordered pop stops here so that no later message overtakes it.
+        4. It is for a member with another filter. The pop stops here, or the sorter has made it a
+           dead letter.
+        5. Otherwise the message is delivered again.
         """
         self._source.skip_deleted(queue)
+        sorter = batch.sorter
         while queue.ready and batch.room:
             leases = queue.ready_run(batch.room)
             first = leases[0].offset
+            if sorter is not None and not sorter.begin_read(_name_redeliveries(queue), first):
+                return
             delivered_before = len(batch.deliveries)
             got = self.read(batch.wish, (queue.topic, queue.queue_id, first), len(leases))
             records = {self._source.offset_of(record): record for record in got.records}
@@ -346,15 +363,28 @@ class PopTaker:
                     self._table.remove(queue, lease.offset)
                 elif record is None:
                     self._drop_lost(queue, lease, "damaged" if got.damaged else "retention")
-                elif _count_next_attempt(batch.wish, queue, lease, record) <= batch.attempts_max:
-                    attempt = _number_next_attempt(batch.wish, queue, lease)
-                    delivery = PopDelivery(queue, lease.offset, attempt, record)
-                    self._redeliver(batch, delivery)
-                    self._table.events["redelivered"] += 1
-                elif not self._try_dead_letter(queue, lease, record) and batch.wish.is_ordered:
+                elif _count_next_attempt(batch.wish, queue, lease, record) > batch.attempts_max:
+                    if not self._try_dead_letter(queue, lease, record) and batch.wish.is_ordered:
+                        return
+                elif not self._offer_again(batch, queue, lease, record):
                     return
             if len(batch.deliveries) == delivered_before and queue.ready:
                 self._count_empty_read(batch)
+
+    def _offer_again(
+        self, batch: PopBatch, queue: QueueLeases, lease: PopLease, record: bytes
+    ) -> bool:
+        """Redeliver a message unless the sorter objects. Return False if it must wait."""
+        fate = Fate.DELIVERED
+        if batch.sorter is not None:
+            fate = batch.sorter.judge(_name_redeliveries(queue), record)
+        if fate is Fate.DELIVERED:
+            attempt = _number_next_attempt(batch.wish, queue, lease)
+            self._redeliver(batch, PopDelivery(queue, lease.offset, attempt, record))
+            self._table.events["redelivered"] += 1
+        elif fate is Fate.DEAD:
+            self._table.remove(queue, lease.offset)
+        return fate is not Fate.WAITS
 
     def _drop_lost(self, queue: QueueLeases, lease: PopLease, cause: SkipCause) -> None:
         self._source.note_lost(queue, lease.offset, cause)
@@ -380,24 +410,47 @@ class PopTaker:
         end = self._source.find_end(queue)
         if queue.cursor < end:
             self._source.skip_deleted(queue)
-        # A retry topic is not filtered, because its messages passed at their first delivery.
-        is_retry = queue.stored_topic != wish.topic
-        wanted = None if is_retry else wish.wanted
         while queue.cursor < end:
             room = min(batch.room, self._count_free_leases(queue))
             if not room:
                 return
-            got = self.read(wish, (queue.topic, queue.queue_id, queue.cursor), room, wanted)
-            if wish.tags is not None and not is_retry:
-                tagged = [record for record in got.records if _find_tag(record) in wish.tags]
-                got = msgspec.structs.replace(got, records=tagged, count=len(tagged))
-            if got.records:
-                self._lease_new(batch, queue, got.records)
+            if batch.sorter is None:
+                got = self._read_filtered(wish, queue, room)
+                records = got.records
+            elif found := self._read_sorted(wish, batch.sorter, queue, room):
+                got, records = found
+            else:
+                return
+            if records:
+                self._lease_new(batch, queue, records)
             read = range(queue.cursor, min(max(got.next_begin_offset, queue.cursor + 1), end))
             self._source.note_read(queue, read, got, wish.wanted)
             self._table.move(queue, read.stop)
-            if not got.records and queue.cursor < end:
+            if not records and queue.cursor < end:
                 self._count_empty_read(batch)
+
+    def _read_filtered(self, wish: PopWish, queue: QueueLeases, count: int) -> GetResult:
+        position = (queue.topic, queue.queue_id, queue.cursor)
+        # A retry topic is not filtered, because its messages passed at their first delivery.
+        if queue.stored_topic != wish.topic:
+            return self.read(wish, position, count)
+        got = self.read(wish, position, count, wish.wanted)
+        if wish.tags is None:
+            return got
+        tagged = [record for record in got.records if _find_tag(record) in wish.tags]
+        return msgspec.structs.replace(got, records=tagged, count=len(tagged))
+
+    def _read_sorted(
+        self, wish: PopWish, sorter: MessageSorter, queue: QueueLeases, count: int
+    ) -> SortedRead | None:
+        """Read for all filters of the group. Return None if the next message must wait."""
+        named = ReadQueue(queue.stored_topic, queue.queue_id)
+        if not sorter.begin_read(named, queue.cursor):
+            return None
+        position = (queue.topic, queue.queue_id, queue.cursor)
+        got = self.read(wish, position, count, sorter.join_filters(named))
+        found = sorter.sort(named, got)
+        return None if got.count and found.passed.next_begin_offset == queue.cursor else found
 
     def _lease_new(self, batch: PopBatch, queue: QueueLeases, records: list[bytes]) -> None:
         offsets = list(map(self._source.offset_of, records))
@@ -435,6 +488,10 @@ def _count_next_attempt(wish: PopWish, queue: QueueLeases, lease: PopLease, reco
     if wish.finds_crashes and lease.offset in queue.lapsed:
         return attempt - CRASH_ATTEMPTS
     return attempt
+
+
+def _name_redeliveries(queue: QueueLeases) -> ReadQueue:
+    return ReadQueue(queue.stored_topic, queue.queue_id, is_redelivery=True)
 
 
 def _find_tag(record: bytes) -> bytes | None:

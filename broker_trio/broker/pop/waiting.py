@@ -63,7 +63,7 @@ class Poll:
     respond_empty: Callable[[bool], Response]  # the argument says whether a limit forbade waiting
     attempt_id: str = ""  # A repeated pop with the same one replaces this poll.
     client_id: str = ""  # of a lite consumer
-    filter_chars: int = 0
+    expression: str = ""  # of its filter
     was_tried: bool = False  # A try has run to its end, and found no message.
     number: int = 0
 
@@ -129,7 +129,7 @@ class WaitingPops:
                     return poll.respond_empty(False)
                 poll.was_tried = True
         is_full = self.count >= self.count_max or poll.request.session.parked_full
-        if is_full or self._filter_chars + poll.filter_chars > FILTER_CHARS_MAX:
+        if is_full or self._filter_chars + len(poll.expression) > FILTER_CHARS_MAX:
             return poll.respond_empty(True)
         self._add(poll)
         return PARKED
@@ -144,7 +144,7 @@ class WaitingPops:
         poll.number = number
         self._all[number] = poll
         self._by_session.setdefault(poll.request.session.id, {})[number] = poll
-        self._filter_chars += poll.filter_chars
+        self._filter_chars += len(poll.expression)
         line = self._find_line(poll.group, poll.topic) or _Line(poll.topic, poll.group)
         self.lines.setdefault(poll.topic, {})[poll.group] = line
         line.find_polls(poll)[poll.attempt_id or number] = poll
@@ -161,7 +161,7 @@ class WaitingPops:
         del mine[poll.number]
         if not mine:
             del self._by_session[poll.request.session.id]
-        self._filter_chars -= poll.filter_chars
+        self._filter_chars -= len(poll.expression)
         line = self.lines[poll.topic][poll.group]
         del line.find_polls(poll)[poll.attempt_id or poll.number]
         self._forget_if_idle(line)
@@ -231,18 +231,19 @@ class WaitingPops:
     async def _serve(self, line: _Line) -> None:
         """Try the polls of a line in their order, and again if it was woken meanwhile.
 
-        Once a poll has found nothing, the later ones for the same queue and mode are skipped,
-        because they would find nothing either. A poll that was never tried is not skipped.
+        Once a poll has found nothing, the later ones for the same queue, mode and filter are
+        skipped, because they would find nothing either, unless they were never tried.
         """
         while line.is_woken:
             line.is_woken = False
             tries = 0
-            empty: set[tuple[int, bool]] = set()
+            empty: set[tuple[int, bool, str]] = set()
             for poll in [*line.pops.values(), *line.notifications.values()]:
-                if poll.was_tried and (poll.queue_id, poll.is_ordered) in empty:
+                wish = (poll.queue_id, poll.is_ordered, poll.expression)
+                if poll.was_tried and wish in empty:
                     continue
                 if await self._try_poll(poll):
-                    empty.add((poll.queue_id, poll.is_ordered))
+                    empty.add(wish)
                 tries += 1
                 if tries % SERVED_A_STEP == 0:
                     await trio.lowlevel.checkpoint()

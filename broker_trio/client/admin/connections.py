@@ -7,6 +7,9 @@ responses are merged by client id.
 subscriptions of its members, and the copies that a failed message leaves: in a delay level, in the
 retry topic, or among the dead letters. For a group that pops, it also reads the message's *lease*:
 the broker's note that the message was delivered and is not acknowledged yet.
+
+An offset beyond a message does not prove its delivery, and today's filter may not be the one that
+read it. So "consumed" also needs that the broker has recorded no skip or filter that covers it.
 """
 
 from collections import Counter
@@ -21,6 +24,7 @@ from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import BrokerRefused, ClientError
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.hashes import tags_code
 from broker_trio.model.message import PROPERTY_REAL_TOPIC, MessageExt
 from broker_trio.model.names import SCHEDULE_TOPIC, dlq_topic, is_dlq, retry_topic
 from broker_trio.model.sql.compiler import compile_sql
@@ -32,6 +36,7 @@ from broker_trio.wire.bodies.connection import (
     decode_producer_connection,
     decode_producer_table,
 )
+from broker_trio.wire.bodies.offsets import OffsetWrapper, UndeliveredRange
 from broker_trio.wire.bodies.running import RunningInfo
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.headers.client import (
@@ -42,9 +47,11 @@ from broker_trio.wire.headers.client import (
 from broker_trio.wire.records.properties import format_properties
 
 RELAY_S = 10.0  # how long a broker waits for a client to which it forwards a request
+NOT_RECORDED = "the broker has no record of whether it was delivered"
+BY_READER = "by the filter of the member that read its queue"
 Verdict = Literal[
     "consumed", "waiting", "not started", "other tags", "filtered out", "not subscribed",
-    "retrying", "dead letter", "before the group's start",
+    "retrying", "dead letter", "before the group's start", "skipped", "passed",
 ]  # fmt: skip
 
 
@@ -226,6 +233,8 @@ class Connections:
             track = judge(message, lag, online, names)
             if lag.is_popped and track.verdict in {"consumed", "waiting", "not started"}:
                 track = await self._judge_popped(message, lag, names, track)
+            if track.verdict == "consumed":
+                track = judge_passed(message, _list_undelivered(message, lag, names), track)
             copies, problem = await self._copies(message, group)
             if copies:
                 latest = max(copies, key=lambda one: (one.store_timestamp_ms, one.physical_offset))
@@ -317,20 +326,19 @@ def judge(
 
     The offset is that at the message's broker, or the highest of all if that one is not registered.
     """
-    queues = [
-        (progress.consumer_offset, progress.start_offset or 0)
-        for queue, progress in lag.queues.items()
-        if queue.queue_id == message.queue_id
-        and (not broker_names or queue.broker_name in broker_names)
-    ]
+    found = _list_progress(message, lag, broker_names)
+    queues = [(progress.consumer_offset, progress.start_offset or 0) for progress in found]
     # `committed` is -1 if the group has no such queue. `start` is where it began, or 0 if unknown.
     committed, start = max(queues, default=(-1, 0))
     if message.queue_offset < start:
         return Track(lag.group, "before the group's start", committed)
-    wanted = None if online is None else online.subscriptions.get(message.topic)
+    # Members that differ have no common subscription. A broker's own record replaces it, if any.
+    is_recorded = any(progress.undelivered is not None for progress in found)
+    common = None if online is not None and online.disagreement and is_recorded else online
+    wanted = None if common is None else common.subscriptions.get(message.topic)
     # Members are online, but the group's subscriptions lack the topic. That proves nothing for a
     # group that pops, because its members may subscribe to different topics.
-    if online is not None and wanted is None and not lag.is_popped:
+    if common is not None and wanted is None and not lag.is_popped:
         return Track(lag.group, "not subscribed", committed)
     if wanted is not None and wanted.tags_set and message.tags not in wanted.tags_set:
         return Track(lag.group, "other tags", committed)
@@ -343,6 +351,40 @@ def judge(
     return Track(
         lag.group, "consumed" if committed > message.queue_offset else "waiting", committed
     )
+
+
+def judge_passed(message: MessageExt, ranges: list[UndeliveredRange], track: Track) -> Track:
+    """Correct the verdict "consumed" by what the broker has recorded about the message's offset."""
+    for one in ranges:
+        if not one.begin <= message.queue_offset < one.end:
+            continue
+        if one.cause == "unknown":
+            return track._replace(verdict="passed", detail=NOT_RECORDED)
+        if one.cause != "filtered":
+            return track._replace(verdict="skipped", detail=f"cause: {one.cause}")
+        if one.codes is not None and tags_code(message.tags or "") not in one.codes:
+            return track._replace(verdict="other tags", detail=BY_READER)
+        wanted = SubscriptionData(message.topic, one.expression or "", expression_type=SQL92)
+        if one.expression is not None and _is_filtered_out(message, wanted):
+            return track._replace(verdict="filtered out", detail=BY_READER)
+    return track
+
+
+def _list_progress(message: MessageExt, lag: Lag, broker_names: set[str]) -> list[OffsetWrapper]:
+    """The group's progress in the message's queue; at each broker, if the message's is unknown."""
+    return [
+        progress
+        for queue, progress in lag.queues.items()
+        if queue.queue_id == message.queue_id
+        and (not broker_names or queue.broker_name in broker_names)
+    ]
+
+
+def _list_undelivered(
+    message: MessageExt, lag: Lag, broker_names: set[str]
+) -> list[UndeliveredRange]:
+    found = _list_progress(message, lag, broker_names)
+    return [one for progress in found for one in progress.undelivered or ()]
 
 
 def _is_filtered_out(message: MessageExt, wanted: SubscriptionData) -> bool:

@@ -112,17 +112,17 @@ class Assignment:
         self._missing[topic] = isinstance(error, NoRoute)
 
     async def _members(self, route: TopicRouteData) -> list[str] | None:
-        """Fetch the group's members from the first broker that lists this client, if any does."""
+        """Fetch the group's members from the first broker that knows this client, if any does."""
         member = self._member
         for data in sorted(route.broker_datas, key=lambda data: data.broker_name):
             address = readable_address(data)
             if address is None:
                 continue
             try:
-                members, disagreement = await member.calls.members(address)
+                members, disagreement, is_resting = await member.calls.members(address)
             except ClientError:
                 continue
-            if member.session.client_id in members:
+            if member.session.client_id in members or is_resting:
                 self._disagreement = self._disagreement or disagreement
                 return members
         member.session.heartbeat.wake()  # No broker lists us, as after a restart: register again.

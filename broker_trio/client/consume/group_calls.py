@@ -89,10 +89,14 @@ class GroupPosition(NamedTuple):
 
 
 class MemberList(NamedTuple):
-    """The members of a group. `disagreement`: how their subscriptions differ, if they do."""
+    """The members of a group. `disagreement`: how their subscriptions differ, if they do.
+
+    `is_resting`: this member is left out, because members with other topics have their turn.
+    """
 
     client_ids: list[str]
     disagreement: str | None
+    is_resting: bool = False
 
 
 def readable(topic: str, route: TopicRouteData) -> dict[MessageQueue, str]:
@@ -271,8 +275,9 @@ class GroupCalls:
         header = GetConsumerListByGroupRequestHeader(consumer_group=self.group)
         code = RequestCode.GET_CONSUMER_LIST_BY_GROUP
         response = await self._calls.ask(address, code, header)
-        disagreement = answered(response, GetConsumerListByGroupResponseHeader).disagreement
-        return MemberList(decode_consumer_list(response.body, response.serialize), disagreement)
+        fields = answered(response, GetConsumerListByGroupResponseHeader)
+        client_ids = decode_consumer_list(response.body, response.serialize)
+        return MemberList(client_ids, fields.disagreement, bool(fields.is_resting))
 
     async def lock(self, address: str, queues: Sequence[MessageQueue]) -> frozenset[MessageQueue]:
         """Take or renew locks of one broker's queues; returns those that are held for 60 s."""

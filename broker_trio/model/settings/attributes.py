@@ -11,7 +11,12 @@ from typing import Final, NamedTuple
 import msgspec
 
 from broker_trio.model import lite
-from broker_trio.model.group import PAUSED_SINCE, SubscriptionGroupConfig
+from broker_trio.model.group import (
+    DIFFERING_FILTERS,
+    FILTER_WAIT,
+    PAUSED_SINCE,
+    SubscriptionGroupConfig,
+)
 from broker_trio.model.pair import SettingDifference
 from broker_trio.model.settings.placement import RESERVE_TIME, retention_hours_of
 from broker_trio.model.topic import TopicConfig
@@ -70,6 +75,8 @@ GROUP_EFFECTS: Final[dict[str, str | NoEffect]] = {
         None, "a client has no queue of events to limit, only its lite topics with messages"
     ),
     PAUSED_SINCE: "ours: `group pause` sets it",
+    FILTER_WAIT: "ours: how long a message waits for a member whose filter selects it",
+    DIFFERING_FILTERS: "ours: the broker sets it while such members have different filters",
     "consumeEnable": "allows consuming",
     "consumeBroadcastEnable": "allows broadcasting members",
     "consumeMessageOrderly": "gRPC consumers get each queue in order",

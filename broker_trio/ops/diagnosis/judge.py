@@ -218,7 +218,7 @@ def subscriptions_differ(facts: GroupFacts) -> Iterator[GroupCause]:
         evidence = some(variants.values())
     else:
         return
-    text = "its members subscribe differently, so messages are skipped or not read"
+    text = "its members subscribe differently, so messages wait or are skipped"
     advice = command("client", "consumers", facts.group)
     yield GroupCause("subscriptions_differ", "fail", text, evidence, advice)
 

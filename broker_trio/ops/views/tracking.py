@@ -46,6 +46,8 @@ VERDICTS: Final = {
     "waiting": "warn",
     "retrying": "warn",
     "dead letter": "fail",
+    "skipped": "fail",
+    "passed": "warn",
     "before the group's start": "dim",
     "not started": "warn",
     "other tags": "dim",

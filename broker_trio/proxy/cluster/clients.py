@@ -28,7 +28,13 @@ from broker_trio.proxy.grpc.call import CallCarrier, GrpcCall
 from broker_trio.proxy.shares import TenantShares
 from broker_trio.proxy.status import CallRefused, StatusCode
 from broker_trio.wire.bodies.coding.codec import encode_body
-from broker_trio.wire.pop.bodies import NO_PART, PROXY_CLIENTS_MAX, ProxyClient, ProxyClients
+from broker_trio.wire.pop.bodies import (
+    NO_PART,
+    PROXY_CLIENTS_MAX,
+    PROXY_FILTER_CHARS_MAX,
+    ProxyClient,
+    ProxyClients,
+)
 
 NAME_S: Final = 5.0
 TICK_S: Final = 0.25  # between two lists, however many clients come and go
@@ -39,7 +45,6 @@ may send all of the client's later calls to other proxies."""
 RESPONSE_S: Final = 3.0
 ENTRIES_MAX: Final = 100_000  # clients and their topics; one connection may have a tenth
 PART_ENTRIES_MAX: Final = 2_000
-SHOWN_CHARS_MAX: Final = 256  # of a filter, which brokers only show
 UNIQUE_ID: Final = re.compile(r".*@\d+@\d+@-?[0-9A-Za-z]+")
 """Host, process id, a counter and the start time. Another id may repeat in a container."""
 LANGUAGES: Final = {
@@ -161,7 +166,7 @@ class ClientRoll:
     def subscribe(self, client: KnownClient, topic: str, kind: str, expression: str) -> None:
         """Note a consumer's topic and filter. Raises `CallRefused` if there is no room."""
         old = client.subscriptions.get(topic)
-        shown = expression[:SHOWN_CHARS_MAX]
+        shown = expression[:PROXY_FILTER_CHARS_MAX]
         if old is None or (old.expression_type, old.sub_string) != (kind, shown):
             self._take_room(client, 1 if old is None else 0)
             client.subscriptions[topic] = SubscriptionData(topic, shown, expression_type=kind)

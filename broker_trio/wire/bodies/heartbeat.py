@@ -50,6 +50,7 @@ class ConsumerData(msgspec.Struct, frozen=True, rename="camel"):
     consume_from_where: str = "CONSUME_FROM_LAST_OFFSET"
     subscription_data_set: list[SubscriptionData] = []
     unit_mode: bool = False
+    asks_for_filter_wait: bool | None = None  # ours: see `FILTER_WAIT` in model/group.py
 
 
 class HeartbeatData(msgspec.Struct, frozen=True, rename="camel"):
@@ -84,6 +85,8 @@ def _normalize_constants(sent: ConsumerData) -> ConsumerData:
 
 def with_codes(sent: SubscriptionData) -> SubscriptionData:
     """The subscription with a computed code set. Raises `RemoteProtocolError`."""
+    if not sent.expression_type:  # Go's client names no type if its selector has none.
+        sent = msgspec.structs.replace(sent, expression_type=TAG)
     if sent.expression_type != TAG:
         return msgspec.structs.replace(sent, tags_set=frozenset(), code_set=frozenset())
     if sent.tags_set:

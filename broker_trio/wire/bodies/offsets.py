@@ -15,6 +15,20 @@ from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.frames.command import Serialize
 
 
+class UndeliveredRange(msgspec.Struct, frozen=True):
+    """Ours: offsets of a queue that a group has passed, and whose messages it has not all got.
+
+    With a `cause` of wire/balance.py it has skipped all. With "filtered" it has not got those that
+    the filter of tag `codes` or the SQL92 `expression` rejects. With "unknown" nobody knows which.
+    """
+
+    begin: int
+    end: int
+    cause: str
+    codes: list[int] | None = None
+    expression: str | None = None
+
+
 class OffsetWrapper(msgspec.Struct, frozen=True, rename="camel"):
     """One queue. `last_timestamp` is the store time of the last consumed message, 0 for none."""
 
@@ -29,6 +43,7 @@ class OffsetWrapper(msgspec.Struct, frozen=True, rename="camel"):
     in_flight: int | None = None  # ours, as the next: popped messages without an ack; else None
     waiting: int | None = None  # popped messages that wait for a retry
     lag: int | None = None  # ours, since 0.9.0: the messages that the group has still to consume
+    undelivered: list[UndeliveredRange] | None = None  # ours, since 0.13.0, if one topic is named
 
     @property
     def is_popped(self) -> bool:

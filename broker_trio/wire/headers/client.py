@@ -6,9 +6,10 @@ from broker_trio.wire.headers.base import I32, I64, Header
 
 
 class GetConsumerListByGroupResponseHeader(Header, frozen=True, kw_only=True):
-    """Response to GET_CONSUMER_LIST_BY_GROUP. The field is ours: how the subscriptions differ."""
+    """Response to GET_CONSUMER_LIST_BY_GROUP. The fields are ours."""
 
-    disagreement: str | None = None
+    disagreement: str | None = None  # how the members' subscriptions differ
+    is_resting: bool | None = None  # The sender is not listed, because others have their turn.
 
 
 class HeartbeatResponseHeader(Header, frozen=True, kw_only=True):
