@@ -10,7 +10,7 @@ happens to all other bodies.
 
 import json
 import warnings
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import Field, is_dataclass
 from functools import lru_cache, partial
 from types import UnionType
@@ -268,8 +268,8 @@ class Dataclass(Protocol):
     __dataclass_fields__: ClassVar[dict[str, Field[Any]]]
 
 
-Body = bytes | str | Model | Dataclass | msgspec.Struct
-"""What can be sent without a codec."""
+Body = bytes | str | Mapping[Any, Any] | list[Any] | Model | Dataclass | msgspec.Struct
+"""What can be sent without a codec. It has `Mapping` for `dict`, which a `TypedDict` would fail."""
 
 _TYPED: Final = msgspec.json.Encoder(enc_hook=partial(_pydantic_to_json, prefers_aliases=True))
 

@@ -289,11 +289,14 @@ def _convert_to_bytes(body: object) -> bytes:
         return bytes(body)
     if isinstance(body, Message):
         raise MessageIllegal("a Message is for send_batch: give send its body, tag and keys")
-    if is_typed(body):
+    if isinstance(body, list) and body and isinstance(body[0], Message):
+        raise MessageIllegal("a list of Message is for send_batch")
+    if isinstance(body, dict | list) or is_typed(body):
         return encode_typed(body)
+    name = type(body).__name__
     raise MessageIllegal(
-        f"a body of type {type(body).__name__}: give bytes, text, a pydantic model, a dataclass or "
-        f"a struct, or a codec with it, such as codec=broker_trio.Json({type(body).__name__})"
+        f"a body of type {name}: give bytes, text, a dict, a list, a pydantic model, a dataclass "
+        f"or a struct, or a codec with it, such as codec=broker_trio.Json({name})"
     )
 
 

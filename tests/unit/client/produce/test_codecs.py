@@ -116,6 +116,6 @@ def test_a_long_cause_is_cut_after_a_word():
 
 async def test_body_without_a_codec_is_refused_with_the_one_that_works(rocketmq_simulated):
     async with rocketmq_simulated.connect() as mq:
-        with pytest.raises(broker_trio.MessageIllegal, match=r"codec=broker_trio.Json\(dict\)"):
-            await mq.send("orders", {"id": 1})
-        await mq.send("orders", {"id": 1}, codec=broker_trio.Json(dict))
+        with pytest.raises(broker_trio.MessageIllegal, match=r"codec=broker_trio.Json\(tuple\)"):
+            await mq.send("orders", (1, 2))
+        await mq.send("orders", (1, 2), codec=broker_trio.Json(tuple))

@@ -67,8 +67,8 @@ def test_bodies_have_bounds_and_types():
         checked_body(b"x" * 11, 10)
     with pytest.raises(MessageIllegal, match="empty body"):
         checked_body(b"", 10)
-    with pytest.raises(MessageIllegal, match=r"type dict: give bytes, text, .* or a codec"):
-        checked_body({"a": 1}, 10)
+    with pytest.raises(MessageIllegal, match=r"type int: give bytes, text, .* or a codec"):
+        checked_body(1, 10)
 
 
 def test_properties_carry_everything_beside_the_body():

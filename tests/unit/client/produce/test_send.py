@@ -434,7 +434,7 @@ async def test_values_become_bodies_by_a_codec(net: FakeNet):
         with pytest.raises(MessageIllegal, match="no JSON for this body"):
             await mq.send("t", {"a": object()}, codec=JSON)
         with pytest.raises(MessageIllegal, match=r"give bytes, text, .* or a codec"):
-            await mq.send("t", {"number": 7})  # type: ignore[call-overload]
+            await mq.send("t", 7)  # type: ignore[call-overload]
     assert [one[2] for one in net.stored] == [b'{"number":7}']
 
 

@@ -139,7 +139,10 @@ async def test_what_only_looks_like_a_typed_body_is_refused(rocketmq_simulated):
         for body, text in (
             (Paid, "a body of type type"),
             (Message("x"), "a Message is for send_batch"),
+            ([Message("x")], "a list of Message is for send_batch"),
             (Paid("a", object()), "no JSON for this Paid"),
+            ({"at": object()}, "no JSON for this dict"),
+            ({(1, 2): 3}, "no JSON for this dict"),
         ):
             with pytest.raises(InvalidArgument, match=text):
                 await mq.send("orders", body)
