@@ -6,13 +6,29 @@ async for batch in subscription.batches(100):
         batch[7].reject("no price")      this one alone, either way
 """
 
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Iterator, Sequence
 from typing import Self, final, overload
 
+from broker_trio.client.arguments import check_whole, plain, read_number
+from broker_trio.client.consume.options import ConsumerOptions
 from broker_trio.client.consume.queues.delivered import Delivered, HandledInBlock, Outcome
+from broker_trio.client.errors import InvalidArgument
 
 SettleBatch = Callable[[Sequence[Delivered], list[Outcome]], bool]
 """Applies each message's outcome; returns whether to drop the handler's exception."""
+
+
+def check_batches(size: int, wait_s: float, options: ConsumerOptions) -> tuple[int, float]:
+    """Return a batch's size and longest wait as plain numbers. Raises `InvalidArgument`."""
+    size = plain(size)
+    check_whole("size", size)
+    wait_s = read_number("wait_s", wait_s)
+    most = options.prefetch.messages
+    if not 1 <= size <= most or wait_s < 0:
+        raise InvalidArgument(f"size = {size} (1 to {most}, see prefetch), wait_s = {wait_s}")
+    if options.ordered:
+        raise InvalidArgument("ordered=True hands out a queue's messages one by one: no batches")
+    return size, wait_s
 
 
 @final
@@ -40,6 +56,13 @@ class Batch(Sequence[Delivered], HandledInBlock[list[Outcome]]):
 
     def __repr__(self) -> str:
         return f"<batch of {len(self)} messages>"
+
+    def split(self, key: Callable[[Delivered], Hashable]) -> "list[Batch]":
+        """Divide it into one batch for each key, for broker_trio itself."""
+        parts: dict[Hashable, list[Delivered]] = {}
+        for message in self._messages:
+            parts.setdefault(key(message), []).append(message)
+        return [Batch(part, self._settle) for part in parts.values()]
 
     def enter(self) -> None:
         for message in self._messages:

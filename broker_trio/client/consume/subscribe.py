@@ -26,10 +26,10 @@ import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
 from broker_trio.client.access.refusals import is_denied
-from broker_trio.client.arguments import check_whole, plain, read_number, wrong
+from broker_trio.client.arguments import wrong
 from broker_trio.client.background_context import BackgroundContext, EnteringTask
 from broker_trio.client.consume.assignment import Assignment
-from broker_trio.client.consume.batches import Batches
+from broker_trio.client.consume.batches import Batches, check_batches
 from broker_trio.client.consume.errors import NotSubscribed
 from broker_trio.client.consume.group_calls import readable
 from broker_trio.client.consume.lite.topics import SubscribedLiteTopics
@@ -51,7 +51,6 @@ from broker_trio.client.errors import (
     BrokerRefused,
     ClientClosed,
     ClientError,
-    InvalidArgument,
     NoPermission,
     NoRoute,
     NotSignedIn,
@@ -242,16 +241,7 @@ class Subscription:
         `prefetch` is reached. A new batch comes while handlers have fewer than `concurrency`
         messages.
         """
-        size = plain(size)
-        check_whole("size", size)
-        wait_s = read_number("wait_s", wait_s)
-        if not 1 <= size <= self.options.prefetch.messages or wait_s < 0:
-            most = self.options.prefetch.messages
-            raise InvalidArgument(f"size = {size} (1 to {most}, see prefetch), wait_s = {wait_s}")
-        if self.options.ordered:
-            raise InvalidArgument(
-                "ordered=True hands out a queue's messages one by one: no batches"
-            )
+        size, wait_s = check_batches(size, wait_s, self.options)
         aiter(self)
         return Batches(
             partial(self._in_flight.next_batch, size, wait_s), self._in_flight.settle_batch
@@ -262,11 +252,13 @@ class Subscription:
 
         A message is acknowledged when its handler returns, and redelivered when it raises or is
         cancelled. A handler is cancelled after `handle_timeout_s`. A plain `def` runs in a thread,
-        which cannot be cancelled: another thread then takes its place.
+        which cannot be cancelled: another thread then takes its place. Each message has its own
+        copy of the context variables.
         """
         if not callable(handler):
             raise wrong("handler", handler, "a function that takes a message")
-        await HandlerWorkers(self._member, aiter(self), handler).run(self.ended)
+        workers = HandlerWorkers(self.options, self._member.log, aiter(self), handler)
+        await workers.run(self.ended)
 
     # ---- joining
 
@@ -410,6 +402,7 @@ class Subscription:
             message_model="BROADCASTING" if options.broadcast else "CLUSTERING",
             consume_from_where=options.from_where,
             subscription_data_set=options.subscriptions(version),
+            asks_for_filter_wait=options.asks_for_filter_wait or None,
         )
 
     # ---- rebalancing

@@ -6,34 +6,39 @@
       … and ignores the cancellation,                 is *stuck* until the handler returns
         or runs in a thread
 
-Stuck workers do not count against `concurrency`, up to `STUCK_MAX` of them.
+Stuck workers do not count against `concurrency`, up to `STUCK_MAX` of them. A worker handles
+one message at a time, or one batch.
 """
 
 import inspect
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, final
+from typing import Final, Generic, TypeVar, final
 
 import anyio
 import anyio.lowlevel
 import anyio.to_thread
 from anyio.abc import TaskGroup
 
-from broker_trio.client.consume.membership import Membership
+from broker_trio.client.consume.batches import Batch
+from broker_trio.client.consume.error_log import ConsumerLog
+from broker_trio.client.consume.options import ConsumerOptions
+from broker_trio.client.consume.own_context import ContextRunner
 from broker_trio.client.consume.queues.delivered import Delivered
 
-MessageHandler = Callable[[Delivered], object]
+Handled = TypeVar("Handled", Delivered, Batch)
 
 STUCK_MAX: Final = 128
 REPORT_S: Final = 1.0  # The wait before warning of that limit, so cancelled handlers can end.
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class _Worker:
     threads: anyio.CapacityLimiter
     scope: anyio.CancelScope = field(default_factory=anyio.CancelScope)
+    messages: Sequence[Delivered] = ()  # those that its handler has
     in_thread: bool = False
     overdue: bool = False
 
@@ -46,43 +51,69 @@ async def call_in_thread(function: Callable[..., object], *args: object) -> obje
     worker = _WORKER.get()
     worker.in_thread = True
     try:
-        return await anyio.to_thread.run_sync(
-            function, *args, abandon_on_cancel=True, limiter=worker.threads
+        # The tuple hides a result that is a coroutine, which Trio would take for a mistake.
+        (result,) = await anyio.to_thread.run_sync(
+            lambda: (function(*args),), abandon_on_cancel=True, limiter=worker.threads
         )
     finally:
         worker.in_thread = False
+    return result
 
 
 @final
-class HandlerWorkers:
-    """The tasks of one call of `each`."""
+class HandlerWorkers(Generic[Handled]):
+    """The tasks of one call of `each`, or of one group of a `Worker`."""
 
     def __init__(
-        self, member: Membership, messages: AsyncIterator[Delivered], handler: MessageHandler
+        self,
+        options: ConsumerOptions,
+        log: ConsumerLog,
+        source: AsyncIterator[Handled],
+        handler: Callable[[Handled], object],
     ) -> None:
-        self._member = member
-        self._messages = messages
-        self._handler = handler
+        self._options = options
+        self._log = log
+        self._source: AsyncIterator[Handled] = source
+        self._handler: Callable[[Handled], object] = handler
         self._blocks = not seems_async(handler)
-        self._tasks_max = member.options.concurrency + STUCK_MAX
+        self._runners: dict[_Worker, ContextRunner] = {}
+        self._tasks_max = options.concurrency + STUCK_MAX
         self._threads = anyio.CapacityLimiter(self._tasks_max)
         self._active = 0
         self._stuck = 0
         self._exhausted = False  # whether the subscription hands out no more messages
         self._changed = anyio.Event()
 
+    # Any thread may read the next three, also while the event loop is blocked.
+
+    @property
+    def are_all_stuck(self) -> bool:
+        """Whether overdue handlers have used up all tasks, so that none takes a message."""
+        return self._stuck >= self._tasks_max
+
+    def list_messages(self) -> list[Delivered]:
+        """The messages that handlers have, also the overdue ones."""
+        return [message for worker in self._runners.copy() for message in worker.messages]
+
+    def find_executing(self) -> Sequence[Delivered]:
+        """The messages of the handler that has the event loop at this moment, if one has."""
+        for worker, runner in self._runners.copy().items():
+            if runner.is_executing:
+                return worker.messages
+        return ()
+
     async def run(self, ended: anyio.Event) -> None:
         """Handle messages until `ended`, and wait for the handlers that are not overdue."""
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(self._start_workers, tasks)
             await ended.wait()
-            with anyio.move_on_after(self._member.options.handle_timeout_s):
+            with anyio.move_on_after(self._options.handle_timeout_s):
                 while self._active:
                     await self._changed.wait()
             tasks.cancel_scope.cancel()
 
     async def _start_workers(self, tasks: TaskGroup) -> None:
-        wanted = self._member.options.concurrency
+        wanted = self._options.concurrency
         while not self._exhausted:
             while self._active < min(wanted, self._tasks_max - self._stuck):
                 self._active += 1
@@ -90,7 +121,7 @@ class HandlerWorkers:
             with anyio.move_on_after(REPORT_S if self._active < wanted else None) as waiting:
                 await self._changed.wait()
             if waiting.cancelled_caught:
-                self._member.log.advise(
+                self._log.advise(
                     f"{self._stuck} handlers still run after handle_timeout_s and cannot be "
                     f"cancelled, so only {self._active} of {wanted} take messages: give their "
                     "blocking calls a timeout",
@@ -100,13 +131,19 @@ class HandlerWorkers:
     async def _work(self) -> None:
         worker = _Worker(self._threads)
         _WORKER.set(worker)
+        runner = self._runners[worker] = ContextRunner()
         give_up = partial(self._give_up, worker)
         try:
             with worker.scope:
-                async for message in self._messages:
-                    message.on_overdue = give_up
-                    async with message:
-                        await self._call(message)
+                async for handled in self._source:
+                    if isinstance(handled, Delivered):
+                        worker.messages = (handled,)
+                    else:
+                        worker.messages = handled
+                    for message in worker.messages:
+                        message.on_overdue = give_up
+                    await runner.run(self._handle(handled))
+                    worker.messages = ()
                     if worker.overdue:
                         return
                 self._exhausted = True
@@ -114,28 +151,35 @@ class HandlerWorkers:
             # On asyncio a handler can cancel this task alone, which would cancel the whole group.
             await anyio.lowlevel.checkpoint_if_cancelled()
         finally:
+            del self._runners[worker]
             if worker.overdue:
                 self._stuck -= 1
             else:
                 self._active -= 1
             self._notify()
 
-    async def _call(self, message: Delivered) -> None:
-        if self._blocks:
-            result = await call_in_thread(self._handler, message)
-        else:
-            result = self._handler(message)
-        self._blocks = not inspect.isawaitable(result)  # the result corrects the first guess
-        if inspect.isawaitable(result):
-            await result
-        elif inspect.isgenerator(result) or inspect.isasyncgen(result):
-            raise TypeError("the handler is a generator function, so its body has not run")
+    async def _handle(self, handled: Handled) -> None:
+        async with handled:
+            if self._blocks:
+                result = await call_in_thread(self._handler, handled)
+            else:
+                result = self._handler(handled)
+            # The result corrects the first guess of `seems_async`.
+            if inspect.isawaitable(result):
+                self._blocks = False
+                await result
+                return
+            self._blocks = True
+            if inspect.isgenerator(result) or inspect.isasyncgen(result):
+                raise TypeError("the handler is a generator function, so its body has not run")
 
     def _give_up(self, worker: _Worker) -> None:
         """Count an overdue worker as stuck, so that it is replaced, and cancel its handler.
 
         A thread cannot be cancelled. Its worker keeps waiting for it, and so stays counted.
         """
+        if worker.overdue:  # for another message of its batch
+            return
         worker.overdue = True
         self._active -= 1
         self._stuck += 1

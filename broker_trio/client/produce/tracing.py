@@ -1,7 +1,8 @@
 """Carries W3C trace context in the properties of messages, if OpenTelemetry is installed.
 
     producer   span "send TOPIC" ──▶ traceparent, tracestate, baggage as properties
-    consumer   those properties ──▶ span "process TOPIC" as a child of the producer's
+    consumer   those properties ──▶ span "process TOPIC" as a child of the producer's, and the
+                                    baggage in the handler's context
 
 Spans follow OpenTelemetry's conventions for messaging. Without a configured SDK no span is ever
 exported: the context of a surrounding span is still carried, but without one no span is made, which
@@ -15,6 +16,7 @@ from typing import Any, Final, final
 
 SCOPE: Final = "broker_trio"
 TRACEPARENT: Final = "traceparent"
+BAGGAGE: Final = "baggage"
 NO_SPAN: Final[AbstractContextManager[Mapping[str, str]]] = nullcontext({})
 
 
@@ -25,31 +27,32 @@ class Tracing:
     def __init__(self, trace: Any, propagate: Any, context: Any, client_id: str) -> None:
         self._trace = trace
         self._propagate = propagate
+        self._context = context
         self._client_id = client_id
         self._current = context.get_current
         self._tracer = trace.get_tracer(SCOPE)
+        # Asking costs a tenth of a consumed message, so a consumer resets this only now and then.
+        self.has_seen_sdk: bool | None = None
 
     def sending(
         self, topic: str, message_id: str | None, count: int = 1
     ) -> AbstractContextManager[Mapping[str, str]]:
         """The span of a send, current inside the block; yields the properties that carry it."""
-        if self._is_unexported():
+        # There is no surrounding span, and no SDK that would export a new one.
+        if not self._current() and not self._has_sdk():
             return NO_SPAN
         return self._trace_send(topic, message_id, count)
 
-    def processing(
-        self, topic: str, message_id: str, properties: Mapping[str, str], group: str
-    ) -> AbstractContextManager[None]:
-        """The span of a message's handling, a child of the span that the message carries."""
-        if TRACEPARENT not in properties and self._is_unexported():
-            return nullcontext()
-        return self._trace_processing(topic, message_id, properties, group)
+    def is_traced(self, properties: Mapping[str, str]) -> bool:
+        """Whether the handling of a message with these properties needs `processing`."""
+        if TRACEPARENT in properties or BAGGAGE in properties or self._current():
+            return True
+        if self.has_seen_sdk is None:
+            self.has_seen_sdk = self._has_sdk()
+        return self.has_seen_sdk
 
-    def _is_unexported(self) -> bool:
-        """Whether there is no surrounding span and no SDK that would export a new one."""
-        if self._current():
-            return False
-        return isinstance(self._trace.get_tracer_provider(), self._trace.ProxyTracerProvider)
+    def _has_sdk(self) -> bool:
+        return not isinstance(self._trace.get_tracer_provider(), self._trace.ProxyTracerProvider)
 
     @contextmanager
     def _trace_send(
@@ -69,21 +72,28 @@ class Tracing:
             yield carrier
 
     @contextmanager
-    def _trace_processing(
+    def processing(
         self, topic: str, message_id: str, properties: Mapping[str, str], group: str
     ) -> Iterator[None]:
+        """The span of a message's handling, a child of the span that the message carries."""
         attributes = {
             **self._attributes("process", topic),
             "messaging.consumer.group.name": group,
             "messaging.message.id": message_id,
         }
-        with self._tracer.start_as_current_span(
-            f"process {topic}",
-            context=self._propagate.extract(dict(properties)),
-            kind=self._trace.SpanKind.CONSUMER,
-            attributes=attributes,
-        ):
-            yield
+        carried = self._propagate.extract(dict(properties))
+        # A span takes only its parent from `carried`. The baggage must be made current as well.
+        token = self._context.attach(self._context.Context({**self._current(), **carried}))
+        try:
+            with self._tracer.start_as_current_span(
+                f"process {topic}",
+                context=carried,
+                kind=self._trace.SpanKind.CONSUMER,
+                attributes=attributes,
+            ):
+                yield
+        finally:
+            self._context.detach(token)
 
     def _attributes(self, operation: str, topic: str) -> dict[str, str]:
         return {

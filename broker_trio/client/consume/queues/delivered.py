@@ -14,6 +14,7 @@ accepted a failed message, the committed offset does not pass that message.
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager
+from contextvars import Context, copy_context
 from enum import Enum
 from types import TracebackType
 from typing import Final, NamedTuple, Protocol, Self, TypeVar, final
@@ -95,8 +96,8 @@ class HandledInBlock(Protocol[Result]):
 Settle = Callable[["Delivered", Outcome], bool]
 """Called once for each message; returns whether to drop the handler's exception."""
 
-Span = Callable[["Delivered"], AbstractContextManager[None]]
-"""Makes the tracing span around a message's handling."""
+Span = Callable[["Delivered"], AbstractContextManager[None] | None]
+"""Makes the tracing span around a message's handling, if it needs one."""
 
 
 @final
@@ -110,7 +111,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
 
     __slots__ = (
         "_around", "_entered", "_left", "_settle", "_span", "_thread", "chosen", "extension_s",
-        "held", "on_overdue", "schedule", "source",
+        "held", "on_overdue", "schedule", "source", "trace_context",
     )  # fmt: skip
 
     def __init__(
@@ -130,6 +131,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
         self._thread = thread
         self.on_overdue: Callable[[], None] | None = None
         self._around: AbstractContextManager[None] | None = None
+        self.trace_context: Context | None = None  # In it, a log line belongs to the span.
         self._entered = False
         self._left = False
         self.chosen: Outcome | None = None
@@ -219,10 +221,13 @@ class Delivered(Received, HandledInBlock[Outcome]):
         self._entered = True
         if self._span is not None:
             self._around = self._span(self)
+        if self._around is not None:
             self._around.__enter__()
+            self.trace_context = copy_context()
 
     def leave(self, error: BaseException | None) -> Outcome:
         if self._around is not None:
+            self.trace_context = copy_context()  # now with the variables that the handler has set
             trace = None if error is None else error.__traceback__
             self._around.__exit__(None if error is None else type(error), error, trace)
         self._left = True

@@ -21,6 +21,7 @@ cancellation is logged a moment later, and only if the subscription has outlived
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
+from contextvars import Context, copy_context
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 import anyio
@@ -63,6 +64,7 @@ class CancelledHandler(NamedTuple):
 
     text: str
     error: BaseException
+    context: Context
 
 
 @final
@@ -108,6 +110,7 @@ class InFlightMessages:
             await anyio.lowlevel.checkpoint_if_cancelled()
         else:
             await anyio.lowlevel.checkpoint()
+            self._forget_tracing_sdk()
         member = self._member
         limit = member.options.concurrency
         while not self._closed:
@@ -129,6 +132,7 @@ class InFlightMessages:
                 self._hand_out(message)
                 return message
             await self._wait_for_messages(1, self._inbox.wake_at())
+            self._forget_tracing_sdk()
         raise StopAsyncIteration
 
     async def next_batch(self, size: int, wait_s: float) -> list[Delivered]:
@@ -203,12 +207,20 @@ class InFlightMessages:
         if self._traces and (step := self._traces.received(self._member.group, message)):
             self._traced[id(message)] = step
 
-    def _open_span(self, message: Delivered) -> AbstractContextManager[None]:
+    def _open_span(self, message: Delivered) -> AbstractContextManager[None] | None:
         """The tracing span of a message's handling, a child of the one in which it was sent."""
         assert self._tracing is not None
+        properties = message.record.properties
+        if not self._tracing.is_traced(properties):
+            return None
         return self._tracing.processing(
-            message.topic, message.message_id, message.properties, self._member.group
+            message.topic, message.message_id, properties, self._member.group
         )
+
+    def _forget_tracing_sdk(self) -> None:
+        """Have the next message look for an SDK again: the program may have set one meanwhile."""
+        if self._tracing is not None:
+            self._tracing.has_seen_sdk = None
 
     async def _wait_for_free_handler(self) -> None:
         self._has_waiting_task = True
@@ -238,10 +250,11 @@ class InFlightMessages:
             # An ordinary exception is logged and dropped, unless the option is `on_error="raise"`.
             # The task's own cancellation, Ctrl-C or `sys.exit` always goes on to the caller.
             dropped = is_failure(error) and self._member.options.on_error == "retry"
+            context = _find_log_context(message)
             if dropped:
-                self._member.log.handler_failed(what, error, anyio.current_time())
+                context.run(self._member.log.handler_failed, what, error, anyio.current_time())
             elif isinstance(error, anyio.get_cancelled_exc_class()):
-                self._cancelled.append(CancelledHandler(f"cancelled in {what}", error))
+                self._cancelled.append(CancelledHandler(f"cancelled in {what}", error, context))
         # An overdue message has been settled as failed already, so its late outcome is ignored.
         if self._handed_out.pop(id(message), None) is not None:
             self._apply_outcome(message, outcome)
@@ -321,11 +334,15 @@ class InFlightMessages:
         return outcome.verdict is Verdict.RETRY and has_failed and options.spent(message.attempt)
 
     def _report_failure(self, message: Delivered, outcome: Outcome) -> None:
+        context = _find_log_context(message)
         if self._has_used_up_retries(message, outcome):
-            self._member.log.retries_used_up(
-                message.message_id, message.topic, message.attempt, anyio.current_time()
+            log = self._member.log
+            now = anyio.current_time()
+            context.run(
+                log.retries_used_up, message.message_id, message.topic, message.attempt, now
             )
-        self._member.emit(
+        context.run(
+            self._member.emit,
             MessageFailed(
                 self._member.group,
                 message.topic,
@@ -333,7 +350,7 @@ class InFlightMessages:
                 message.attempt,
                 outcome.verdict is Verdict.REJECTED,
                 outcome.error,
-            )
+            ),
         )
 
     def _retry_or_send_back(
@@ -401,9 +418,8 @@ class InFlightMessages:
             while True:
                 await anyio.sleep(POLL_S)
                 while self._cancelled and not self._closed:
-                    cancelled = self._cancelled.popleft()
-                    now = anyio.current_time()
-                    self._member.log.handler_failed(cancelled.text, cancelled.error, now)
+                    text, error, context = self._cancelled.popleft()
+                    context.run(self._member.log.handler_failed, text, error, anyio.current_time())
                 self._give_up_overdue(anyio.current_time())
 
     def _give_up_overdue(self, now: float) -> None:
@@ -418,7 +434,7 @@ class InFlightMessages:
         for message in overdue:
             member = self._member
             event = MessageOverdue(member.group, message.topic, message.message_id, limit_s)
-            member.emit(event)
+            _find_log_context(message).run(member.emit, event)
             cause = f"not handled within {limit_s:g} s"
             self.settle(message, Outcome(Verdict.RETRY, cause=cause))
             if message.on_overdue is not None:
@@ -461,3 +477,8 @@ class InFlightMessages:
         with anyio.move_on_after(within_s):
             while len(self._outbox) or self._is_handling():
                 await self._member.wait()
+
+
+def _find_log_context(message: Delivered) -> Context:
+    """The context in which to report on a message: that of its span, which may have ended."""
+    return copy_context() if message.trace_context is None else message.trace_context

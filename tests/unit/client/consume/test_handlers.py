@@ -4,6 +4,7 @@ import asyncio
 import threading
 from collections.abc import Iterator
 from contextlib import asynccontextmanager
+from contextvars import ContextVar
 from itertools import count
 
 import anyio
@@ -201,7 +202,20 @@ def test_functions_that_return_an_awaitable_are_awaited(cluster, caplog):
 
     run_each(cluster, "asyncio", wrapper, ["a"], lambda: handled)
     run_each(cluster, "asyncio", lambda one: asyncio.gather(handle(one)), ["b"], lambda: True)
-    assert (handled, caplog.text) == ([b"a", b"b"], "")
+    run_each(cluster, "trio", wrapper, ["c"], lambda: True)
+    assert (handled, caplog.text) == ([b"a", b"b", b"c"], "")
+
+
+@both_loops
+def test_each_message_has_its_own_context_variables(cluster, backend):
+    tenant, found = ContextVar("tenant", default=None), []
+
+    async def handler(message):
+        found.append(tenant.get())
+        tenant.set(message.body)
+
+    run_each(cluster, backend, handler, ["a", "b"], lambda: True, concurrency=1)
+    assert found == [None, None]
 
 
 class Unprintable(Exception):
