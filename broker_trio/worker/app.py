@@ -14,8 +14,10 @@ from shlex import quote
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, final
 
 import anyio
+from anyio.from_thread import BlockingPortal
 
 from broker_trio.client.arguments import read_text, wrong
+from broker_trio.client.blocking import BlockingClient
 from broker_trio.client.connect import Client
 from broker_trio.client.consume.error_log import one_line
 from broker_trio.client.consume.lite.subscription import LiteSubscription
@@ -33,8 +35,11 @@ from broker_trio.client.errors import ClientClosed, ClientError, InvalidArgument
 from broker_trio.client.options import OptionNames, Options
 from broker_trio.client.produce.codecs import Codec
 from broker_trio.runtime.root_task import start_root_task
-from broker_trio.worker.handlers import DeclaredHandler, HandlerGroup
+from broker_trio.worker.calls import ApplicationFunction, HandlerClients
+from broker_trio.worker.dispatch import GroupDispatcher
+from broker_trio.worker.handlers import DeclaredHandler, HandlerGroup, find_stuck_group
 from broker_trio.worker.middleware import Middleware, read_middleware
+from broker_trio.worker.signatures import read_hook_signature
 from broker_trio.worker.stats import WorkerReport, metrics_of
 
 if TYPE_CHECKING:
@@ -61,9 +66,10 @@ class Worker:
         self.options = options
         self.groups: dict[str, HandlerGroup] = {}
         self.abandoned = 0  # handlers that still ran after the last drain
-        self._lifespans: list[Lifespan] = [lifespan] if lifespan else []
+        self.lifespans: list[Lifespan] = [lifespan] if lifespan else []
         self._handlers: list[DeclaredHandler] = []
         self._middleware: list[Middleware] = []
+        self._on_undecodable: ApplicationFunction | None = None
         self._is_included = False
         self._run: _WorkerRun | None = None
 
@@ -74,12 +80,16 @@ class Worker:
         group: str,
         filter: str | SqlFilter = "*",  # noqa: A002 -- what RocketMQ calls it
         codec: Codec[Any] | None = None,
+        batch_size: int | None = None,
+        batch_wait_s: float | None = None,
         **named: Unpack[SubscribeNames],
     ) -> Callable[[F], F]:
         """Declare an `async def` or a plain `def` as a handler; return the function unchanged.
 
-        A parameter annotated `Delivered` gets the message, one annotated `Client` the client, and
-        one other the payload, decoded by its type or by `codec`. The other arguments are those of
+        A parameter annotated `Delivered` gets the message, one annotated `Client` or, in a plain
+        `def`, `BlockingClient` the client, and one other the payload, decoded by its type or by
+        `codec`. With `batch_size`, payloads and messages come in lists of up to that many, at most
+        `batch_wait_s` (1 s) after the first one. The other arguments are those of
         `Client.subscribe`, with `handover=True`. Raises `InvalidArgument` or `HandlerConflict`.
         """
 
@@ -87,7 +97,7 @@ class Worker:
             check_names(named)
             given: SubscribeNames = {"handover": True, **named}
             options = ConsumerOptions(group=group, filters=filters_of(topics, filter), **given)
-            self._add_handler(DeclaredHandler(function, options, codec))
+            self._add_handler(DeclaredHandler(function, options, codec, batch_size, batch_wait_s))
             return function
 
         return declare
@@ -119,20 +129,36 @@ class Worker:
     def middleware(self, function: F) -> F:
         """Declare a function that wraps every handler of this worker; return it unchanged.
 
-        The function takes the message, and the handler runs at its `yield`. The function may
-        instead return a context manager. Both can be plain or async. The first middleware declared
-        is the outermost.
+        The function takes the message, or the list of a batch's messages. The handler runs at its
+        `yield`, and is skipped if it returns before that. The function may instead return a context
+        manager. Both can be plain or async. The first middleware declared is the outermost.
         """
         self._check_changeable()
         self._middleware.append(read_middleware(function))
+        return function
+
+    def on_undecodable(self, function: F) -> F:
+        """Declare the hook for a body that does not fit its handler; return it unchanged.
+
+        The function, plain or async, takes the message and the error, and then any client that it
+        annotates. The message becomes a dead letter, unless the hook calls its `ack` or `retry`. If
+        the hook raises, the message is retried.
+        """
+        self._check_changeable()
+        if self._on_undecodable is not None:
+            raise InvalidArgument(
+                f"{self._on_undecodable.name} is this worker's on_undecodable already: remove one"
+            )
+        self._on_undecodable = ApplicationFunction(function, read_hook_signature(function))
         return function
 
     def include(self, other: "Worker") -> None:
         """Add the handlers and the lifespan of another worker, such as one from another module.
 
         The middleware of `other` wraps only the handlers of `other`, inside this worker's
-        middleware. Raises `HandlerConflict`, or `InvalidArgument` if `other` has an option that
-        this worker lacks or sets differently.
+        middleware. For those handlers, its `on_undecodable` replaces this worker's. Raises
+        `HandlerConflict`, or `InvalidArgument` if `other` has an option that this worker lacks or
+        sets differently.
         """
         self._check_changeable()
         given: object = other
@@ -147,12 +173,13 @@ class Worker:
         handlers, lifespans = other._hand_over()  # noqa: SLF001 -- of this class
         for declared in handlers:
             self._add_handler(declared)
-        self._lifespans += [one for one in lifespans if one not in self._lifespans]
+        self.lifespans += [one for one in lifespans if one not in self.lifespans]
 
     def _hand_over(self) -> tuple[list[DeclaredHandler], list[Lifespan]]:
         """Return the handlers and lifespans for `include`, and refuse later declarations."""
         self._is_included = True
-        return [one.wrapped_in(self._middleware) for one in self._handlers], self._lifespans
+        wrapped = [one.wrapped_in(self._middleware, self._on_undecodable) for one in self._handlers]
+        return wrapped, self.lifespans
 
     def _check_changeable(self) -> None:
         if self._run is not None:
@@ -195,7 +222,14 @@ class Worker:
             )
         if self._run is not None:
             raise InvalidArgument("the worker is running already")
-        run = _WorkerRun(mq, self.groups.values(), self._lifespans, self._middleware, drain_s)
+        run = _WorkerRun(
+            mq,
+            self.groups.values(),
+            self.lifespans,
+            self._middleware,
+            self._on_undecodable,
+            drain_s,
+        )
         self._run = run
         start_root_task(run.main)
         try:
@@ -219,11 +253,14 @@ class Worker:
     def problems(self) -> list[str]:
         """Return why the worker is not ready; an empty list if it is.
 
-        It may be starting or stopping, the cluster may not respond, or a broker may refuse a group.
+        It may be starting or stopping, the cluster may not respond, a broker may refuse a group, or
+        all handlers of a group may hang.
         """
         if self._run is None:
             return ["not running"]
-        problem = self._run.problem or self._run.find_refusal()
+        problem = (
+            self._run.problem or self._run.find_refusal() or find_stuck_group(self.groups.values())
+        )
         return [problem] if problem else []
 
     async def caught_up(self) -> None:
@@ -255,11 +292,13 @@ class _WorkerRun:
         groups: Iterable[HandlerGroup],
         lifespans: list[Lifespan],
         middleware: list[Middleware],
+        on_undecodable: ApplicationFunction | None,
         drain_s: float | None,
     ) -> None:
         self._mq = mq
         self._lifespans = lifespans
         self._middleware = middleware
+        self._on_undecodable = on_undecodable
         self.subscriptions = {group: group.subscribe(mq, drain_s) for group in groups}
         self.problem = "starting"
         self.abandoned = 0
@@ -301,10 +340,12 @@ class _WorkerRun:
             self.started.set()  # After a failed start, `running` still waits for this.
 
     async def _consume_all(self) -> None:
-        async with anyio.create_task_group() as tasks:
+        async with _open_portal() as portal, anyio.create_task_group() as tasks:
+            clients = HandlerClients(self._mq, BlockingClient(self._mq, portal=portal))
             joined = {group: anyio.Event() for group in self.subscriptions}
             for group, subscription in self.subscriptions.items():
-                tasks.start_soon(self._consume, group, subscription, joined[group])
+                dispatcher = GroupDispatcher(group, clients, self._middleware, self._on_undecodable)
+                tasks.start_soon(self._consume, dispatcher, subscription, joined[group])
             tasks.start_soon(self._watch_cluster, joined.values())
             await self._stop.wait()
             LOG.info("stopping, with %d messages in handlers", self._count_in_flight())
@@ -324,11 +365,11 @@ class _WorkerRun:
         return sum(one.in_flight for group in self.subscriptions for one in group.stats)
 
     async def _consume(
-        self, group: HandlerGroup, subscription: Subscription, joined: anyio.Event
+        self, dispatcher: GroupDispatcher, subscription: Subscription, joined: anyio.Event
     ) -> None:
         async with subscription:
             joined.set()
-            await subscription.each(group.dispatcher(self._mq, self._middleware))
+            await dispatcher.run(subscription)
 
     def find_refusal(self) -> str:
         """Why a group gets no messages although the cluster responds, or ""."""
@@ -362,3 +403,13 @@ class _WorkerRun:
             self.problem = problem
             self.started.set()
             await anyio.sleep(PING_AGAIN_S if problem else PING_S)
+
+
+@asynccontextmanager
+async def _open_portal() -> AsyncIterator[BlockingPortal]:
+    """A portal whose end cancels the calls of threads that have outlasted the drain."""
+    async with BlockingPortal() as portal:
+        try:
+            yield portal
+        finally:
+            await portal.stop(cancel_remaining=True)

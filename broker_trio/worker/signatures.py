@@ -1,14 +1,16 @@
 """Reads a message handler's signature, to decide what a worker passes to each parameter.
 
-The annotations decide: `Delivered` gets the message, and `Client` the client. One other parameter
-may take the payload, and its type chooses the codec. This runs once, when the handler is declared.
+The annotations decide: `Delivered` gets the message, and `Client` or `BlockingClient` the client.
+One other parameter may take the payload, and its type chooses the codec. A handler of batches takes
+lists of messages and payloads. This runs once, when the handler is declared.
 """
 
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from enum import Enum
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple, get_args, get_origin
 
+from broker_trio.client.blocking import BlockingClient
 from broker_trio.client.connect import Client
 from broker_trio.client.consume.queues.delivered import Delivered
 from broker_trio.client.consume.received import Received
@@ -22,6 +24,10 @@ class ArgumentSource(Enum):
     PAYLOAD = "payload"
     MESSAGE = "message"
     CLIENT = "client"
+    BLOCKING_CLIENT = "blocking client"
+
+
+MESSAGE_TYPES: Final = (Delivered, Received)
 
 
 class HandlerSignature(NamedTuple):
@@ -40,7 +46,9 @@ def refuse_handler(function: Callable[..., object], why: str) -> InvalidArgument
     return InvalidArgument(f"handler {name_handler(function)}: {why}")
 
 
-def read_signature(function: Callable[..., object], codec: Codec[Any] | None) -> HandlerSignature:
+def read_signature(
+    function: Callable[..., object], codec: Codec[Any] | None, *, in_batches: bool = False
+) -> HandlerSignature:
     """Find the argument for each parameter of a handler. Raises `InvalidArgument`.
 
     Without `codec`, the annotation of the payload's parameter chooses the codec.
@@ -48,23 +56,51 @@ def read_signature(function: Callable[..., object], codec: Codec[Any] | None) ->
     sources = []
     decode = None
     for parameter in _list_required_parameters(function):
-        if parameter.kind is parameter.KEYWORD_ONLY:
-            why = f"parameter {parameter.name} is keyword-only and has no default"
-            raise refuse_handler(function, why)
-        if parameter.annotation is Delivered or parameter.annotation is Received:
+        element = _find_element_type(parameter.annotation)
+        if client := _find_client_source(parameter):
+            sources.append(client)
+        elif parameter.annotation in MESSAGE_TYPES or element in MESSAGE_TYPES:
+            if in_batches != (element in MESSAGE_TYPES):
+                why = f"{parameter.name} must be list[Delivered] with batch_size, else Delivered"
+                raise refuse_handler(function, f"parameter {why}")
             sources.append(ArgumentSource.MESSAGE)
-        elif parameter.annotation is Client:
-            sources.append(ArgumentSource.CLIENT)
-        elif decode is None:
-            sources.append(ArgumentSource.PAYLOAD)
-            decode = (codec or _choose_codec(function, parameter)).decode
-        else:
+        elif decode is not None:
             why = (
                 f"parameter {parameter.name} would be a second payload: annotate it as Delivered "
                 "or Client, or give it a default"
             )
             raise refuse_handler(function, why)
+        elif in_batches and element is None and codec is None:
+            why = f"with batch_size, annotate {parameter.name} as a list, such as list[bytes]"
+            raise refuse_handler(function, why)
+        else:
+            sources.append(ArgumentSource.PAYLOAD)
+            one = parameter.replace(annotation=element) if in_batches else parameter
+            decode = (codec or _choose_codec(function, one)).decode
     return HandlerSignature(tuple(sources), decode)
+
+
+def read_hook_signature(function: Callable[..., object]) -> tuple[ArgumentSource, ...]:
+    """The same for `on_undecodable`, which gets the error in place of a payload."""
+    parameters = _list_required_parameters(function)
+    clients = [source for one in parameters[2:] if (source := _find_client_source(one))]
+    if len(parameters) != 2 + len(clients) or any(map(_find_client_source, parameters[:2])):
+        raise InvalidArgument(
+            f"on_undecodable {name_handler(function)} must take the message and the error, and "
+            "after them at most a parameter annotated Client or BlockingClient"
+        )
+    return (ArgumentSource.MESSAGE, ArgumentSource.PAYLOAD, *clients)
+
+
+def _find_client_source(parameter: inspect.Parameter) -> ArgumentSource | None:
+    if parameter.annotation is Client:
+        return ArgumentSource.CLIENT
+    return ArgumentSource.BLOCKING_CLIENT if parameter.annotation is BlockingClient else None
+
+
+def _find_element_type(kind: object) -> object:
+    """The `T` of `list[T]` or `Sequence[T]`; None for any other annotation."""
+    return next(iter(get_args(kind)), None) if get_origin(kind) in {list, Sequence} else None
 
 
 def _list_required_parameters(function: Callable[..., object]) -> list[inspect.Parameter]:
@@ -73,7 +109,12 @@ def _list_required_parameters(function: Callable[..., object]) -> list[inspect.P
     except NameError as error:
         raise refuse_handler(function, f"{error}: import or define it before the handler") from None
     variadic = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
-    return [one for one in parameters if one.default is one.empty and one.kind not in variadic]
+    required = [one for one in parameters if one.default is one.empty and one.kind not in variadic]
+    for parameter in required:
+        if parameter.kind is parameter.KEYWORD_ONLY:
+            why = f"parameter {parameter.name} is keyword-only and has no default"
+            raise refuse_handler(function, why)
+    return required
 
 
 def _choose_codec(function: Callable[..., object], parameter: inspect.Parameter) -> Codec[Any]:

@@ -30,6 +30,7 @@ The signatures and docstrings of the client and the test fixtures.
 The [client's guide](../client.md) and [Testing](../testing.md) have examples."""
 WIDTH = 88
 INTERNAL = {
+    "Batch": {"split"},
     "Client": {"session", "subscribe_with"},
     "ConsumerOptions": {
         "filters", "broadcast", "hands_over", "topics", "from_where", "subscriptions", "spent",
@@ -47,7 +48,7 @@ INTERNAL = {
     "RocketMQ": {"parts", "start", "serving"},
     "SqlFilter": {"kind", "only", "subscription"},
     "Subscription": {"nudge", "reset", "running_info", "end", "lose_lite_topic"},
-    "Worker": {"report", "groups", "options", "abandoned"},
+    "Worker": {"report", "groups", "options", "abandoned", "lifespans"},
 }  # fmt: skip
 """Members that have no underscore only because other modules of the package use them."""
 Function = ast.FunctionDef | ast.AsyncFunctionDef

@@ -1,12 +1,13 @@
 """Middleware wraps handlers, and a worker includes those of other modules."""
 
 import threading
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, contextmanager, suppress
 
 import pytest
 
 from broker_trio import Delivered, InvalidArgument
 from broker_trio.worker import HandlerConflict, Worker
+from tests.unit.worker.services import in_style
 
 
 async def run(rocketmq, app, *bodies):
@@ -107,6 +108,143 @@ async def test_plain_middleware_runs_in_the_thread_of_a_plain_handler(rocketmq):
     await run(rocketmq, app, "x")
     assert threads["before"] == threads["handler"] == threads["after"] != threading.get_ident()
     assert threads["async"] == threading.get_ident()
+
+
+def test_plain_middleware_nests_in_the_order_of_its_declaration(service, style):
+    steps = []
+
+    def handle(text: str):
+        steps.append(text)
+
+    for name in ("first", "second", "third"):
+        service.app.middleware(noting(steps, name))
+    service.handler()(in_style(style, handle))
+    service.run(["x"])
+    assert steps == ["first x", "second x", "third x", "x", "/third", "/second", "/first"]
+
+
+@pytest.fixture(params=["plain", "async", "contextmanager", "asynccontextmanager"])
+def as_middleware(request):
+    """Turns a generator function into a middleware of each kind."""
+
+    def convert(function):
+        async def on_loop(message):
+            steps = function(message)
+            for _ in steps:
+                try:
+                    yield
+                except Exception as error:  # noqa: BLE001 -- the generator gets it
+                    steps.throw(error)
+
+        return {
+            "plain": function,
+            "async": on_loop,
+            "contextmanager": contextmanager(function),
+            "asynccontextmanager": asynccontextmanager(on_loop),
+        }[request.param]
+
+    return convert
+
+
+def test_a_failed_commit_retries_whatever_the_handler_chose(service, style, as_middleware):
+    def commit(message):
+        yield
+        if message.body == b"own":
+            message.reject("by the middleware")
+        raise OSError("commit failed")
+
+    def handle(text: str, message: Delivered):
+        if text == "retry":
+            message.retry(cause="by the handler")
+        elif text == "reject":
+            message.reject("by the handler")
+        else:
+            message.ack()
+
+    service.app.middleware(as_middleware(commit))
+    service.handler(retries_max=0)(in_style(style, handle))
+    service.run(["ack", "reject", "retry", "own"])
+    assert service.dead_letters() == {
+        b"ack": "OSError: commit failed",
+        b"reject": "OSError: commit failed",
+        b"retry": "by the handler",
+        b"own": "by the middleware",
+    }
+    assert service.counts() == (0, 3, 1)
+
+
+def test_a_verdict_outlives_the_exception_of_whoever_chose_it(service, style, as_middleware):
+    def check(message):
+        if message.body == b"forbidden":
+            message.reject("no tenant")
+            raise PermissionError
+        yield
+
+    def handle(text: str, message: Delivered):
+        getattr(message, text)()
+        raise KeyError(7)
+
+    service.app.middleware(noting([], "outer"))
+    service.app.middleware(as_middleware(check))
+    service.handler()(in_style(style, handle))
+    service.run(["ack", "reject", "forbidden"])
+    assert service.dead_letters() == {b"reject": "KeyError: 7", b"forbidden": "no tenant"}
+    assert service.counts() == (1, 0, 2)
+
+
+def test_a_return_before_the_yield_skips_the_handler(service, style, as_middleware, caplog):
+    steps = []
+
+    def deduplicate(message):
+        if message.body == b"wrong":
+            message.reject("no tenant")
+        if message.body == b"new":
+            yield
+
+    def handle(text: str):
+        steps.append(text)
+
+    service.app.middleware(noting(steps, "outer"))
+    service.app.middleware(as_middleware(deduplicate))
+    service.app.middleware(noting(steps, "inner"))
+    service.handler(concurrency=1)(in_style(style, handle))
+    service.run(["duplicate", "wrong", "new"])
+    assert steps == [
+        "outer duplicate", "/outer", "outer wrong", "/outer",
+        "outer new", "inner new", "new", "/inner", "/outer",
+    ]  # fmt: skip
+    assert (service.counts(), caplog.text) == ((2, 0, 1), "")
+
+
+def test_an_error_that_looks_like_a_skip_acknowledges_nothing(service, style, as_middleware):
+    @contextmanager
+    def broken():
+        yield from ()
+
+    def check(message):
+        if message.body == b"exhausted":
+            next(iter(()))
+        with broken():
+            yield
+
+    service.app.middleware(as_middleware(check))
+    service.handler(retries_max=0)(in_style(style, unreachable))
+    service.run(["exhausted", "broken"])
+    assert service.dead_letters() == {
+        b"exhausted": "RuntimeError: generator raised StopIteration",
+        b"broken": "RuntimeError: generator didn't yield",
+    }
+
+
+def test_a_middleware_that_forgot_its_yield_acknowledges_nothing(service, style):
+    service.app.middleware(lambda _message: None)
+    service.handler(retries_max=0)(in_style(style, unreachable))
+    service.run(["x"])
+    assert service.dead_letters()[b"x"].startswith("TypeError")
+
+
+def unreachable():
+    raise AssertionError("the handler has run")
 
 
 def test_what_would_never_run_is_refused_where_it_is_declared():

@@ -1,0 +1,93 @@
+"""The hook `on_undecodable` decides on a body that does not fit, and loses none by default."""
+
+import pytest
+
+from broker_trio import BodyUnreadable, Client, InvalidArgument
+from broker_trio.client.blocking import BlockingClient
+from broker_trio.worker import Worker
+from tests.unit.worker.services import in_style
+
+
+@pytest.mark.parametrize("in_batches", [False, True])
+def test_the_hook_chooses_and_the_default_is_a_dead_letter(service, style, in_batches, caplog):
+    handled, hooked = [], []
+
+    def decide(message, error):
+        assert isinstance(error, BodyUnreadable)
+        hooked.append(message.body)
+        if message.body == b"raise":
+            message.ack()
+            raise OSError
+        if message.body != b"nothing":
+            getattr(message, message.body.decode())()
+
+    async def one(number: int):
+        handled.append(number)
+
+    async def many(numbers: list[int]):
+        handled.extend(numbers)
+
+    service.app.on_undecodable(in_style(style, decide))
+    if in_batches:
+        service.handler(retries_max=0, batch_size=6, batch_wait_s=0.05)(many)
+    else:
+        service.handler(retries_max=0)(one)
+    service.run(["ack", "retry", "reject", "7", "raise", "nothing"])
+    dead = service.dead_letters()
+    assert (handled, len(hooked), service.counts()) == ([7], 5, (2, 2, 2))
+    assert dead.keys() == {b"retry", b"reject", b"raise", b"nothing"}
+    assert dead[b"raise"].endswith("raised OSError")
+    assert dead[b"nothing"].startswith("payload does not fit")
+    assert "raise OSError" in caplog.text
+
+
+def test_the_hook_can_forward_the_body(service):
+    @service.handler()
+    async def handle(number: int): ...
+
+    @service.app.on_undecodable
+    def quarantine(message, _error, mq: BlockingClient):
+        mq.send(service.replies, message.body)
+        message.ack()
+
+    service.run(["seven"])
+    assert [one.body for one in service.cluster.messages(service.replies)] == [b"seven"]
+    assert service.dead_letters() == {}
+
+
+async def test_an_included_workers_hook_is_for_its_own_handlers(rocketmq_simulated):
+    app, with_hook, without_hook, hooked = Worker(), Worker(), Worker(), {}
+
+    async def handle(number: int): ...
+
+    for worker, topic in ((app, "a"), (with_hook, "b"), (without_hook, "c")):
+        worker.handler(topic, group=topic)(handle)
+        await rocketmq_simulated.create_topic(topic)
+    app.on_undecodable(lambda message, _error: note(message, "outer"))
+    with_hook.on_undecodable(lambda message, _error: note(message, "inner"))
+
+    async def note(message, name):
+        hooked[message.topic] = name
+
+    app.include(with_hook)
+    app.include(without_hook)
+    async with rocketmq_simulated.connect() as mq, app.running(mq):
+        for topic in "abc":
+            await mq.send(topic, "seven")
+        await app.caught_up()
+    assert hooked == {"a": "outer", "b": "inner", "c": "outer"}
+
+
+def test_a_hook_that_cannot_work_is_refused():
+    def without_error(message): ...
+    def client_first(mq: Client, error): ...
+    def with_more(message, error, other): ...
+    def fine(message, error, mq: Client): ...
+
+    app = Worker()
+    for hook in (without_error, client_first, with_more):
+        with pytest.raises(InvalidArgument, match="must take the message and the error"):
+            app.on_undecodable(hook)
+    assert app.on_undecodable(fine) is fine
+    with pytest.raises(InvalidArgument, match="fine is this worker's on_undecodable already"):
+        app.on_undecodable(fine)
