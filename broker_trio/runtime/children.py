@@ -9,8 +9,10 @@ because a worker's supervisor runs on the event loop of its application.
 """
 
 import os
+import signal
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
+from pathlib import Path
 from typing import IO, Final, final
 
 import anyio
@@ -35,6 +37,15 @@ class ChildProcess:
     def returncode(self) -> int | None:
         """None while it runs; negative if a signal ended it."""
         return self._process.returncode
+
+    def is_scheduled(self) -> bool:
+        """Whether it is known not to be suspended, by a signal or a debugger. Only Linux tells."""
+        try:
+            status = Path(f"/proc/{self.pid}/stat").read_bytes()
+        except OSError:
+            return False
+        state = status.rpartition(b")")[2].split()[0]  # it follows the name, which may have blanks
+        return state not in {b"T", b"t"}
 
     async def follow(self, on_line: Callable[[bytes], None]) -> int:
         """Call `on_line` with each line that the child reports, and return its exit code.
@@ -83,6 +94,11 @@ class ChildProcess:
         """Send SIGTERM, unless it has exited."""
         with suppress(ProcessLookupError):
             self._process.terminate()
+
+    def send_signal(self, number: signal.Signals) -> None:
+        """Send a signal, unless it has exited."""
+        with suppress(ProcessLookupError):
+            self._process.send_signal(number)
 
     async def kill(self) -> int:
         """Send SIGKILL unless it has exited, and return its exit code, also when cancelled."""

@@ -34,13 +34,20 @@ TEXT: Final = {"content-type": "text/plain; version=0.0.4; charset=utf-8"}
 
 @final
 class WorkerProbes:
-    """A worker's HTTP endpoints. /metrics adds `others`, the application's and the process's."""
+    """A worker's HTTP endpoints. /metrics adds `others`, the application's and the process's.
+
+    `find_stall` returns why /livez must fail although the event loop runs, or "".
+    """
 
     def __init__(
-        self, report: Callable[[], WorkerReport], others: "Callable[[], Iterable[Metric]]"
+        self,
+        report: Callable[[], WorkerReport],
+        others: "Callable[[], Iterable[Metric]]",
+        find_stall: Callable[[], str] = lambda: "",
     ) -> None:
         self._report = report
         self._others = others
+        self._find_stall = find_stall
         self._slots = ConnectionSlots(LIMITS)
 
     @asynccontextmanager
@@ -88,7 +95,9 @@ class WorkerProbes:
 
     def _page(self, path: str) -> tuple[HTTPStatus, bytes]:
         if path == "/livez":
-            return HTTPStatus.OK, b"ok\n"
+            stall = self._find_stall()
+            status = HTTPStatus.SERVICE_UNAVAILABLE if stall else HTTPStatus.OK
+            return status, f"{stall or 'ok'}\n".encode()
         if path == "/readyz":
             problems = self._report().problems
             status = HTTPStatus.SERVICE_UNAVAILABLE if problems else HTTPStatus.OK

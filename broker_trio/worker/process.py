@@ -1,6 +1,5 @@
 """Runs a worker as a process: imports it, stops it on a signal, and reports to a supervisor.
 
-A *worker* is an application's set of message handlers, which `broker-trio worker module:app` runs.
 To *drain* is to let the running handlers finish before the process exits. There is a supervisor
 (supervisor.py) only with several processes, or with --reload.
 """
@@ -13,6 +12,7 @@ import sys
 import threading
 import traceback
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from select import PIPE_BUF
 from types import FrameType
@@ -26,8 +26,10 @@ from broker_trio.client.connect import Client
 from broker_trio.client.errors import InvalidArgument
 from broker_trio.model.errors import ConfigError
 from broker_trio.worker.app import LOG, Worker
+from broker_trio.worker.handlers import find_stuck_group
 from broker_trio.worker.probes import WorkerProbes
 from broker_trio.worker.stats import WorkerReport, collect_own_registry
+from broker_trio.worker.watchdog import Watchdog
 
 REPORT_FD: Final = "BROKER_TRIO_WORKER_REPORT_FD"
 """The variable by which a supervisor gives its child a pipe for lines of `WorkerReport`."""
@@ -162,6 +164,9 @@ def run_process(
     """
 
     has_started = False
+    groups = app.groups.values()
+    watchdog = Watchdog(groups, signals.set, report_fd)
+    app.lifespans.append(watchdog.watching)
 
     async def run(stopping: anyio.CancelScope) -> None:
         nonlocal has_started
@@ -177,7 +182,7 @@ def run_process(
         stopping.cancel()
 
     async def main() -> None:
-        probes = WorkerProbes(app.report, collect_own_registry)
+        probes = WorkerProbes(app.report, collect_own_registry, partial(find_stuck_group, groups))
         stopping = anyio.CancelScope()
         own_address = http if report_fd is None else None
         async with probes.serving(own_address), anyio.create_task_group() as tasks:
@@ -187,7 +192,7 @@ def run_process(
             await run(stopping)
             tasks.cancel_scope.cancel()
 
-    drains_s = [group.first.options.drain_s for group in app.groups.values()]
+    drains_s = [group.first.options.drain_s for group in groups]
     signals.defer((max(drains_s, default=0) if drain_s is None else drain_s) + EXIT_S)
     try:
         anyio.run(main, backend=backend)
@@ -198,9 +203,9 @@ def run_process(
         raise
     LOG.info("stopped")
     # Handlers that outlasted the drain may still run in threads, and a normal exit would wait.
-    if app.abandoned and threading.active_count() > 1:
+    if watchdog.has_stopped_worker or (app.abandoned and threading.active_count() > 1):
         sys.stdout.flush()
-        os._exit(0)
+        os._exit(1 if watchdog.has_stopped_worker else 0)
 
 
 def _is_handlers_exit(app: Worker, error: BaseException) -> bool:

@@ -4,11 +4,14 @@ Each child runs the supervisor's own command line and reports through a pipe, so
 the readiness and the metrics of all. The supervisor never imports the application. A child whose
 import, lifespan or joining fails ends all of them, since the next one would fail in the same way;
 with --reload the supervisor waits for a change instead.
+
+A child that stands still ends itself (watchdog.py). If not even its watchdog runs, it is killed.
 """
 
 import sys
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, final
 
@@ -20,12 +23,14 @@ from broker_trio.worker.app import LOG
 from broker_trio.worker.probes import WorkerProbes
 from broker_trio.worker.process import REPORT_FD, START_FAILED, StopSignals
 from broker_trio.worker.stats import HandlerStats, WorkerReport, merge_registries, summed
+from broker_trio.worker.watchdog import PULSE, STACKS_SIGNAL, TICK_S
 
 if TYPE_CHECKING:
     from prometheus_client.core import Metric
 
 RESTART_S: Final = 1.0
 SILENT_S: Final = 10.0  # a child that sends no report for this time has a blocked event loop
+STACKS_S: Final = 1.0  # for a child to print its stacks before it is killed
 
 
 @dataclass(slots=True)
@@ -36,12 +41,21 @@ class _WorkerChild:
     reported_at: float | None = None
     start_failed: bool = False
     registry: str = ""
+    frozen_s: float = 0.0  # since its last line, without the time in which it was suspended
+    frozen_max_s: float = inf
+    unfinished: bytes = b""  # the start of a report that a pulse has interrupted
 
     @property
     def has_started(self) -> bool:
         return self.reported_at is not None and not self.start_failed
 
     def read_report(self, line: bytes) -> None:
+        self.frozen_s = 0.0
+        line, pulse, limit_s = (self.unfinished + line).partition(PULSE)
+        self.unfinished = line if pulse else b""
+        if pulse:
+            self.frozen_max_s = float(limit_s)
+            return
         if line.endswith(START_FAILED.rstrip(b"\n")):
             self.start_failed = True
             return
@@ -146,11 +160,32 @@ class WorkerSupervisor:
         self._children[process.pid] = child
         if self._stopping:
             process.terminate()
-        await process.follow(child.read_report)
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(_kill_when_frozen, child)
+            await process.follow(child.read_report)
+            tasks.cancel_scope.cancel()
         del self._children[process.pid]
         last = [msgspec.structs.replace(one, in_flight=0) for one in child.report.stats]
         self._ended = summed([*self._ended, *last])
         return child
+
+
+async def _kill_when_frozen(child: _WorkerChild) -> None:
+    """Kill a child in which no thread runs. It counts ticks, since we may be suspended too."""
+    # The next pulse is due one tick after the last, and our own first tick may come at once.
+    while child.frozen_s <= child.frozen_max_s + 2 * TICK_S:
+        await anyio.sleep(TICK_S)
+        if child.process.is_scheduled():
+            child.frozen_s += TICK_S
+    LOG.error(
+        "process %d has run no Python code for %.0f s, as when a regular expression or an "
+        "extension holds the GIL: killing it, after it has printed its stacks",
+        child.process.pid,
+        child.frozen_s,
+    )
+    child.process.send_signal(STACKS_SIGNAL)
+    await anyio.sleep(STACKS_S)
+    await child.process.kill()
 
 
 async def _first_of(*events: StopSignals | anyio.Event) -> None:

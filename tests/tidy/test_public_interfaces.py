@@ -14,7 +14,7 @@ pytestmark = pytest.mark.slow
 ROOT = Path(__file__).parents[2]
 SOURCES = sorted([*(ROOT / "broker_trio").rglob("*.py"), *(ROOT / "playbooks").rglob("*.py")])
 NAMED_TUPLE_API = {"_asdict", "_replace", "_fields", "_field_defaults", "_make"}
-DOCUMENTED = {"_exit", "_typeshed"}  # of os, and of type checkers
+DOCUMENTED = {"_exit", "_current_frames", "_typeshed"}  # of os, of sys, and of type checkers
 EXCEPTIONS = {
     # Trio has no public way to order its tasks by a seed, or to let a clock jump to our alarms.
     "broker_trio/sim/simulate.py": {"_core", "_ALLOW_DETERMINISTIC_SCHEDULING", "_r"},
