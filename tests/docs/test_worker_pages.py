@@ -61,6 +61,35 @@ def test_the_pages_test_passes_and_its_commands_handle_the_mail(run, rocketmq_th
     assert (billing.wait_for("ready, in").stop(), archive.stop()) == (0, 0)
 
 
+def test_the_batch_example_sends_the_total_of_its_orders(run, rocketmq_threaded):
+    with blocking.connect(rocketmq_threaded.url) as mq:
+        mq.send_batch("orders", [f'{{"id": "o-{cents}", "cents": {cents}}}' for cents in (1, 2, 4)])
+    rocketmq_threaded.create_topic("totals")
+    worker = run.worker("warehouse:app")
+    wait_for(lambda: rocketmq_threaded.messages("totals"), "the total", 120)
+    assert worker.stop() == 0
+    assert [(one.body, one.tag) for one in rocketmq_threaded.messages("totals")] == [
+        (b"7", "cents")
+    ]
+
+
+def test_the_schema_example_reads_old_orders_and_keeps_others_for_a_while(run, rocketmq_threaded):
+    bodies = ['{"id": "old"}', '{"id": "new", "currency": "CHF", "note": ""}', '{"number": 3}']
+    with blocking.connect(rocketmq_threaded.url) as mq:
+        mq.send_batch("orders", bodies)
+    worker = run.worker("shipping:app")
+    worker.wait_for("id='old', currency='EUR'").wait_for("id='new', currency='CHF'")
+
+    def is_given_up():
+        rocketmq_threaded.jump("2m")
+        return rocketmq_threaded.dead_letters("shipping")
+
+    wait_for(is_given_up, "the dead letter", 120)
+    assert worker.stop() == 0
+    (letter,) = rocketmq_threaded.dead_letters("shipping")
+    assert (letter.body, letter.attempt) == (b'{"number": 3}', 6)
+
+
 def test_the_fastapi_example_is_ready_and_bills_an_order(run, rocketmq_threaded):
     names = runpy.run_path(str(run.directory / "api.py"))
 
