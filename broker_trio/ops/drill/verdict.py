@@ -353,7 +353,8 @@ def _check_automatic_action(made: DrillOutcome, directory: Directory, drill: Dri
             if decided
             else _explain_missing_decision(directory, who)
         )
-        found.append(Check("the pair decided", wanted, text, ok=text == wanted))
+        is_wanted = decided is not None and (decided.order, decided.who) == (drill.automatic, who)
+        found.append(Check("the pair decided", wanted, text, ok=is_wanted))
     return found
 
 

@@ -9,6 +9,7 @@ import trio
 
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.pair import AutomaticAction, FailoverStatus, MemberStatus
+from broker_trio.ops.drill import verdict
 from broker_trio.ops.drill.catalogue import BY_NAME, DRILLS
 from broker_trio.ops.drill.compare import compare
 from broker_trio.ops.drill.decisions import ActionWatch, decisions_in
@@ -115,6 +116,19 @@ def test_a_pair_that_did_not_decide_fails_with_its_obstacle() -> None:
     outcome = made.outcome()
     assert outcome.verdict == "fail"
     assert f"no such action (it is fenced) (required: failover by {TWO} on" in outcome.reasons[0]
+
+
+@pytest.mark.parametrize(
+    ("action", "who", "is_ok"),
+    [("takeover", TWO, True), ("degrade", TWO, False), ("takeover", ONE, False)],
+)
+def test_decision_is_judged_by_its_action_and_replica_however_they_are_worded(
+    monkeypatch: pytest.MonkeyPatch, action: str, who: str, is_ok: bool
+) -> None:
+    monkeypatch.setattr(verdict, "action_text", lambda _action: "an action")
+    monkeypatch.setattr(verdict, "replica_text", lambda _who, _run: "a replica")
+    outcome = automatic("kill_master", changed(FAILOVER, text=action, who=who)).outcome()
+    assert [one.ok for one in outcome.checks if one.name == "the pair decided"] == [is_ok]
 
 
 def test_a_failover_that_the_fault_does_not_need_fails() -> None:
