@@ -31,7 +31,7 @@ address fail. In a nameserver's, `record` is the epoch record that it holds, and
 it has lost its records.
 """
 
-from shlex import quote, split
+from shlex import quote
 from typing import NamedTuple
 
 from broker_trio.client.admin.integrity.damage import describe_damage
@@ -81,11 +81,15 @@ UNHEARD = "the master is cut off from the nameservers"
 
 
 class Instruction(NamedTuple):
-    """Says what to do now, as one of the verbs above, and why."""
+    """Says what to do now, as one of the verbs above, and why.
+
+    `replica` is NAME/ID of the replica that the command would make create an epoch record.
+    """
 
     verb: str
     text: str
     command: str = ""
+    replica: str = ""
 
     @property
     def heading(self) -> str:
@@ -105,6 +109,14 @@ class Instruction(NamedTuple):
         rebuild.
         """
         return self.verb in {"ok", "free", "verify", "blocked", "drained", "apply", "reconnect"}
+
+
+def _advise(
+    verb: str, text: str, command: str, replica: MemberStatus, option: str = ""
+) -> Instruction:
+    """Advise a command that makes a replica create an epoch record."""
+    name = label(replica)
+    return Instruction(verb, text, f"broker-trio {command} {quote(name)}{option}", name)
 
 
 class PairVerdict(NamedTuple):
@@ -172,8 +184,9 @@ def _name_cut(view: PairView, found: PairVerdict) -> PairVerdict:
         problem = problem or "it could not fail over"
         text = f"{todo.text}; a failover would not work, because most nameservers miss {names}"
         todo = todo._replace(verb="reconnect", text=text)
-    words = split(todo.command)
-    is_doomed = any(label(one) in words and is_unheard(view, one) for one in view.replicas.values())
+    is_doomed = any(
+        label(one) == todo.replica and is_unheard(view, one) for one in view.replicas.values()
+    )
     if todo.verb in {"promote", "finish", "degrade"} and is_doomed:
         futile = Instruction("wait", f"{problem}, and no command helps without the nameservers")
         todo = _advise_on_replacing(view, f"{problem}: wait for a repair") or futile
@@ -280,15 +293,14 @@ def _judge_pair_with_master(view: PairView, master: MemberStatus) -> tuple[str, 
                 f"command was interrupted halfway; to cancel it, let the master "
                 f"{view.describe(master)} create a higher epoch record"
             )
-            command = f"broker-trio promote {quote(label(master))}"
-            return "a command was interrupted halfway", Instruction("finish", text, command)
+            return "a command was interrupted halfway", _advise("finish", text, "promote", master)
     if len(kept.settled.members) == 2:
         return _judge_two_members(view, master)
     degraded = f"{view.describe(master)} runs degraded"
     if master.follower:
         slave = view.locate(view.name_store(master.follower))
         text = f"{degraded} until {slave}, which is replicating, is in sync"
-        todo = Instruction("wait", text, f"broker-trio undegrade {quote(label(master))}")
+        todo = _advise("wait", text, "undegrade", master)
     elif _find_exhausted(view) not in (None, master):
         todo = Instruction("restore", f"{degraded}: make room on the slave's disk")
     else:
@@ -312,7 +324,7 @@ def _judge_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instr
             f"the in-sync member is {view.name_store(member)}: a new or replaced disk; if the old "
             "one is only not mounted, mount it; otherwise it can join once the pair is degraded"
         )
-        return problem, Instruction("degrade", text, f"broker-trio degrade {quote(label(master))}")
+        return problem, _advise("degrade", text, "degrade", master)
     slave = next((s for s in view.replicas.values() if kept_of(s).store_id == member), None)
     # The right slave is connected, but does not count itself as in sync yet. `slave` is None if it
     # gave us no status.
@@ -360,7 +372,7 @@ def _advise_on_changed_mode(view: PairView, master: MemberStatus) -> Instruction
         f'{view.describe(master)} has replication.mode = "{master.mode}", but still {effect}, '
         "and its slave rejoins in that mode"
     )
-    return Instruction("apply", text, f"broker-trio degrade {quote(label(master))}")
+    return _advise("apply", text, "degrade", master)
 
 
 def _advise_on_missing_slave(view: PairView, master: MemberStatus) -> Instruction:
@@ -368,8 +380,7 @@ def _advise_on_missing_slave(view: PairView, master: MemberStatus) -> Instructio
     text = f"{view.describe(master)} has no slave in sync"
     if kept_of(master).settled.min == 1:
         return Instruction("wait", f"{text}; it keeps acknowledging with one copy")
-    command = f"broker-trio degrade {quote(label(master))}"
-    return Instruction("degrade", f"{text}: sends are refused until one is in sync", command)
+    return _advise("degrade", f"{text}: sends are refused until one is in sync", "degrade", master)
 
 
 def _explain_missing_slave(view: PairView, master: MemberStatus) -> str:
@@ -459,7 +470,7 @@ def _advise_on_cut_off_master(view: PairView, fact: str) -> Instruction:
     master = view.owner
     if master is not None and kept_of(master).settled.min == 2 and not is_unheard(view, master):
         text = f"{fact}; no replica can replace it: {REPAIR}, or let it run degraded"
-        return Instruction("degrade", text, f"broker-trio degrade {quote(label(master))}")
+        return _advise("degrade", text, "degrade", master)
     held = [one.record for one in view.witnesses.values() if one.record is not None]
     is_degraded = bool(held) and len(max(held, key=lambda record: record.epoch).members) == 1
     why = "it runs degraded, so no replica" if is_degraded else "no replica that responds"
@@ -472,7 +483,7 @@ def _advise_on_replacing(view: PairView, repair: str) -> Instruction | None:
     if best is None:
         return None
     text = f"{repair}, or promote {view.describe(best)}"
-    return Instruction("promote", text, _build_promote_command(best))
+    return Instruction("promote", text, _build_promote_command(best), label(best))
 
 
 def _find_replacement(view: PairView) -> MemberStatus | None:
@@ -547,7 +558,7 @@ def _advise_on_missing_lease(view: PairView, status: MemberStatus) -> Instructio
         if held is not None and held.epoch > settled.epoch and not meets_floor(held, settled):
             text = f"a nameserver keeps epoch {held.epoch.counter}, which cannot be accepted: "
             text += f"let {view.describe(status)} create a higher epoch record"
-            return Instruction("finish", text, f"broker-trio promote {quote(label(status))}")
+            return _advise("finish", text, "promote", status)
     if too_many_forgot(view):
         return _adopt(view)
     text = f"{view.describe(status)} is the master without a lease: {fact}"
@@ -627,7 +638,7 @@ def _advise_on_unfinished_command(view: PairView, status: MemberStatus) -> Instr
         f"run it again{_list_unreached(status)}"
     )
     option = " --accept-loss" if proposed.forced else ""
-    return Instruction("finish", text, f"broker-trio {verb} {quote(label(status))}{option}")
+    return _advise("finish", text, verb, status, option)
 
 
 def _describe_copy(view: PairView, status: MemberStatus) -> str:
@@ -648,8 +659,7 @@ def _advise_on_promotion(view: PairView) -> Instruction:
         # --one-copy.
         is_alone = len(view.replicas) == 1 and kept_of(best).settled.min == 2
         option = " --one-copy" if is_alone else ""
-        command = f"broker-trio promote {quote(label(best))}{option}"
-        return Instruction("promote", _describe_copy(view, best), command)
+        return _advise("promote", _describe_copy(view, best), "promote", best, option)
     # The best replica is refused. One that fails only because of its fence just has to rejoin.
     for status in view.replicas.values():
         if [one for one in promote_checks(view, status) if not one.ok] == [not_fenced(status)]:
@@ -669,4 +679,4 @@ def _advise_on_promotion(view: PairView) -> Instruction:
         text = f"the reachable replicas may lack acknowledged messages; bring back {missing}"
         return Instruction("wait", text)
     text = f"no store is certain to hold everything acknowledged; {view.describe(best)} has most"
-    return Instruction("loss", text, f"broker-trio promote {quote(label(best))} --accept-loss")
+    return _advise("loss", text, "promote", best, " --accept-loss")

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from broker_trio.client.admin.pairs.cuts import describe_cut, loses_data
-from broker_trio.client.admin.pairs.verdict import verdict
+from broker_trio.client.admin.pairs.verdict import Instruction, PairVerdict, _name_cut, verdict
 from broker_trio.model.pair import (
     FailoverStatus,
     Fitness,
@@ -162,3 +162,10 @@ def test_data_is_lost_only_if_most_handshakes_succeed(master, nameserver_count, 
         probes=ProbeReport(master=master, slave=REACHED),
     )
     assert loses_data(seen._replace(timed_out=frozenset({ADDRESSES[1]}))) is expected
+
+
+@pytest.mark.parametrize(("named", "verb"), [("broker-a/1", "wait"), ("broker-a/2", "degrade")])
+def test_futile_command_is_dropped_however_it_is_worded(named, verb):
+    seen = view(followed_master(**missing(*NAMESERVERS)), hearing=UNHEARD)
+    advice = Instruction("degrade", "why", "the command, in other words", replica=named)
+    assert _name_cut(seen, PairVerdict("", "a problem", advice)).instruction.verb == verb
