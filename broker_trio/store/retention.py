@@ -200,7 +200,7 @@ class Retention:
         if stricter & {"disk_used_ratio_force", "when_disk_full"}:
             excess_ratio = self.check_space() - config.disk_used_ratio_force
             excess_bytes = excess_ratio * self._gauge.usage.total
-            for_space = math.ceil(excess_bytes / config.commit_log_segment_bytes)
+            for_space = math.ceil(excess_bytes / self._log.segments.segment_bytes)
             if config.when_disk_full == "refuse":
                 # Dead letters and topics without a group still go.
                 for_space = min(for_space, sum(segment.end <= unread_from for segment in older))
