@@ -131,6 +131,10 @@ def carry_out(
         how.say(plan, "planned", "dry run: nothing was done")
         return
     how.ask()
+    if not how.yes:  # The pair may have changed while the prompt was waiting.
+        now = run(how.target, lambda cluster: _make_plan(cluster, how, name, build, needs_both))
+        if now.refused:
+            raise SafetyRefusal(f"{_name_plan(now)}: {now.refusal}", now.next)
     status = run(how.target, lambda cluster: _execute_plan(cluster, how, plan), changes=True)
     how.say(plan, "done", f"done: {plan.target} is {state_text(status.state)}", status=status)
 
