@@ -146,6 +146,16 @@
         ansible_become: false # the inventory's variable would override the keyword
       when: targets_removed is changed and not ansible_check_mode
 
+    - name: Reach the host
+      ansible.builtin.ping:
+
+    # Its servers are not known, so their stores would be deleted while they run.
+    - name: Fail on a host that the plan has left unchanged
+      ansible.builtin.assert:
+        that: host_read.facts is defined
+        fail_msg: "{{ inventory_hostname }} was unreachable when the plan was made: run this again"
+        quiet: true
+
     - name: Remove the proxy
       ansible.builtin.import_tasks: tasks/stateless/remove.yml
       vars: {server_kind: proxy}

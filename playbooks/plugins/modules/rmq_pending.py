@@ -14,7 +14,8 @@ DOCUMENTATION = r"""
 module: rmq_pending
 short_description: Refuse a rollback if the release cannot handle the pending messages, lite topics or damage
 description:
-  - Reads only. A broker that does not answer is a warning, because the rollback may be what fixes it.
+  - Reads only. A broker that cannot be checked fails the module if I(release) is older than 0.10.0.
+  - Later releases handle all such data. Then that broker is only a warning, because the rollback may be what fixes it.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Reads only.}
@@ -70,11 +71,15 @@ DAMAGE_REFUSAL = (
     "run `broker-trio verify` and wait until retention has deleted what it lists as lost, "
     "or accept that with -e rollback_abandon=true"
 )
+UNCHECKED_REFUSAL = (
+    "release %s cannot handle all data of the present one, and some could not be checked (%s): "
+    "run this again when every broker responds, or accept any loss with -e rollback_abandon=true"
+)
 USAGE = 2
 
 
 def query(cli, warn, *words):
-    """The document that a command prints; what it could not count is a warning."""
+    """The document that a command prints; `warn` gets what it could not count."""
     result = cli.ask(*words)
     if result.code == USAGE:  # the running release lacks the command
         return {}
@@ -118,8 +123,8 @@ def has_given_up_records(report: dict[str, Any]) -> bool:
 def damage_refusal_of(cli: Cli, warn: Callable[[str], None], release: str) -> str:
     """Which stores a release without repairs could not handle, or "".
 
-    Those are stores with damage that is not repaired yet, or with messages that were given up. A
-    store that gave no report only causes a warning. If the running release lacks `verify --last`
+    Those are stores with damage that is not repaired yet, or with messages that were given up. `warn`
+    gets each store that gave no report. If the running release lacks `verify --last`
     (exit code `USAGE`), nothing is checked.
     """
     if has_repair(release):
@@ -167,7 +172,14 @@ def main():
     module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
     cli = Cli(module)
     checks = (refusal_of, lite_refusal_of, damage_refusal_of)
-    refusals = [check(cli, module.warn, module.params["release"]) for check in checks]
+    release = module.params["release"]
+    unchecked = []
+    refusals = [check(cli, unchecked.append, release) for check in checks]
+    if unchecked and not has_repair(release):  # Repairs are the newest of the three features.
+        refusals.append(UNCHECKED_REFUSAL % (release, "; ".join(unchecked)))
+    else:
+        for problem in unchecked:
+            module.warn(problem)
     if any(refusals):
         module.fail_json(msg=". Also, ".join(filter(None, refusals)))
     module.exit_json(changed=False)

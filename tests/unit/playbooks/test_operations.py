@@ -718,10 +718,14 @@ def test_a_rollback_from_a_release_without_a_register_waits_for_timers_and_trans
     assert ("(timer: 2, transaction: 1)" in refusal, warnings) == (True, [])
 
 
-def test_a_rollback_does_not_wait_for_a_silent_cluster():
-    """The rollback may be what fixes that cluster."""
-    refusal, warnings = rollback_refusal("0.4.0-0a", *[Mock(code=4, problem="no answer")] * 3)
-    assert (refusal, warnings[0]) == ("", "`cluster pending` did not count the cluster: no answer")
+def test_silent_cluster_stops_only_a_rollback_that_could_lose_its_data():
+    """Any other rollback may be what fixes that cluster."""
+    responses = {"cluster pending": (4, "", "error: no answer")}
+    problem = "`cluster pending` did not count the cluster: no answer"
+    assert problem in run("rmq_pending", Played(responses, release="0.9.0-0a"))["msg"]
+    recent = Played(responses, release="0.10.0-0a")
+    assert "failed" not in run("rmq_pending", recent)
+    assert recent.warned == [problem]
 
 
 def test_rollback_to_a_release_without_lite_topics_names_what_would_be_lost():
