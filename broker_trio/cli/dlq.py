@@ -18,7 +18,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from rich.text import Text
 
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
+from broker_trio.cli.common.confirmation import Confirmation, confirmed_command, deleting_command
 from broker_trio.cli.common.names import GroupName, TopicName
 from broker_trio.cli.common.output import (
     Column,
@@ -31,8 +31,11 @@ from broker_trio.cli.common.output import (
 from broker_trio.cli.common.times import Rate
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
 from broker_trio.cli.topic.command import problem_lines
+from broker_trio.client.admin.brokers import find_headless
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.dead_letters import By, DeadGroup, cause_of, origin_topic
+from broker_trio.client.admin.loss.wording import describe_uncounted
+from broker_trio.client.admin.problems import reasons
 from broker_trio.model.message import PROPERTY_LITE_TOPIC, MessageExt
 from broker_trio.ops.actions.dead_letters import (
     LetterFilter,
@@ -50,7 +53,7 @@ from broker_trio.ops.actions.dismissals import (
 )
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
-from broker_trio.ops.text import age_text, counted, now_ms, time_text
+from broker_trio.ops.text import age_text, counted, escape_controls, now_ms, time_text
 from broker_trio.ops.views.groups import dead_group_to_json
 from broker_trio.ops.views.messages import preview
 
@@ -67,6 +70,9 @@ def filter_options(command: F) -> F:
             "--topic", type=TopicName(), default="", help="Only those from this original topic."
         ),
         click.option("--cause", default="", help="Only those whose cause contains this text."),
+        click.option(
+            "--exact-cause", default="", help="Only those with this cause, as `count` prints it."
+        ),
     ):
         command = option(command)
     return command
@@ -116,13 +122,16 @@ async def fetch_dead_groups(cluster: Cluster) -> DeadGroups:
     if not groups:
         # This raises if no broker has a master, because an empty list then proves nothing.
         await cluster.admin.brokers.masters()
-    brokers = (await cluster.nameservers.cluster_info()).broker_addr_table
-    problems = {
-        name: "it has no master now, so its dead letters are not listed"
-        for name, data in sorted(brokers.items())
-        if not data.master
-    }
+    headless = find_headless(await cluster.admin.brokers.replicas())
+    problems = dict.fromkeys(headless, "it has no master now, so its dead letters are not listed")
     return DeadGroups(groups, problems)
+
+
+async def warn_of_unread_brokers(cluster: Cluster, dead: DeadGroup) -> None:
+    """Name the brokers that may have further dead letters of a group."""
+    headless = reasons(find_headless(await cluster.admin.brokers.replicas()))
+    for line in describe_uncounted({**headless, **dead.problems}):
+        click.echo(f"warning: {escape_controls(line)}", err=True)
 
 
 def groups_table(found: DeadGroups, moved: Moved) -> RenderableType:
@@ -181,6 +190,7 @@ def peek(
 
     async def work(cluster: Cluster) -> tuple[list[MessageExt], int]:
         dead_letters = cluster.admin.dead_letters
+        await warn_of_unread_brokers(cluster, await dead_letters.of(group))
         found = await dead_letters.peek(group, count, first=first, everything=everything)
         return found, await dead_letters.attempts_max(group)
 
@@ -235,6 +245,7 @@ def count(*, group: str, by: str, everything: bool, target: ClusterTarget, as_js
     async def work(cluster: Cluster) -> Counter[str]:
         dead_letters = cluster.admin.dead_letters
         dead = await dead_letters.of(group)
+        await warn_of_unread_brokers(cluster, dead)
         return await dead_letters.count(dead, cast("By", by), everything=everything)
 
     counts = run(target, work)
@@ -264,6 +275,7 @@ def export(
     *,
     group: str,
     cause: str,
+    exact_cause: str,
     topic: str,
     tag: str,
     ids: tuple[str, ...],
@@ -276,7 +288,7 @@ def export(
     Prints all waiting ones that match, and changes nothing.
     """
     del as_json  # it prints nothing else
-    wanted = LetterFilter(cause, topic, tag, ids)
+    wanted = LetterFilter(cause, topic, tag, ids, exact_cause)
     run(target, lambda cluster: export_letters(cluster, group, wanted, print_json, everything))
 
 
@@ -313,6 +325,7 @@ def send_back(
     per_s: float,
     limit: int | None,
     cause: str,
+    exact_cause: str,
     topic: str,
     tag: str,
     ids: tuple[str, ...],
@@ -329,7 +342,9 @@ def send_back(
     """
     target = confirmation.target
     as_json = confirmation.as_json
-    request = SendBackRequest(group, per_s, limit, cause, topic, tag, to, everything, ids)
+    request = SendBackRequest(
+        group, per_s, limit, cause, topic, tag, to, everything, ids, exact_cause
+    )
     plan = run(target, lambda cluster: plan_send_back(cluster, request))
     if plan.wanted:
         confirmation.ask(f"nothing done yet: {plan.text}", plan.tree)
@@ -352,11 +367,12 @@ def send_back(
 @dlq.command()
 @click.argument("group", type=GroupName())
 @filter_options
-@confirmed_command
+@deleting_command
 def dismiss(
     *,
     group: str,
     cause: str,
+    exact_cause: str,
     topic: str,
     tag: str,
     ids: tuple[str, ...],
@@ -372,12 +388,13 @@ def dismiss(
         dead = await cluster.admin.dead_letters.of(group)
         with progress(dead.waiting, "read", as_json=confirmation.as_json) as advance:
             return await plan_dismissal(
-                cluster, dead, LetterFilter(cause, topic, tag, ids), advance
+                cluster, dead, LetterFilter(cause, topic, tag, ids, exact_cause), advance
             )
 
     plan = run(target, make_plan)
     if plan.matching:
-        confirmation.ask(f"nothing done yet: {plan.text}", plan.tree)
+        text = f"nothing done yet: {plan.text}"
+        confirmation.ask(text, plan.tree, unread=plan.matching, is_counted=not plan.dead.problems)
     if confirmation.dry_run:
         confirmation.print_result(plan.tree, None, plan.text)
         return

@@ -10,7 +10,7 @@ import click
 from rich.console import RenderableType
 
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.confirmation import Confirmation, confirmed_command
+from broker_trio.cli.common.confirmation import Confirmation, deleting_command
 from broker_trio.cli.common.names import BrokerName, GroupName, TopicName
 from broker_trio.cli.common.output import (
     Column,
@@ -26,7 +26,13 @@ from broker_trio.cli.group.command import lag_numbers, queues_table
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.offsets import AtTime, Lag, Move, Place
 from broker_trio.ops.actions.offset_undo import plan_undo
-from broker_trio.ops.actions.offsets import ResetPlan, apply_reset, plan_reset, when_text
+from broker_trio.ops.actions.offsets import (
+    ResetPlan,
+    apply_reset,
+    plan_reset,
+    refuse_if_more_skipped,
+    when_text,
+)
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
@@ -83,7 +89,7 @@ def show_offsets(*, group: str, topic: str, options: WatchOptions) -> None:
 @click.option("--queue", "queue_id", type=click.IntRange(0), help="Only this queue id.")
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
 @click.option("--lite-topic", metavar="NAME", help="Only this lite topic of the parent TOPIC.")
-@confirmed_command
+@deleting_command
 def reset(
     *,
     group: str,
@@ -120,7 +126,7 @@ def reset(
     is_flag=True,
     help="Undo even if a broker's events are missing, which may hide a later reset.",
 )
-@confirmed_command
+@deleting_command
 def undo(*, group: str, accept_incomplete: bool, confirmation: Confirmation) -> None:
     """Undo the group's last offset reset.
 
@@ -137,7 +143,14 @@ def undo(*, group: str, accept_incomplete: bool, confirmation: Confirmation) -> 
 def _confirm_and_apply(plan: ResetPlan, confirmation: Confirmation) -> None:
     if not confirmation.as_json and plan.lite is None:
         print_moves(plan.moves)
-    confirmation.ask(f"nothing done yet: {plan.text}", plan.tree)
+    confirmation.ask(
+        f"nothing done yet: {plan.text}",
+        plan.tree,
+        unread=plan.skipped,
+        is_counted=not plan.uncounted,
+    )
+    if not confirmation.yes:  # The user confirmed at the prompt, which may have taken a while.
+        run(confirmation.target, lambda cluster: refuse_if_more_skipped(cluster, plan))
     if not confirmation.dry_run:
         run(confirmation.target, lambda cluster: apply_reset(cluster, plan), changes=True)
     if confirmation.as_json:
@@ -181,7 +194,7 @@ def print_moves(moves: list[Move]) -> None:
 @click.argument("source", type=GroupName())
 @click.argument("group", type=GroupName())
 @click.option("--topic", type=TopicName(), default="", help="Only this topic.")
-@confirmed_command
+@deleting_command
 def clone(*, source: str, group: str, topic: str, confirmation: Confirmation) -> None:
     """Copy the offsets of SOURCE to GROUP.
 
@@ -206,7 +219,7 @@ def clone(*, source: str, group: str, topic: str, confirmation: Confirmation) ->
 @offset.command()
 @click.argument("group", type=GroupName())
 @click.argument("topic", type=TopicName())
-@confirmed_command
+@deleting_command
 def forget(*, group: str, topic: str, confirmation: Confirmation) -> None:
     """Delete the group's offsets in TOPIC, which it no longer consumes.
 

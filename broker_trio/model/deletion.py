@@ -23,22 +23,24 @@ class DeletionOfTopic(msgspec.Struct, frozen=True, kw_only=True):
 
     `unread_by` has each group that reads the topic, with 0 if it has consumed them all. Messages
     that its filter would skip count too. `dead_letters` were neither sent back nor dismissed.
+    `unclaimed` are in lite topics to which none of those groups has subscribed.
     """
 
     topic: str
     messages: int
     unread_by: dict[str, int] = {}
     dead_letters: int = 0
+    unclaimed: int = 0
 
     @property
     def unread(self) -> int:
-        """The unread messages, summed over all groups.
+        """The unread messages, summed over all groups. Every safety check decides by this.
 
         If no group reads the topic, each message counts once. Of a dead-letter topic, only
         `dead_letters` count then.
         """
         if self.unread_by:
-            return sum(self.unread_by.values())
+            return sum(self.unread_by.values()) + self.unclaimed
         return self.dead_letters if is_dlq(self.topic) else self.messages
 
 

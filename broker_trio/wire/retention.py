@@ -50,6 +50,7 @@ class DeletionLoss(msgspec.Struct, frozen=True, kw_only=True):
     """What deleting the oldest segments would lose.
 
     0.11.0 neither sends nor reads `deletion`, so the three fields before it repeat a part of it.
+    Its commands and those of 0.12.0 ask for confirmation if `unread` or `dead_letters` is above 0.
     """
 
     segments: int = 0
@@ -58,11 +59,6 @@ class DeletionLoss(msgspec.Struct, frozen=True, kw_only=True):
     by_group: list[UnreadCount] = []
     dead_letters: int = 0  # neither sent back nor dismissed
     deletion: Deletion = Deletion()
-
-    @property
-    def needs_consent(self) -> bool:
-        """Whether the deletion would lose unread messages or unhandled dead letters."""
-        return bool(self.unread or self.dead_letters)
 
 
 class SettingsQuestion(msgspec.Struct, frozen=True, kw_only=True):

@@ -19,6 +19,7 @@ from broker_trio.cli.common.confirmation import Confirmation, deleting_command
 from broker_trio.cli.common.names import BrokerName
 from broker_trio.cli.common.output import print_result
 from broker_trio.cli.common.text_arguments import named_values
+from broker_trio.client.admin.brokers import find_headless
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.loss.settings import (
     SettingsPreviews,
@@ -41,6 +42,7 @@ WHEN_DELETED = (
     "what has expired is deleted in the next hour of store.delete_when_hours, or at once if the "
     "disk is above store.disk_used_ratio_delete"
 )
+FORCE_RATIO_KEY = "store.disk_used_ratio_force"
 COMPARED_BYTES_MAX = 1 << 20  # Far more than a broker accepts, and it still fits into a request.
 
 Previews = Mapping[str, "SettingsPreview"]
@@ -122,7 +124,7 @@ def change_settings(broker: str, changes: dict[str, str], confirmation: Confirma
     # does not respond would delay other changes for nothing.
     label: Label = fetch_labels(broker, confirmation.target) if live else str
     preview = partial(preview_changes, broker, live, confirmation)
-    previews = confirm_losses(preview, label, confirmation)
+    previews = confirm_losses(broker, preview, label, confirmation)
     if confirmation.dry_run:
         lines = describe_previews(previews, label)
         lines += [f"{name}={changes[name]} was not checked" for name in changes if name not in keys]
@@ -165,7 +167,7 @@ def preview_changes(broker: str, changes: dict[str, str], confirmation: Confirma
     """Ask the replica what the changes would do.
 
     An older release has no preview and would silently ignore keys that it does not know, so these
-    raise `Failure`.
+    raise `Failure`. A change that may make it delete messages needs --yes alone.
     """
 
     async def work(cluster: Cluster) -> Previews:
@@ -181,10 +183,24 @@ def preview_changes(broker: str, changes: dict[str, str], confirmation: Confirma
                 f"broker_trio {LIVE_SINCE} or later",
                 "upgrade it, or edit its file and restart it",
             )
-        warn(f"{broker} cannot count the messages that this would delete")
+        uncounted = f"{broker} cannot count the messages that this would delete"
+        if any(may_delete(name, text, shown[name]) for name, text in changes.items()):
+            confirmation.ask(uncounted, {"replicas": {}}, is_counted=False)
+        warn(uncounted)
         return {}
 
     return run(confirmation.target, work) if changes else {}
+
+
+def may_delete(name: str, new: str, old: str) -> bool:
+    """Whether a setting's new value can make a broker without previews delete messages sooner."""
+    found = find_live_name(name)
+    if found is None or found.key not in {RETENTION_KEY, FORCE_RATIO_KEY}:
+        return False
+    try:
+        return float(new) < float(old)
+    except ValueError:
+        return True
 
 
 def describe_spread(
@@ -227,7 +243,7 @@ async def preview_files(cluster: Cluster, broker: str, text: str | None) -> Prev
 def reload_files(broker: str, confirmation: Confirmation) -> None:
     preview = partial(run, confirmation.target, partial(preview_files, broker=broker, text=None))
     label = fetch_labels(broker, confirmation.target)
-    previews = confirm_losses(preview, label, confirmation)
+    previews = confirm_losses(broker, preview, label, confirmation)
 
     async def work(cluster: Cluster) -> Previews:
         return {one: await SettingsPreviews(cluster.calls).reload(one) for one in previews}
@@ -276,7 +292,7 @@ def describe_deletions(previews: Previews, label: Label) -> dict[str, str]:
 
 def list_losses(previews: Previews, label: Label) -> list[str]:
     texts = describe_deletions(previews, label)
-    return [text for address, text in texts.items() if previews[address].deletes.needs_consent]
+    return [texts[address] for address, one in read_deletions(previews).items() if one.unread]
 
 
 def warn_of_new_groups(previews: Previews, label: Label) -> None:
@@ -286,16 +302,21 @@ def warn_of_new_groups(previews: Previews, label: Label) -> None:
     """
     texts = describe_deletions(previews, label)
     for address, deletion in read_deletions(previews).items():
-        if deletion.new_groups and not previews[address].deletes.needs_consent:
+        if deletion.new_groups and not deletion.unread:
             warn(texts[address])
 
 
 def confirm_losses(
-    preview: Callable[[], Previews], label: Label, confirmation: Confirmation
+    broker: str, preview: Callable[[], Previews], label: Label, confirmation: Confirmation
 ) -> Previews:
     """Ask before a change deletes unread messages. Raises `SafetyRefusal` without consent."""
     previews = preview()
     warn_of_new_groups(previews, label)
+    # Only a master knows the groups that are online and have not committed yet.
+    if ":" not in broker and any(one.deletes.segments for one in previews.values()):
+        replicas = run(confirmation.target, lambda cluster: cluster.admin.brokers.replicas())
+        if problem := find_headless(replicas).get(broker):
+            confirmation.ask(str(problem), {"replicas": previews}, is_counted=False)
     if losses := "; ".join(list_losses(previews, label)):
         confirmation.ask(losses, {"replicas": previews}, unread=count_unread(previews))
         if not confirmation.yes:

@@ -6,7 +6,7 @@ from typing import Final
 import click
 
 from broker_trio.cli.cluster.replica_labels import Label, fetch_labels
-from broker_trio.cli.common.confirmation import Confirmation, confirmed_command, typed_again
+from broker_trio.cli.common.confirmation import Confirmation, deleting_command, typed_again
 from broker_trio.cli.common.names import BrokerName
 from broker_trio.cli.common.output import print_json
 from broker_trio.cli.common.progress import PacedProgress, moving_line
@@ -54,7 +54,7 @@ def check_size(_context: click.Context, _param: click.Parameter, text: str | Non
     multiple=True,
     help="Also delete segments that are kept only for this reason. May be repeated.",
 )
-@confirmed_command
+@deleting_command
 def free(
     *,
     broker: str,
@@ -87,11 +87,16 @@ def free(
     described = describe_plan(plan, label)
     # An advised command with --yes gets this plan's end, so that it cannot delete more later.
     limits = ["--up-to", str(plan.up_to)] if up_to is None else []
+    unread = None if plan.deletion is None else plan.deletion.unread
     if confirmation.dry_run:
-        command = next_command(typed_again("--yes", *limits), confirmation.target)
+        most = [] if unread is None else ["--max-unread", str(unread)]
+        command = next_command(typed_again("--yes", *limits, *most), confirmation.target)
         confirmation.print_result(tree, None, *described, f"to do just this: {command}")
         return
-    confirmation.ask("; ".join(described), tree, limits=limits)
+    is_counted = plan.deletion is not None
+    confirmation.ask(
+        "; ".join(described), tree, unread=unread, limits=limits, is_counted=is_counted
+    )
     if not confirmation.yes:  # The user confirmed at the prompt, which may have taken a while.
         count_again(plan, confirmation)
     elif not confirmation.as_json:

@@ -43,17 +43,10 @@ def list_reasons(found: Holdings) -> list[Reason]:
     """List why the broker may not be removed yet.
 
     The playbook `decommission` waits until all remaining reasons concern topics that the operator
-    has given up. In `found`, `unowned` are messages that no group reads, and `promised` are topics
-    whose own retention has not passed.
+    has given up. In `found`, `promised` are topics whose own retention has not passed.
     """
     topics = found.deletion.topics
     reasons = [Reason(one.topic, describe_topic(one)) for one in topics if one.unread]
-    lite_parents = {one.topic for one in topics if one.unread_by}
-    reasons += [
-        Reason(one.topic, f"{one.messages} messages of {one.topic} wait for a lite subscriber")
-        for one in found.unowned
-        if one.topic in lite_parents
-    ]
     for one in found.undecided:
         text = f"group {one.group} has {one.messages} undecided transactions of {one.topic}"
         reasons.append(Reason(one.topic, text))

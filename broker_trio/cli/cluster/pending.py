@@ -9,6 +9,7 @@ import click
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.output import print_result, print_table
 from broker_trio.client.admin.asking import Asked, ask_each
+from broker_trio.client.admin.brokers import find_headless
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.loss.pending import PendingCounts
 from broker_trio.model.message import PendingCount
@@ -26,9 +27,10 @@ def pending(*, target: ClusterTarget, as_json: bool) -> None:
     """
 
     async def work(cluster: Cluster) -> "Asked[str, list[PendingCount]]":
-        return await ask_each(
-            await cluster.admin.brokers.masters(), PendingCounts(cluster.calls).at
-        )
+        known = cluster.admin.brokers
+        headless = find_headless(await known.replicas())
+        asked = await ask_each(await known.masters(), PendingCounts(cluster.calls).at)
+        return Asked(asked.answers, {**asked.problems, **headless})
 
     asked = run(target, work)
     brokers = asked.some()

@@ -6,9 +6,9 @@
 
 `--dry-run` counts and prints the same, ends with the same exit code, and changes nothing.
 
-A yes at the terminal confirms only the count that was shown, so a deletion is counted again after
-it. `--max-unread` carries that limit from a refusal to the command that it advises. `--yes` alone
-accepts whatever there is.
+A yes at the terminal confirms only the count that was shown, so the loss is counted again after it.
+`--max-unread` carries that limit from a refusal to the command that it advises. Neither can cover a
+broker that was not counted. Only `--yes` alone accepts whatever there is.
 """
 
 import functools
@@ -33,10 +33,10 @@ from click.core import ParameterSource
 
 from broker_trio.cli.common.cluster_options import IDENTITY_OPTIONS, cluster_command
 from broker_trio.cli.common.output import print_json, print_result
-from broker_trio.client.admin.guard import MORE_THAN_CONFIRMED, Loss, LossRefused
+from broker_trio.client.admin.guard import MORE_THAN_CONFIRMED, NOT_COUNTED, Loss, LossRefused
 from broker_trio.client.admin.loss.wording import describe_deletion
 from broker_trio.model.deletion import Deletion
-from broker_trio.ops.actions.consent import Consent, attempt
+from broker_trio.ops.actions.consent import UNCOUNTED_ADVICE, Consent, attempt
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import SafetyRefusal
@@ -80,34 +80,29 @@ class Confirmation:
         give: "Callable[[Admin, Consent], Awaitable[T]]",
         about: Mapping[str, Any],
         note: str = "",
-        give_within: "Callable[[Admin, Loss], Awaitable[T]] | None" = None,
     ) -> Carried[T]:
         """Count the loss, ask for confirmation if there is any, and make the change.
 
         `give` makes the change or its dry run. It gets a `Consent`, the admin client's arguments
-        `accept_loss` and `dry_run`. `give_within` makes the change only if it loses no more than
-        the confirmed loss. `about` names the topic or group in JSON, and `note` is shown with a
-        loss of stored messages. Raises `SafetyRefusal`.
+        `accept_loss` and `dry_run`. `about` names the topic or group in JSON, and `note` is shown
+        with a loss of stored messages. Raises `SafetyRefusal`.
         """
         found = self._give(give, accept_loss=False, dry_run=True)
         loss = None
         if isinstance(found, LossRefused):
             loss = found.loss
             text = f"{found}; {note}" if note and loss.messages else str(found)
-            # The advised command gets --max-unread only if that can bound the loss. It cannot if a
-            # broker was not counted, or if queues would accept messages that nobody can read.
-            is_limited = give_within is not None and not (loss.uncounted or loss.unreadable)
-            unread = loss.deletion.unread if is_limited or self.max_unread is not None else None
-            self.ask(text, {**about, "loss": loss}, unread=unread)
+            # No limit can bound the loss of queues that would accept messages which nobody reads.
+            is_limited = not loss.unreadable or self.max_unread is not None
+            unread = loss.deletion.unread if is_limited else None
+            self.ask(text, {**about, "loss": loss}, unread=unread, is_counted=not loss.uncounted)
             if self.yes and not self.as_json:
                 click.echo(f"accepted: {found}", err=True)
-        # A loss that was confirmed at the terminal or with --max-unread must not be exceeded.
-        if loss is not None and give_within and not (self.dry_run or self.accepts_any_loss):
-            found = self._give(
-                lambda admin, _consent: give_within(admin, loss), accept_loss=False, dry_run=False
-            )
-        elif loss is not None or not self.dry_run:  # A dry run without loss has its result already.
-            found = self._give(give, accept_loss=loss is not None, dry_run=self.dry_run)
+        if loss is not None:
+            accepted = self.accepts_any_loss or loss
+            found = self._give(give, accept_loss=accepted, dry_run=self.dry_run)
+        elif not self.dry_run:  # A dry run without loss has its result already.
+            found = self._give(give, accept_loss=False, dry_run=False)
         if isinstance(found, LossRefused):  # a message came after the count
             raise SafetyRefusal(str(found), self._format_command_with_yes())
         return Carried(found, loss)
@@ -116,7 +111,7 @@ class Confirmation:
         self,
         give: "Callable[[Admin, Consent], Awaitable[T]]",
         *,
-        accept_loss: bool,
+        accept_loss: bool | Loss,
         dry_run: bool,
     ) -> "T | LossRefused":
         work = functools.partial(attempt, change=give, accept_loss=accept_loss, dry_run=dry_run)
@@ -132,15 +127,24 @@ class Confirmation:
         *,
         unread: int | None = None,
         limits: Sequence[str] = (),
+        is_counted: bool = True,
     ) -> None:
         """Return if the change is confirmed, by --yes or at the terminal.
 
         Otherwise raise `SafetyRefusal`, which advises the same command with --yes. That command
         gets `unread` as --max-unread, and the options in `limits`, so it cannot exceed this plan.
 
-        More `unread` messages than --max-unread are refused even with --yes. There is no prompt in
-        that case, with --json or in a dry run. With --json a refusal prints `tree` first.
+        More `unread` messages than --max-unread are refused even with --yes. So is a loss that not
+        every broker has counted (`is_counted`), unless --yes stands alone. There is no prompt in
+        these cases, with --json or in a dry run. With --json a refusal prints `tree` first.
         """
+        if not (is_counted or self.accepts_any_loss):
+            if self.as_json:
+                print_json({**tree, "done": False})
+            advice = (
+                f"{UNCOUNTED_ADVICE}; or accept any loss: {self._format_command_with_yes(*limits)}"
+            )
+            raise SafetyRefusal(f"{NOT_COUNTED}: {text}", advice)
         is_too_much = self.max_unread is not None and (unread or 0) > self.max_unread
         if is_too_much:
             text = f"{unread} unread messages are more than --max-unread {self.max_unread}: {text}"

@@ -7,11 +7,11 @@ import click
 import msgspec
 
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.confirmation import Confirmation, confirmed_command, was_typed
+from broker_trio.cli.common.confirmation import Confirmation, deleting_command, was_typed
 from broker_trio.cli.common.names import BrokerName, GroupName, TopicName
 from broker_trio.cli.common.output import print_result, print_table
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.guard import Loss, LossRefused, refuse
+from broker_trio.client.admin.guard import Loss, LossRefused, must_count, refuse
 from broker_trio.ops.actions.consent import Consent
 from broker_trio.ops.connection.run import ClusterTarget, run, wait_for_local_cluster
 from broker_trio.ops.text import one_line
@@ -118,7 +118,7 @@ def binding_lines(rows: list[dict[str, Any]]) -> list[str]:
 @click.option("--ordered/--unordered", default=None, help="The group consumes in order.")
 @click.option("--broadcast/--no-broadcast", default=None, help="Allow broadcast consumption.")
 @lite_mode_option
-@confirmed_command
+@deleting_command
 def change(
     *,
     name: str,
@@ -184,7 +184,7 @@ def print_configs(title: str, found: "Mapping[str, SubscriptionGroupConfig]") ->
     is_flag=True,
     help="Keep the offsets; a new group of this name resumes from them.",
 )
-@confirmed_command
+@deleting_command
 def delete(*, name: str, keep_offsets: bool, confirmation: Confirmation) -> None:
     """Delete a group and its offsets on every broker.
 
@@ -202,7 +202,7 @@ async def delete_unused(
     admin: "Admin", name: str, consent: Consent, *, keep_offsets: bool
 ) -> list[str]:
     """Delete a group. Raises `LossRefused` also for members online, whose pulls would fail."""
-    if consent["accept_loss"]:
+    if not must_count(consent["accept_loss"]):
         return await admin.groups.delete(name, offsets=not keep_offsets, **consent)
     loss = Loss()
     try:
@@ -214,6 +214,7 @@ async def delete_unused(
     refuse(
         loss,
         f"group {name} has {loss.members} members online and {loss.messages} unconsumed messages",
+        confirmed=consent["accept_loss"],
     )
     return await admin.groups.delete(name, offsets=not keep_offsets, **consent)
 
@@ -221,7 +222,7 @@ async def delete_unused(
 @click.command()
 @click.argument("name", type=GroupName())
 @click.argument("topic", type=TopicName())
-@confirmed_command
+@deleting_command
 def bar(*, name: str, topic: str, confirmation: Confirmation) -> None:
     """Forbid the group to read TOPIC.
 

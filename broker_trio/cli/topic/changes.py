@@ -8,12 +8,7 @@ import click
 
 from broker_trio.cli.backup.options import backups_option
 from broker_trio.cli.common.amounts import warn_of_value
-from broker_trio.cli.common.confirmation import (
-    Confirmation,
-    confirmed_command,
-    deleting_command,
-    was_typed,
-)
+from broker_trio.cli.common.confirmation import Confirmation, deleting_command, was_typed
 from broker_trio.cli.common.names import BrokerName, TopicName
 from broker_trio.cli.common.times import Expiration
 from broker_trio.cli.topic.replay import check_backups
@@ -72,7 +67,7 @@ def check_retention(text: str) -> str:
     type=Expiration(),
     help="Delete a lite topic, read or not, after this time without a send: 12h, or never.",
 )
-@confirmed_command
+@deleting_command
 def create(
     *,
     name: str,
@@ -164,9 +159,6 @@ def change(
             name, changes, broker, attributes=attributes, **consent
         ),
         {"topic": name},
-        give_within=lambda admin, loss: admin.topics.change(
-            name, changes, broker, attributes=attributes, accept_loss=loss
-        ),
     )
     if not found:
         raise Failure(
@@ -198,7 +190,6 @@ def delete(*, name: str, backups: Path | None, confirmation: Confirmation) -> No
         lambda admin, consent: admin.topics.delete(name, **consent),
         about,
         note=backup.text,
-        give_within=lambda admin, loss: admin.topics.delete(name, accept_loss=loss),
     )
     messages = 0 if loss is None else loss.messages
     text = f"{name}: deleted on {', '.join(brokers)}, with {messages} messages"

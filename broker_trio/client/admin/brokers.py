@@ -5,6 +5,7 @@ nameserver ── cluster_info ──▶ replicas            every registered ad
                                readable            for reading: the master, else a slave
 """
 
+from collections.abc import Collection, Iterable
 from typing import NamedTuple, final
 
 import anyio
@@ -35,11 +36,17 @@ class Replica(NamedTuple):
 
 def headless(route: TopicRouteData) -> dict[str, NoRoute]:
     """An error for each broker of a topic that has no master, so that no change can reach it."""
-    return {
-        data.broker_name: NoRoute("", f"broker {data.broker_name} has no master now")
-        for data in route.broker_datas
-        if not data.master
-    }
+    return _report_no_master(data.broker_name for data in route.broker_datas if not data.master)
+
+
+def find_headless(replicas: Collection[Replica]) -> dict[str, NoRoute]:
+    """As `headless`, for all brokers of these registered replicas."""
+    led = {one.broker_name for one in replicas if one.broker_id == MASTER_ID}
+    return _report_no_master(sorted({one.broker_name for one in replicas} - led))
+
+
+def _report_no_master(names: Iterable[str]) -> dict[str, NoRoute]:
+    return {name: NoRoute("", f"broker {name} has no master now") for name in names}
 
 
 async def _resolves_to(address: str, store_host: str) -> bool:

@@ -36,7 +36,6 @@ from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.causes import mask_cause
 from broker_trio.client.errors import ClientError, NoRoute
 from broker_trio.client.produce.message import RESENT_FLAGS
-from broker_trio.client.produce.receipt import STORED
 from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.client.routes.nameservers import Nameservers, masters, read_queues
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -145,8 +144,8 @@ def origin_topic(message: MessageExt) -> str:
 
 def cause_of(message: MessageExt, attempts_max: int = ATTEMPTS_DEFAULT) -> str:
     """The reason that the consumer gave; without one, a text from the number of attempts."""
-    cause = message.properties.get(OUR_DLQ_CAUSE)
-    if cause:
+    cause = message.properties.get(OUR_DLQ_CAUSE, "")
+    if cause.strip():
         return cause
     if message.reconsume_times >= attempts_max:
         attempts = max(message.reconsume_times, attempts_max + 1)  # The limit counts only retries.
@@ -154,11 +153,19 @@ def cause_of(message: MessageExt, attempts_max: int = ATTEMPTS_DEFAULT) -> str:
     return "given up by the consumer"
 
 
+def classify_cause(cause: str) -> str:
+    """Return the text that all causes share which count as one.
+
+    They differ only in addresses, ids and white space, which a form's field would not keep.
+    """
+    return " ".join(mask_cause(cause).split())
+
+
 def _merge_causes(counts: Counter[str]) -> Counter[str]:
     """Merge causes that differ only in addresses or ids. A unique cause keeps its exact text."""
     variants: dict[str, list[str]] = {}
     for cause in counts:
-        variants.setdefault(mask_cause(cause), []).append(cause)
+        variants.setdefault(classify_cause(cause), []).append(cause)
     merged: Counter[str] = Counter()
     for masked, causes in variants.items():
         merged[masked if len(causes) > 1 else causes[0]] = sum(counts[one] for one in causes)
@@ -385,8 +392,9 @@ class DeadLetters:
             reconsume_times=0,
             bname=dead.queue.broker_name,
         )
+        # Only SEND_OK will do, because the letter stops waiting once this returns.
         await self._calls.ask(
-            dead.address, RequestCode.SEND_MESSAGE_V2, header, message.stored_body, accept=STORED
+            dead.address, RequestCode.SEND_MESSAGE_V2, header, message.stored_body
         )
         return topic
 

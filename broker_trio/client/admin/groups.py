@@ -12,9 +12,9 @@ import msgspec
 
 from broker_trio.client.admin.asking import Asked, ask_each, left_alone
 from broker_trio.client.admin.brokers import Brokers
-from broker_trio.client.admin.guard import Loss, refuse
+from broker_trio.client.admin.guard import Loss, must_count, refuse
 from broker_trio.client.admin.loss.pending import PendingCounts
-from broker_trio.client.admin.offsets import Offsets, waiting
+from broker_trio.client.admin.offsets import Offsets, count_waiting
 from broker_trio.client.admin.problems import NoSuchGroup
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import BrokerRefused, InvalidName
@@ -191,14 +191,16 @@ class Groups:
 
     async def topics_of(self, group: str) -> list[str]:
         """The topics that the group subscribes to now or has offsets in, on any master."""
+        asked = await self._ask_topics(group)
+        return sorted({topic for topics in asked.some().values() for topic in topics})
 
+    async def _ask_topics(self, group: str) -> Asked[str, list[str]]:
         async def one(address: str) -> list[str]:
             header = QueryTopicsByConsumerRequestHeader(group=group)
             response = await self._calls.ask(address, RequestCode.QUERY_TOPICS_BY_CONSUMER, header)
             return decode_topic_list(response.body, response.serialize).topic_list
 
-        asked = await ask_each(await self._brokers.masters(), one)
-        return sorted({topic for topics in asked.some().values() for topic in topics})
+        return await ask_each(await self._brokers.masters(), one)
 
     # -- changing ------------------------------------------------------------------------------
 
@@ -208,7 +210,7 @@ class Groups:
         cluster: str = "",
         broker: str = "",
         *,
-        accept_loss: bool = False,
+        accept_loss: bool | Loss = False,
     ) -> list[str]:
         """Create the group, or replace its configuration, on every master; returns their names.
 
@@ -229,7 +231,7 @@ class Groups:
         broker: str = "",
         *,
         attributes: Mapping[str, str] = {},
-        accept_loss: bool = False,
+        accept_loss: bool | Loss = False,
     ) -> dict[str, SubscriptionGroupConfig]:
         """Create or change the group on every master; returns its configurations.
 
@@ -252,7 +254,7 @@ class Groups:
         changes: Mapping[str, int | bool],
         *,
         attributes: Mapping[str, str] = {},
-        accept_loss: bool = False,
+        accept_loss: bool | Loss = False,
         dry_run: bool = False,
     ) -> dict[str, SubscriptionGroupConfig]:
         """Change fields of the group on every master that has it; returns its configurations.
@@ -288,7 +290,7 @@ class Groups:
         before: Asked[str, SubscriptionGroupConfig],
         after: Mapping[str, SubscriptionGroupConfig],
         *,
-        accept_loss: bool,
+        accept_loss: bool | Loss,
         dry_run: bool = False,
     ) -> dict[str, SubscriptionGroupConfig]:
         """Write each broker's configuration, unless messages wait for a group that it disables.
@@ -302,14 +304,15 @@ class Groups:
             config.consume_enable and name in after and not after[name].consume_enable
             for name, config in before.answers.items()
         )
-        if disabled and not accept_loss:
+        if disabled and must_count(accept_loss):
             loss = await self._count_waiting_messages(
                 group, {name: masters[name] for name in after}
             )
             refuse(
-                loss,
+                loss.with_uncounted(before.problems),
                 f"{loss.messages} messages wait for group {group}, which would no longer be "
                 "allowed to read",
+                confirmed=accept_loss,
             )
         if dry_run:
             return Asked(dict(after), before.problems).some()
@@ -336,10 +339,10 @@ class Groups:
         pending = PendingCounts(self._calls)
         # The last argument gives each broker's queue ids, where None means all.
         retries = await pending.loss(retry_topic(group), masters, dict.fromkeys(masters))
-        return waiting(await self._offsets.lag(group)).with_pending(retries)
+        return (await count_waiting(self._offsets, self._brokers, group)).with_pending(retries)
 
     async def delete(
-        self, group: str, *, offsets: bool, accept_loss: bool = False, dry_run: bool = False
+        self, group: str, *, offsets: bool, accept_loss: bool | Loss = False, dry_run: bool = False
     ) -> list[str]:
         """Delete the group, with its offsets if `offsets`; returns the names of its brokers.
 
@@ -356,11 +359,12 @@ class Groups:
             names = [name for name in masters if name not in found.problems]
         if not names:
             known(group, found, masters)  # raises `NoSuchGroup`, or the error of a silent master
-        if not accept_loss:
+        if must_count(accept_loss):
             loss = await self._count_waiting_messages(
                 group, {name: masters[name] for name in names}
             )
-            refuse(loss, f"{loss.messages} messages wait for group {group}")
+            held = f"{loss.messages} messages wait for group {group}"
+            refuse(loss.with_uncounted(found.problems), held, confirmed=accept_loss)
         if dry_run:
             return names
         header = DeleteSubscriptionGroupRequestHeader(group_name=group, clean_offset=offsets)
@@ -399,7 +403,7 @@ class Groups:
         topic: str,
         *,
         readable: bool,
-        accept_loss: bool = False,
+        accept_loss: bool | Loss = False,
         dry_run: bool = False,
     ) -> dict[str, bool]:
         """Allow or forbid the group to read the topic, on each of the topic's masters.
@@ -409,9 +413,14 @@ class Groups:
         `dry_run=True` changes nothing.
         """
         masters = await self._brokers.masters_of_topic(topic)
-        if not (readable or accept_loss) and topic in await self.topics_of(group):
-            loss = waiting(await self._offsets.lag(group, topic))
-            refuse(loss, f"{loss.messages} messages of {topic} wait for group {group}")
+        if not readable and must_count(accept_loss):
+            consumed = await self._ask_topics(group)
+            loss = await count_waiting(self._offsets, self._brokers, group, topic)
+            # Brokers report a lag even in a topic that the group has never read.
+            if not any(topic in topics for topics in consumed.answers.values()):
+                loss = Loss(uncounted=loss.uncounted)
+            held = f"{loss.messages} messages of {topic} wait for group {group}"
+            refuse(loss.with_uncounted(consumed.problems), held, confirmed=accept_loss)
         header = UpdateGroupForbiddenRequestHeader(
             group=group, topic=topic, readable=None if dry_run else readable
         )

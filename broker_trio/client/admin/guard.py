@@ -4,22 +4,32 @@
     a topic or a group deleted                ├─▶ count ─▶ Loss ─┤
     a group disabled, forbidden, moved ahead  ┘                  └─ else ─▶ LossRefused
 
-The admin client counts a `Loss` before such a change, and passes it to `refuse`. Brokers that do
-not respond count as a loss, because they may have messages.
+The admin client counts a `Loss` before such a change, and passes it to `refuse`. The change's
+argument `accept_loss` says how much may be lost:
+
+    False     nothing
+    a Loss    at most that, as counted again just before the change
+    True      anything, so nothing is counted
+
+A broker that does not respond, or has no master, may have any number of messages. So only True
+lets a change go on without its count.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 import msgspec
 
-from broker_trio.client.admin.loss.wording import describe_deletion
+from broker_trio.client.admin.loss.wording import describe_deletion, describe_uncounted
+from broker_trio.client.admin.problems import reasons
 from broker_trio.client.errors import ClientError
 from broker_trio.model.deletion import Deletion, add_up_deletion
+from broker_trio.model.lite import is_lite_parent, lite_expiration_minutes
 from broker_trio.model.route import Perm
 from broker_trio.model.topic import TopicConfig
 
 MORE_THAN_CONFIRMED: Final = "this would now delete more than was confirmed"
+NOT_COUNTED: Final = "the loss cannot be counted"
 
 
 class Loss(msgspec.Struct, frozen=True, kw_only=True):
@@ -50,18 +60,21 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
 
     def with_pending(self, other: "Loss") -> "Loss":
         """Return this loss with the pending work of `other`, and the uncounted brokers of both."""
-        uncounted = {**other.uncounted, **self.uncounted}
         deletion = add_up_deletion(self.deletion.topics, pending=other.pending)
-        return msgspec.structs.replace(
-            self, pending=other.pending, uncounted=uncounted, deletion=deletion
-        )
+        loss = msgspec.structs.replace(self, pending=other.pending, deletion=deletion)
+        return loss.with_uncounted(other.uncounted)
+
+    def with_uncounted(self, problems: Mapping[str, object]) -> "Loss":
+        """Return this loss with further brokers that could not be counted."""
+        return msgspec.structs.replace(self, uncounted={**reasons(problems), **self.uncounted})
 
     def exceeds(self, confirmed: "Loss") -> bool:
-        """Whether this loses anything that a confirmed loss did not include."""
+        """Whether this may lose anything that a confirmed loss did not include."""
         return (
-            self.deletion.exceeds(confirmed.deletion)
+            bool(self.uncounted)
+            or self.deletion.exceeds(confirmed.deletion)
             or self.unreadable > confirmed.unreadable
-            or not self.uncounted.keys() <= confirmed.uncounted.keys()
+            or self.members > confirmed.members
         )
 
     def text(self, held: str) -> str:
@@ -72,15 +85,14 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
             parts.append(
                 f"{self.unreadable} queues would accept messages that no consumer can read"
             )
-        parts += [f"not counted: {name} ({why})" for name, why in self.uncounted.items()]
-        return "; ".join(parts)
+        return "; ".join([*parts, *describe_uncounted(self.uncounted)])
 
 
 class LossRefused(ClientError):
     """The change would lose messages, so that nothing was changed. `loss` has the counts.
 
-    `accept_loss=True` makes the change anyway. For a topic, `accept_loss=refusal.loss` makes it
-    only if no more would be lost by then.
+    `accept_loss=True` makes the change anyway. `accept_loss=refusal.loss` makes it only if every
+    broker can be counted, and no more would be lost by then.
     """
 
     def __init__(self, text: str, loss: Loss) -> None:
@@ -88,15 +100,21 @@ class LossRefused(ClientError):
         self.loss = loss
 
 
-def refuse(loss: Loss, held: str, instead: str = "", *, confirmed: Loss | None = None) -> None:
+def must_count(accept_loss: bool | Loss) -> bool:
+    """Whether a change with this argument has to count its loss first."""
+    return isinstance(accept_loss, Loss) or not accept_loss
+
+
+def refuse(loss: Loss, held: str, instead: str = "", *, confirmed: bool | Loss = False) -> None:
     """Raises `LossRefused` if anything would be lost, or more than was `confirmed`.
 
-    `instead` suggests a change without loss.
+    `confirmed` is the change's `accept_loss`. `instead` suggests a change without loss.
     """
-    if confirmed is not None:
+    if isinstance(confirmed, Loss):
         if loss.exceeds(confirmed):
-            raise LossRefused(f"{MORE_THAN_CONFIRMED}: {loss.text(held)}", loss)
-    elif not loss.is_nothing:
+            cause = NOT_COUNTED if loss.uncounted else MORE_THAN_CONFIRMED
+            raise LossRefused(f"{cause}: {loss.text(held)}", loss)
+    elif not (confirmed or loss.is_nothing):
         text = loss.text(held)
         raise LossRefused(f"{text}; {instead}" if instead else text, loss)
 
@@ -107,6 +125,14 @@ def refuse(loss: Loss, held: str, instead: str = "", *, confirmed: Loss | None =
 def hidden_queues(before: TopicConfig, after: TopicConfig) -> range:
     """The ids of queues that can be read before the change and not after it."""
     return range(_count_readable_queues(after), _count_readable_queues(before))
+
+
+def expires_sooner(before: TopicConfig, after: TopicConfig) -> bool:
+    """Whether a parent's lite topics would be deleted after a shorter time without a send."""
+    old = lite_expiration_minutes(before)
+    new = lite_expiration_minutes(after)
+    never = -1
+    return is_lite_parent(before) and new != never and (old == never or new < old)
 
 
 def closed_queues(before: TopicConfig, after: TopicConfig) -> range:

@@ -16,12 +16,13 @@ plan skips. The broker changes the offsets; online clients follow with their nex
 """
 
 import zlib
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, Literal, NamedTuple, final
 
 from broker_trio.client.admin.asking import ask_each
-from broker_trio.client.admin.brokers import Brokers
-from broker_trio.client.admin.guard import Loss, refuse
+from broker_trio.client.admin.brokers import Brokers, find_headless
+from broker_trio.client.admin.guard import Loss, must_count, refuse
 from broker_trio.client.admin.lite.pages import LitePage
 from broker_trio.client.admin.problems import BadPlace, NoSuchBroker, reasons
 from broker_trio.client.arguments import with_plain_arguments
@@ -30,6 +31,7 @@ from broker_trio.client.errors import NoRoute
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers, read_queues
 from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.deletion import DeletionOfTopic, add_up_deletion
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.balance import STATES, Balance, add_up
 from broker_trio.wire.bodies.coding.codec import decode_body
@@ -171,13 +173,25 @@ def below(lag: Lag | None, queue: MessageQueue, bounds: TopicOffset) -> int:
     return max(bounds.max_offset - max(stands, bounds.min_offset), 0)
 
 
-def waiting(lag: Lag) -> Loss:
-    """The loss of a group that is deleted, disabled or forbidden, or whose offsets are deleted."""
-    return Loss(
-        messages=lag.messages,
-        queues=sum(behind(progress) > 0 for progress in lag.queues.values()),
-        uncounted=dict(lag.problems),
+def build_group_loss(group: str, skipped: Mapping[MessageQueue, int]) -> Loss:
+    """The loss of a group that would never get this many messages of each queue."""
+    by_topic = Counter[str]()
+    for queue, count in skipped.items():
+        by_topic[queue.topic] += count
+    deletion = add_up_deletion(
+        DeletionOfTopic(topic=topic, messages=count, unread_by={group: count})
+        for topic, count in by_topic.items()
     )
+    queues = sum(count > 0 for count in skipped.values())
+    return Loss(messages=deletion.messages, queues=queues, deletion=deletion)
+
+
+async def count_waiting(offsets: "Offsets", brokers: Brokers, group: str, topic: str = "") -> Loss:
+    """The loss of a group that is deleted, disabled or forbidden, or whose offsets are deleted."""
+    headless = find_headless(await brokers.replicas())
+    lag = await offsets.lag(group, topic)
+    waiting = {queue: behind(progress) for queue, progress in lag.queues.items()}
+    return build_group_loss(group, waiting).with_uncounted({**lag.problems, **headless})
 
 
 class Move(NamedTuple):
@@ -378,7 +392,7 @@ class Offsets:
         target: str,
         topic: str = "",
         *,
-        accept_loss: bool = False,
+        accept_loss: bool | Loss = False,
         dry_run: bool = False,
     ) -> list[str]:
         """Copy group `source`'s offsets to `target`, in one topic or all; returns broker names.
@@ -386,9 +400,10 @@ class Offsets:
         Raises `DoneInPart`, and `LossRefused` if `target` would skip messages that it has not
         consumed; `accept_loss=True` copies anyway. `dry_run=True` changes nothing.
         """
-        if not accept_loss:
+        if must_count(accept_loss):
             loss = await self._passed(source, target, topic)
-            refuse(loss, f"group {target} would skip {loss.messages} messages")
+            held = f"group {target} would skip {loss.messages} messages"
+            refuse(loss, held, confirmed=accept_loss)
         header = CloneGroupOffsetRequestHeader(
             src_group=source, dest_group=target, topic=topic or None
         )
@@ -401,7 +416,7 @@ class Offsets:
         return list((await ask_each(wanted, one)).done())
 
     async def forget(
-        self, group: str, topic: str, *, accept_loss: bool = False, dry_run: bool = False
+        self, group: str, topic: str, *, accept_loss: bool | Loss = False, dry_run: bool = False
     ) -> list[str]:
         """Delete the group's offsets in a topic; returns the names of the brokers that had some.
 
@@ -410,9 +425,10 @@ class Offsets:
         group; `accept_loss=True` deletes them anyway. `dry_run=True` changes nothing.
         """
         masters = await self._brokers.masters_of_topic(topic)
-        if not accept_loss:
-            loss = waiting(await self.lag(group, topic))
-            refuse(loss, f"{loss.messages} messages of {topic} wait for group {group}")
+        if must_count(accept_loss):
+            loss = await count_waiting(self, self._brokers, group, topic)
+            held = f"{loss.messages} messages of {topic} wait for group {group}"
+            refuse(loss, held, confirmed=accept_loss)
         if dry_run:
             return list(masters)
         header = ForgetConsumerOffsetRequestHeader(group=group, topic=topic)
@@ -434,9 +450,10 @@ class Offsets:
 
     async def _passed(self, source: str, target: str, topic: str) -> Loss:
         """The messages between the offsets of `target` and those of `source`."""
+        headless = find_headless(await self._brokers.replicas())
         ahead, stands = await self.lag(source), await self.lag(target)
         masters = await self._brokers.masters()
-        passed = []
+        passed = {}
         for queue, progress in stands.queues.items():
             new = ahead.queues.get(queue)
             if new is None or topic not in {"", queue.topic}:
@@ -444,12 +461,9 @@ class Offsets:
             if new.consumer_offset > progress.consumer_offset:
                 address = masters.get(queue.broker_name)
                 low = (await self.bounds(queue, address))[0] if address else 0
-                passed.append(new.consumer_offset - max(progress.consumer_offset, low))
-        return Loss(
-            messages=sum(count for count in passed if count > 0),
-            queues=sum(count > 0 for count in passed),
-            uncounted={**ahead.problems, **stands.problems},
-        )
+                passed[queue] = max(new.consumer_offset - max(progress.consumer_offset, low), 0)
+        problems = {**ahead.problems, **stands.problems, **headless}
+        return build_group_loss(target, passed).with_uncounted(problems)
 
 
 def checked(move: Move) -> Move:

@@ -10,9 +10,8 @@ from typing import TypeVar, final
 from msgspec.structs import replace
 
 from broker_trio.client.admin.asking import Asked, ask_each
-from broker_trio.client.admin.brokers import Brokers
+from broker_trio.client.admin.brokers import Brokers, find_headless
 from broker_trio.client.arguments import with_plain_arguments
-from broker_trio.client.errors import NoRoute
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode
 from broker_trio.wire.bodies.coding.codec import decode_body
@@ -60,9 +59,7 @@ class Timers:
     async def _ask_masters(self, ask: Callable[[str], Awaitable[T]]) -> Asked[str, T]:
         masters, replicas = await self._brokers.masters(), await self._brokers.replicas()
         asked = await ask_each(masters, ask)
-        for name in sorted({one.broker_name for one in replicas} - masters.keys()):
-            asked.problems[name] = NoRoute("", f"broker {name} has no master now")
-        return asked
+        return Asked(asked.answers, {**asked.problems, **find_headless(replicas)})
 
     async def _page(self, address: str, header: ListTimersRequestHeader) -> TimerList:
         response = await self._calls.ask(address, RequestCode.LIST_TIMERS, header)

@@ -17,8 +17,8 @@ import msgspec
 
 from broker_trio.client.admin.asking import Asked, ask_each, left_alone
 from broker_trio.client.admin.brokers import Brokers, headless
-from broker_trio.client.admin.guard import Loss, refuse
-from broker_trio.client.admin.loss.counting import QueueCounter
+from broker_trio.client.admin.guard import Loss, must_count, refuse
+from broker_trio.client.admin.loss.counting import QueueCounter, ask_groups_of
 from broker_trio.client.admin.loss.pending import PendingCounts
 from broker_trio.client.admin.loss.placement import (
     TopicPlacement,
@@ -42,7 +42,7 @@ from broker_trio.client.errors import (
 )
 from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers, masters
-from broker_trio.model.codes import RequestCode
+from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.names import check_topic, is_dlq, is_retry, is_system_topic
 from broker_trio.model.route import MessageQueue, Perm, TopicRouteData
 from broker_trio.model.settings.placement import (
@@ -54,7 +54,6 @@ from broker_trio.model.settings.placement import (
 )
 from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.bodies.coding.codec import decode_body
-from broker_trio.wire.bodies.group import decode_group_list
 from broker_trio.wire.bodies.route import ClusterInfo
 from broker_trio.wire.bodies.topic_config import (
     TopicConfigAndQueueMapping,
@@ -67,7 +66,6 @@ from broker_trio.wire.headers.admin import (
     GetAllTopicConfigRequestHeader,
     GetTopicConfigRequestHeader,
     GetTopicStatsInfoRequestHeader,
-    QueryTopicConsumeByWhoRequestHeader,
 )
 from broker_trio.wire.headers.route import DeleteTopicFromNamesrvRequestHeader
 
@@ -104,6 +102,12 @@ def users_topics(topics: Iterable[str], info: ClusterInfo) -> list[str]:
     ]
 
 
+def _require_topic(topic: str, present: Asked[str, TopicConfig]) -> Asked[str, TopicConfig]:
+    if not (present.answers or present.problems):
+        raise NoRoute("", f"topic {topic} was deleted at its brokers, and only its route is left")
+    return present
+
+
 def _has_retention(configs: Mapping[str, TopicConfig]) -> bool:
     return any(retention_hours_of(config.attributes) for config in configs.values())
 
@@ -137,7 +141,7 @@ class Topics:
         self._nameservers = nameservers
         self._brokers = brokers
         offsets = Offsets(calls, nameservers, brokers)
-        counter = QueueCounter(calls, brokers, offsets, self.groups_of)
+        counter = QueueCounter(calls, nameservers, brokers, offsets)
         self._losses = TopicLosses(offsets, PendingCounts(calls), counter)
 
     # -- reading ----------------------------------------------------------------------------------
@@ -153,18 +157,28 @@ class Topics:
 
     async def configs(self, topic: str) -> dict[str, TopicConfig]:
         """The topic's configuration on each of its masters, by broker name. Raises `NoRoute`."""
-        return (await self._present(await self._nameservers.route(topic), topic)).some()
+        present = await self._present(await self._nameservers.route(topic), topic)
+        return _require_topic(topic, present).some()
 
     async def _present(self, route: TopicRouteData, topic: str) -> Asked[str, TopicConfig]:
-        """As `configs`, with the errors of brokers that have no master or do not respond."""
+        """As `configs`, with the errors of brokers that have no master or do not respond.
 
-        async def one(address: str) -> TopicConfig:
+        A broker that has deleted the topic is left out. It stays in the route until somebody
+        deletes the topic at the nameservers too.
+        """
+
+        async def one(address: str) -> TopicConfig | None:
             header = GetTopicConfigRequestHeader(topic=topic, lo=True)  # with a static mapping
-            response = await self._calls.ask(address, RequestCode.GET_TOPIC_CONFIG, header)
+            accepted = (ResponseCode.SUCCESS, ResponseCode.TOPIC_NOT_EXIST)
+            code = RequestCode.GET_TOPIC_CONFIG
+            response = await self._calls.ask(address, code, header, accept=accepted)
+            if response.code != ResponseCode.SUCCESS:
+                return None
             return decode_body(response.body, response.serialize, TopicConfigAndQueueMapping)
 
         asked = await ask_each(masters(route), one)
-        return Asked(asked.answers, {**left_alone(asked.problems), **headless(route)})
+        found = {name: config for name, config in asked.answers.items() if config is not None}
+        return Asked(found, {**left_alone(asked.problems), **headless(route)})
 
     async def retentions(
         self, brokers: Collection[str], *, with_slaves: bool = True
@@ -211,15 +225,7 @@ class Topics:
 
     async def groups_of(self, topic: str) -> list[str]:
         """The groups that subscribe to the topic now or have offsets in it. Raises `NoRoute`."""
-
-        async def one(address: str) -> list[str]:
-            header = QueryTopicConsumeByWhoRequestHeader(topic=topic)
-            response = await self._calls.ask(
-                address, RequestCode.QUERY_TOPIC_CONSUME_BY_WHO, header
-            )
-            return decode_group_list(response.body, response.serialize)
-
-        asked = await ask_each(await self._brokers.masters_of_topic(topic), one)
+        asked = await ask_groups_of(self._calls, await self._brokers.masters_of_topic(topic), topic)
         return sorted({group for groups in asked.some().values() for group in groups})
 
     # -- changing ------------------------------------------------------------------------------
@@ -231,7 +237,7 @@ class Topics:
         broker: str = "",
         *,
         attributes: str = "",
-        accept_loss: bool = False,
+        accept_loss: bool | Loss = False,
     ) -> list[str]:
         """Create or replace the topic on the brokers that `create` chooses; returns their names.
 
@@ -258,7 +264,12 @@ class Topics:
             )
         after = {name: config for name in placed.brokers if name not in problems}
         order = self._changer(topic, wanted, Asked(before.only(after).answers, problems))
-        return list(await order.make(after, attributes, accept_loss=accept_loss, dry_run=False))
+        left_out = {} if broker else before.problems
+        return list(
+            await order.make(
+                after, attributes, accept_loss=accept_loss, dry_run=False, left_out=left_out
+            )
+        )
 
     async def create(
         self,
@@ -269,7 +280,7 @@ class Topics:
         *,
         attributes: str = "",
         retention_hours: int | None = None,
-        accept_loss: bool = False,
+        accept_loss: bool | Loss = False,
         dry_run: bool = False,
     ) -> dict[str, TopicConfig]:
         """Create the topic on every master that is not reserved, or change it where it exists.
@@ -299,7 +310,10 @@ class Topics:
         if retention_hours == NO_TOPIC_RETENTION and is_stored:
             attributes = ",".join(filter(None, [attributes, f"-{RESERVE_TIME}"]))
         order = self._changer(topic, wanted, Asked(before.only(after).answers, problems))
-        return await order.make(after, attributes, accept_loss=accept_loss, dry_run=dry_run)
+        left_out = {} if broker else before.problems
+        return await order.make(
+            after, attributes, accept_loss=accept_loss, dry_run=dry_run, left_out=left_out
+        )
 
     async def _is_reserved(self, broker: str, address: str) -> bool:
         """Whether the broker is reserved. False if it does not say; the change then reports why."""
@@ -378,7 +392,7 @@ class Topics:
         If it is the given `broker`, that raises `PlacementRefused`.
         """
         route = await self._nameservers.route(topic)
-        everywhere = await self._present(route, topic)
+        everywhere = _require_topic(topic, await self._present(route, topic))
         before = everywhere.only([broker]) if broker else everywhere
         after = {
             name: msgspec.structs.replace(config, **changes)
@@ -413,20 +427,17 @@ class Topics:
         found = masters(route)
         gone = headless(route)
         closing = ""
-        # Only `accept_loss=True` skips the count. False allows no loss, and a `Loss` at most that
-        # one.
-        if isinstance(accept_loss, Loss) or not accept_loss:
-            confirmed = accept_loss if isinstance(accept_loss, Loss) else None
-            loss = await self._losses.whole(topic, route)
+        if must_count(accept_loss):
+            present = await self._present(route, topic)
+            loss = await self._losses.whole(topic, found, present.answers)
             held = f"topic {topic} holds {loss.messages} messages, which would be lost"
-            refuse(loss, held, confirmed=confirmed)
+            refuse(loss.with_uncounted(present.problems), held, confirmed=accept_loss)
             # Close the topic for writing and count again, so that no message arrives unnoticed
-            # before the deletion. That is skipped if the caller has confirmed a loss with a silent
-            # broker (`uncounted`), at which the topic cannot be closed.
-            if not (dry_run or loss.uncounted):
-                changer = self._changer(topic, found, await self._present(route, topic))
-                await changer.close(confirmed)
-                closing = changer.describe_closing(found)
+            # before the deletion.
+            if not dry_run:
+                changer = self._changer(topic, found, present)
+                await changer.close(accept_loss)
+                closing = changer.describe_closing(present.answers)
         if dry_run:
             return sorted(found)
         header = DeleteTopicRequestHeader(topic=topic)

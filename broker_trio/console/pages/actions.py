@@ -15,7 +15,8 @@ import trio
 from starlette.responses import RedirectResponse, Response
 
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.guard import LossRefused
+from broker_trio.client.admin.guard import NOT_COUNTED, LossRefused
+from broker_trio.client.admin.loss.wording import describe_uncounted
 from broker_trio.client.admin.offsets import AtTime, Place
 from broker_trio.client.errors import ClientError, NoRoute
 from broker_trio.console.changes import PlannedChange
@@ -26,7 +27,7 @@ from broker_trio.model.names import check_group, check_topic
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.parse.times import read_expiration
 from broker_trio.model.settings.placement import read_retention
-from broker_trio.ops.actions.consent import attempt
+from broker_trio.ops.actions.consent import UNCOUNTED_ADVICE, attempt
 from broker_trio.ops.actions.dead_letters import (
     LetterFilter,
     SendBackRequest,
@@ -35,7 +36,12 @@ from broker_trio.ops.actions.dead_letters import (
     plan_send_back,
 )
 from broker_trio.ops.actions.dismissals import apply_dismissal, plan_dismissal
-from broker_trio.ops.actions.offsets import ResetPlan, apply_reset, plan_reset
+from broker_trio.ops.actions.offsets import (
+    ResetPlan,
+    apply_reset,
+    plan_reset,
+    refuse_if_more_skipped,
+)
 from broker_trio.ops.actions.pauses import apply_pause, plan_pause
 from broker_trio.ops.actions.resend import ResendRequest, apply_resend, plan_resend
 from broker_trio.ops.actions.send import receipt_text, send_message
@@ -116,6 +122,13 @@ def _bind_to_visitor(visit: Visit, work: Work) -> Callable[[PlannedChange], Awai
     return apply
 
 
+def _refuse_if_uncounted(uncounted: Mapping[str, str]) -> None:
+    """Refuse a plan whose loss is unknown: a visitor confirms only the count that is shown."""
+    if uncounted:
+        text = f"{NOT_COUNTED}: {'; '.join(describe_uncounted(uncounted))}"
+        raise SafetyRefusal(text, UNCOUNTED_ADVICE)
+
+
 async def _plan_send(visit: Visit) -> PlannedChange:
     topic = _name(visit, "topic")
     target = visit.target
@@ -192,11 +205,13 @@ async def _plan_topic(visit: Visit) -> PlannedChange:
     # If changing an existing topic would lose messages, the dry run returns a `LossRefused`. The
     # plan then shows that loss, and the visitor accepts it by confirming.
     planned = await attempt(visit.cluster, create, accept_loss=False, dry_run=True)
-    loses = isinstance(planned, LossRefused)
+    loss = planned.loss if isinstance(planned, LossRefused) else None
+    if loss is not None:
+        _refuse_if_uncounted(loss.uncounted)
 
     async def work(cluster: Cluster, change: PlannedChange) -> None:
-        made = await attempt(cluster, create, accept_loss=loses, dry_run=False)
-        # The plan showed no loss, but a message that would be lost has arrived since.
+        made = await attempt(cluster, create, accept_loss=loss or False, dry_run=False)
+        # More would be lost by now than the plan has shown.
         if isinstance(made, LossRefused):
             raise SafetyRefusal(str(made), "plan it again")
         change.result = made.lines
@@ -207,7 +222,7 @@ async def _plan_topic(visit: Visit) -> PlannedChange:
         visit, words, name, queues=queues, retention=retention, lite_expiration=expiration
     )
     return PlannedChange(
-        command, lines, _bind_to_visitor(visit, work), link("topics", name), loses=loses
+        command, lines, _bind_to_visitor(visit, work), link("topics", name), loses=loss is not None
     )
 
 
@@ -255,11 +270,13 @@ async def _plan_reset(visit: Visit) -> PlannedChange:
         raise BadRequest("give the time, or the offset and its queue")
     broker = visit.text("broker")
     planned = await plan_reset(visit.cluster, group, topic, to, queue, broker)
+    _refuse_if_uncounted(planned.uncounted)
     brokers = sorted({move.queue.broker_name for move in planned.moves})
     if queue is not None and len(brokers) > 1:
         raise BadRequest(f"{' and '.join(brokers)} each have a queue {queue}: give the broker too")
 
     async def work(cluster: Cluster, change: PlannedChange) -> None:
+        await refuse_if_more_skipped(cluster, planned)
         await apply_reset(cluster, planned)
         change.result = [planned.text]
 
@@ -268,7 +285,7 @@ async def _plan_reset(visit: Visit) -> PlannedChange:
         [future, planned.text] if future else [planned.text],
         _bind_to_visitor(visit, work),
         link("groups", group),
-        loses=planned.lite.may_skip if planned.lite else any(one.skipped for one in planned.moves),
+        loses=planned.skipped > 0,
         moves=planned.tree["queues"],
     )
 
@@ -323,11 +340,14 @@ async def _read_letters(visit: Visit, command: str, planning: Callable[[], Await
 async def _plan_dismiss(visit: Visit) -> PlannedChange:
     group = _name(visit, "group")
     cause = visit.text("cause")
+    exact_cause = visit.text("exact_cause")
     target = visit.target
     ids = visit.text("id").split()
-    command = _command(visit, "dlq dismiss", group, cause=cause, id=ids)
+    command = _command(visit, "dlq dismiss", group, cause=cause, exact_cause=exact_cause, id=ids)
     dead = await visit.cluster.admin.dead_letters.of(group)
-    planning = partial(plan_dismissal, visit.cluster, dead, LetterFilter(cause, ids=tuple(ids)))
+    _refuse_if_uncounted(dead.problems)
+    wanted = LetterFilter(cause, ids=tuple(ids), exact_cause=exact_cause)
+    planning = partial(plan_dismissal, visit.cluster, dead, wanted)
     planned = await _read_letters(visit, command, planning)
     if not planned.matching:
         raise BadRequest(f"no dead letter of group {group} waits {planned.wanted.text}".rstrip())
@@ -358,12 +378,22 @@ async def _plan_send_back(visit: Visit) -> PlannedChange:
     cause = visit.text("cause")
     target = visit.target
     ids = visit.text("id").split()
-    request = SendBackRequest(group, limit=limit, cause=cause, ids=tuple(ids))
+    exact_cause = visit.text("exact_cause")
+    request = SendBackRequest(
+        group, limit=limit, cause=cause, ids=tuple(ids), exact_cause=exact_cause
+    )
     request = request._replace(per_s=rate or request.per_s)
     if visit.text("to") == "origin":
         request = request._replace(to="origin")
     to = "origin" if request.to == "origin" else None
-    options = {"rate": rate, "limit": limit, "cause": cause, "id": ids, "to": to}
+    options = {
+        "rate": rate,
+        "limit": limit,
+        "cause": cause,
+        "exact_cause": exact_cause,
+        "id": ids,
+        "to": to,
+    }
     command = _command(visit, "dlq send-back", group, **options)
     planning = partial(plan_send_back, visit.cluster, request)
     # To find given ids, the plan reads the dead letters. Without ids it only counts them.
@@ -454,6 +484,7 @@ async def _plan_decision(visit: Visit, *, commit: bool) -> PlannedChange:
 
 MESSAGE_ID: Final = FormField("id", "Message id", is_required=True)
 LETTER_ID: Final = FormField("id", "Message id", "Only this one, or several separated by spaces.")
+EXACT_CAUSE: Final = FormField("exact_cause", "Cause is", "One row of the table of causes.")
 TOPIC: Final = FormField("topic", "Topic", is_required=True)
 GROUP: Final = FormField("group", "Consumer group", is_required=True)
 ACTIONS: Final = {
@@ -508,6 +539,7 @@ ACTIONS: Final = {
     "send-back": ConsoleAction("Send dead letters back", "Send back", _plan_send_back, (
         GROUP,
         FormField("cause", "Cause contains", "The others go on waiting."),
+        EXACT_CAUSE,
         LETTER_ID,
         FormField("to", "Send to", choices={
             "retry": "this group only", "origin": "their topics, for all groups",
@@ -518,6 +550,7 @@ ACTIONS: Final = {
     "dismiss": ConsoleAction("Dismiss dead letters", "Dismiss", _plan_dismiss, (
         GROUP,
         FormField("cause", "Cause contains", "Empty: all that wait."),
+        EXACT_CAUSE,
         LETTER_ID,
     )),
     "cancel-timer": ConsoleAction("Cancel a timer", "Cancel the timer", _plan_cancel, (

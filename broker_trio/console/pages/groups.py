@@ -166,10 +166,12 @@ async def dead_letters(visit: Visit) -> Response:
 async def export_dead_letters(visit: Visit) -> Response:
     """The waiting letters with a cause or with some ids, as `dlq export` prints them."""
     name = visit.name
-    wanted = LetterFilter(visit.text("cause"), ids=tuple(visit.request.query_params.getlist("id")))
+    ids = tuple(visit.request.query_params.getlist("id"))
+    wanted = LetterFilter(visit.text("cause"), ids=ids, exact_cause=visit.text("exact_cause"))
     if visit.text("selected") and not wanted.ids:
         raise BadRequest("no dead letter is selected", "go back, and tick those to export")
     options = [f"--cause={wanted.cause}"] if wanted.cause else []
+    options += [f"--exact-cause={wanted.exact_cause}"] if wanted.exact_cause else []
     options += [f"--id={one}" for one in wanted.ids]
     too_many = BadRequest(
         f"the console exports at most {bytes_text(EXPORT_BYTES_MAX)}, within {EXPORT_S_MAX:g} s",

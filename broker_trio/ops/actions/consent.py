@@ -5,10 +5,10 @@ operator has consented with `accept_loss`. `attempt` lets a caller show that los
 """
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Final, TypedDict, TypeVar
 
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.guard import LossRefused
+from broker_trio.client.admin.guard import Loss, LossRefused
 
 if TYPE_CHECKING:
     from broker_trio.client.admin.admin import Admin
@@ -16,11 +16,13 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+UNCOUNTED_ADVICE: Final = "try again when every broker has a master that responds"
+
 
 class Consent(TypedDict):
     """The arguments of every admin call that may lose messages."""
 
-    accept_loss: bool
+    accept_loss: bool | Loss
     dry_run: bool
 
 
@@ -28,7 +30,7 @@ async def attempt(
     cluster: Cluster,
     change: "Callable[[Admin, Consent], Awaitable[T]]",
     *,
-    accept_loss: bool,
+    accept_loss: bool | Loss,
     dry_run: bool,
 ) -> "T | LossRefused":
     """The result of the change, or the refusal that counts what it would lose."""

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.dead_letters import DeadGroup, cause_of, origin_topic
+from broker_trio.client.admin.dead_letters import DeadGroup, cause_of, classify_cause, origin_topic
 from broker_trio.client.causes import mask_cause
 from broker_trio.model.message import MessageExt
 from broker_trio.ops.errors import Failure, after_partial_work
@@ -22,17 +22,24 @@ from broker_trio.ops.views.messages import message_to_json
 class LetterFilter(NamedTuple):
     """The options that select dead letters. An empty one selects every letter.
 
-    `ids` are producers' message ids, or the offset ids of the letters themselves.
+    `ids` are producers' message ids, or the offset ids of the letters themselves. `cause` is any
+    part of a cause, whereas `exact_cause` selects one row of the count by cause.
     """
 
     cause: str = ""
     topic: str = ""
     tag: str = ""
     ids: tuple[str, ...] = ()
+    exact_cause: str = ""
 
     @property
     def text(self) -> str:
-        named = {"cause": self.cause, "topic": self.topic, "tag": self.tag}
+        named = {
+            "cause": self.cause,
+            "exact cause": self.exact_cause,
+            "topic": self.topic,
+            "tag": self.tag,
+        }
         given = [f"{name} {value!r}" for name, value in named.items() if value]
         given += [f"id {' or '.join(self.ids)}"] if self.ids else []
         return f"with {' and '.join(given)}" if given else ""
@@ -50,6 +57,11 @@ class SendBackRequest(NamedTuple):
     to: Literal["retry", "origin"] = "retry"
     everything: bool = False
     ids: tuple[str, ...] = ()
+    exact_cause: str = ""
+
+    @property
+    def letters(self) -> LetterFilter:
+        return LetterFilter(self.cause, self.topic, self.tag, self.ids, self.exact_cause)
 
 
 class SendBackPlan(NamedTuple):
@@ -106,7 +118,7 @@ async def plan_send_back(cluster: Cluster, request: SendBackRequest) -> SendBack
         f"in {span_text(wanted / request.per_s)} at {request.per_s:g} a second"
     )
     text += "".join(f"; not counted: {name} ({why})" for name, why in dead.problems.items())
-    if request.cause or request.topic or request.tag:
+    if any(request.letters):
         text += "; those that do not match are skipped, and go on waiting"
     return SendBackPlan(request, dead, wanted, {"group": request.group, "waiting": waiting}, text)
 
@@ -115,9 +127,12 @@ async def _plan_by_ids(
     cluster: Cluster, request: SendBackRequest, dead: DeadGroup, waiting: int
 ) -> SendBackPlan:
     found: list[str] = []
-    wanted = LetterFilter(request.cause, request.topic, request.tag, request.ids)
     await visit_letters(
-        cluster, dead, wanted, lambda letter: found.append(letter.message_id), request.everything
+        cluster,
+        dead,
+        request.letters,
+        lambda letter: found.append(letter.message_id),
+        request.everything,
     )
     found = found[: request.limit]
     where = "its retry topic" if request.to == "retry" else "its messages’ own topics"
@@ -195,7 +210,7 @@ async def apply_send_back(
     request = plan.request
     dead_letters = cluster.admin.dead_letters
     attempts = await dead_letters.attempts_max(request.group)
-    fits = filter_of(LetterFilter(request.cause, request.topic, request.tag, request.ids), attempts)
+    fits = filter_of(request.letters, attempts)
     async for each in dead_letters.send_back(
         plan.dead, per_s=request.per_s, to=request.to, wanted=fits, everything=request.everything
     ):
@@ -217,6 +232,7 @@ def filter_of(wanted: LetterFilter, attempts: int) -> Callable[[MessageExt], boo
     if not any(wanted):
         return None
     part = wanted.cause.lower()
+    exact = classify_cause(wanted.exact_cause)
 
     def fits(letter: MessageExt) -> bool:
         ids = {letter.message_id, letter.offset_message_id}
@@ -224,6 +240,7 @@ def filter_of(wanted: LetterFilter, attempts: int) -> Callable[[MessageExt], boo
         return (
             (not wanted.ids or not ids.isdisjoint(wanted.ids))
             and (part in cause.lower() or part in mask_cause(cause).lower())
+            and (not wanted.exact_cause or exact == classify_cause(cause))
             and wanted.topic in {"", origin_topic(letter)}
             and wanted.tag in {"", letter.tags}
         )

@@ -5,11 +5,14 @@ offset in each lite topic instead of each of the parent's queues, so offsets.py 
 module. A `Place` is the target of a reset: "first", "last", an offset or a time.
 """
 
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.lite.resets import reset_lite_topics
-from broker_trio.client.admin.offsets import Place
+from broker_trio.client.admin.loss.wording import describe_uncounted
+from broker_trio.client.admin.offsets import Place, count_waiting
+from broker_trio.client.errors import ClientError
 from broker_trio.model.lite import is_lite_parent
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import time_text
@@ -19,7 +22,7 @@ class LiteReset(NamedTuple):
     """The plan of a reset in lite topics.
 
     `name` is None for all lite topics. `backlog` counts the group's unconsumed messages in the
-    selected lite topics, before the reset.
+    selected lite topics, before the reset. `uncounted` has the brokers that did not report theirs.
     """
 
     group: str
@@ -28,6 +31,8 @@ class LiteReset(NamedTuple):
     to: Place
     masters: dict[str, str]
     backlog: int
+    broker: str = ""  # the only one to reset, if any
+    uncounted: Mapping[str, str] = {}
 
     @property
     def may_skip(self) -> bool:
@@ -78,8 +83,9 @@ async def plan_lite_reset(
     if name is None:
         if isinstance(to, int):
             raise Failure("an offset applies to one lite topic: name it with --lite-topic")
-        backlog = (await admin.offsets.lag(group, parent)).messages
-        return LiteReset(group, parent, None, to, masters, backlog)
+        loss = await count_waiting(admin.offsets, admin.brokers, group, parent)
+        uncounted = _select(loss.uncounted, broker)
+        return LiteReset(group, parent, None, to, masters, loss.messages, broker, uncounted)
     page = await admin.lite.page(parent, group=group, name=name)
     rows = [row for row in page.rows if row.broker in masters]
     if not rows:
@@ -92,7 +98,25 @@ async def plan_lite_reset(
                 f"{row.first_offset} to {row.next_offset}"
             )
     holding = {row.broker: masters[row.broker] for row in rows}
-    return LiteReset(group, parent, name, to, holding, sum(row.backlog for row in rows))
+    backlog = sum(row.backlog for row in rows)
+    uncounted = _select(page.problems, broker)
+    return LiteReset(group, parent, name, to, holding, backlog, broker, uncounted)
+
+
+def _select(problems: Mapping[str, str], broker: str) -> dict[str, str]:
+    return {name: why for name, why in problems.items() if broker in {"", name}}
+
+
+async def count_lite_skipped(cluster: Cluster, reset: LiteReset) -> int:
+    """Count the most messages that a planned reset would skip now. Raises `ClientError`."""
+    if reset.to == "first":
+        return 0
+    now = await plan_lite_reset(
+        cluster, reset.group, reset.parent, reset.name, reset.to, reset.broker
+    )
+    if now.uncounted:
+        raise ClientError("; ".join(describe_uncounted(now.uncounted)))
+    return now.backlog
 
 
 async def apply_lite_reset(cluster: Cluster, reset: LiteReset) -> None:

@@ -4,20 +4,27 @@
 target of a reset: "first", "last", an offset or a time.
 """
 
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import headless
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.guard import NOT_COUNTED
+from broker_trio.client.admin.loss.wording import describe_uncounted
 from broker_trio.client.admin.offsets import AtTime, Move, Place
+from broker_trio.client.admin.problems import reasons
+from broker_trio.client.errors import ClientError
 from broker_trio.client.routes.nameservers import masters
+from broker_trio.ops.actions.consent import UNCOUNTED_ADVICE
 from broker_trio.ops.actions.lite_resets import (
     LiteReset,
     apply_lite_reset,
+    count_lite_skipped,
     is_lite_group,
     plan_lite_reset,
 )
-from broker_trio.ops.errors import Failure
+from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.text import age_text, now_ms, time_text
 from broker_trio.ops.views.cluster import describe_store_times
 
@@ -31,6 +38,14 @@ class ResetPlan(NamedTuple):
     text: str
     lite: LiteReset | None = None  # instead of the moves, for a group of lite topics
     operation_id: str = ""
+    uncounted: Mapping[str, str] = {}  # brokers that the plan does not cover, with the reason
+
+    @property
+    def skipped(self) -> int:
+        """The most messages that the group would skip."""
+        if self.lite is not None:
+            return self.lite.backlog if self.lite.may_skip else 0
+        return sum(move.skipped for move in self.moves)
 
 
 async def plan_reset(
@@ -51,11 +66,12 @@ async def plan_reset(
         if queue_id is not None:
             raise Failure(f"group {group} consumes lite topics, not queues: name a lite topic")
         lite = await plan_lite_reset(cluster, group, topic, lite_topic, to, broker)
-        return ResetPlan(group, [], lite.tree | noted, "; ".join([lite.text, *warnings]), lite)
+        text = "; ".join([lite.text, *describe_uncounted(lite.uncounted), *warnings])
+        return ResetPlan(group, [], lite.tree | noted, text, lite, uncounted=lite.uncounted)
     moves = await cluster.admin.offsets.plan_reset(
         group, topic, to, queue_id=queue_id, broker=broker
     )
-    # The topic's brokers that have no master. Their queues are left as they are, with a warning.
+    # The topic's brokers that have no master. Their queues cannot be counted or reset.
     left = {} if broker else headless(await cluster.nameservers.route(topic))
     time_ms = to.timestamp_ms if isinstance(to, AtTime) else None
     again = sum(m.again for m in moves)
@@ -73,7 +89,9 @@ async def plan_reset(
         "queues": [move_to_json(move) for move in moves],
         **({"left": list(left)} if left else {}),
     }
-    return ResetPlan(group, moves, tree | noted, "; ".join([text, *warnings]))
+    return ResetPlan(
+        group, moves, tree | noted, "; ".join([text, *warnings]), uncounted=reasons(left)
+    )
 
 
 async def _check_store_times(cluster: Cluster, topic: str, broker: str) -> list[str]:
@@ -89,6 +107,37 @@ async def _check_store_times(cluster: Cluster, topic: str, broker: str) -> list[
         if response is not None and response[0].has_store_times_ahead:
             warnings.append(f"at {name}, {describe_store_times(response[0])}")
     return warnings
+
+
+async def refuse_if_more_skipped(cluster: Cluster, plan: ResetPlan) -> None:
+    """Count a confirmed plan again. Raises `SafetyRefusal` if it would now skip more.
+
+    The group may have been moved back meanwhile. A reset of lite topics to their end also covers
+    messages that came after the plan.
+    """
+    try:
+        skipped = await _count_skipped(cluster, plan)
+    except ClientError as error:
+        raise SafetyRefusal(f"{NOT_COUNTED}: {error}", UNCOUNTED_ADVICE) from error
+    if skipped > plan.skipped:
+        text = f"this would now skip {skipped} messages, and {plan.skipped} were confirmed"
+        raise SafetyRefusal(text, "plan it again")
+
+
+async def _count_skipped(cluster: Cluster, plan: ResetPlan) -> int:
+    if plan.lite is not None:
+        return await count_lite_skipped(cluster, plan.lite)
+    offsets = cluster.admin.offsets
+    masters: dict[str, str] = {}
+    skipped = 0
+    for move in plan.moves:
+        broker = move.queue.broker_name
+        if broker not in masters:
+            masters |= await cluster.admin.brokers.masters(broker=broker)
+        before = await offsets.committed(plan.group, move.queue, masters[broker])
+        # What the group has consumed in one queue makes up for nothing in another.
+        skipped += max(move.skipped, move._replace(before=before).skipped)
+    return skipped
 
 
 async def apply_reset(cluster: Cluster, plan: ResetPlan) -> None:

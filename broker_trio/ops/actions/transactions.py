@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
+from broker_trio.client.admin.brokers import find_headless
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget
@@ -57,7 +58,10 @@ async def _find_given_up(
         if message_id in {one.message_id, one.offset_message_id}
     ]
     if not found:
-        asked.raise_first_error()  # It may be at a broker that did not respond.
+        # It may be at a broker that did not respond, or has no master.
+        asked.raise_first_error()
+        for problem in find_headless(await cluster.admin.brokers.replicas()).values():
+            raise problem
         raise Failure(
             f"{message_id!r} is not among the given-up transactions; it may be decided already",
             next_command("broker-trio transaction list", target),

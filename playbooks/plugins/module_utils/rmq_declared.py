@@ -53,7 +53,11 @@ class Declared:
         raise NotImplementedError
 
     def check_lite_change(self, before):
-        """Fail or warn if the lite options delete messages, which `create` does not count."""
+        """Fail or warn if the lite options delete messages, before any broker gets them.
+
+        Returns the options with which `create` accepts that loss.
+        """
+        return []
 
     def is_created_so(self):
         """Whether `create` alone gives the wanted settings, without a `change` after it."""
@@ -85,13 +89,17 @@ class Declared:
         before, brokers = self.place(before, brokers)
         missing = sorted(brokers - set(before))
         differs = any(have != want for have in before.values())
-        if differs and self.lite_options():
-            self.check_lite_change(before)
+        consent = self.check_lite_change(before) if differs and self.lite_options() else []
         # `change` takes no lite options, so `create` sets them on each broker that has it already.
         if differs and not check and self.lite_options():
             for broker in sorted(before):
-                options = [*self.lite_options(), "--broker", broker]
-                self.cli.must(self.kind, "create", self.params["name"], *options)
+                words = [self.kind, "create", self.params["name"], *self.lite_options()]
+                words += ["--broker", broker]
+                result = self.cli.ask(*words, *consent)
+                # Before 0.13.0, `create` neither counts this loss nor takes a limit for it.
+                if result.lacks_option:
+                    result = self.cli.ask(*words)
+                self.cli.checked(result, words)
         plan = self.change("change", *self.change_options()) if differs else None
         if missing and not check:
             # One command creates it if it is new and belongs on all brokers; else one per broker.

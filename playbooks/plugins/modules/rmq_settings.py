@@ -146,6 +146,9 @@ def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
         cli.fail("%s refuses these settings: %s" % (address, preview["refusal"]))
     compared = {"changes": preview["changes"], "is_live": not preview["needs_restart"]}
     losses = result.data["losses"]
+    # Release 0.12.0 counts the messages of topics without a group, but lists no loss for them.
+    if not losses and result.data.get("unread"):
+        losses = ["%s would delete %d unread messages" % (address, result.data["unread"])]
     if losses:
         text = "with %s, %s" % (describe_changes(preview["changes"]), "; ".join(losses))
         refusal = find_refusal(module, cli, preview["changes"], result.data.get("unread"))

@@ -248,34 +248,36 @@ class Topic(Declared):
         """Fail or warn if a shorter expiration could delete unread messages.
 
         Any lite topic may be idle for long enough, so this counts as if the parent were deleted.
+        Returns the options that hold `topic create`, which counts again, to the accepted loss.
         """
         minutes = self.params["lite_expiration_minutes"]
         present = [have.get("lite_expiration_minutes", minutes) for have in before.values()]
         # -1 means never. Only an expiration that is new, or shorter than before, needs the check.
         if minutes == -1 or not any(one == -1 or minutes < one for one in present):
-            return
+            return []
         name = self.params["name"]
+        limit = self.params["max_unread"]
+        accepts_any = limit is None and (
+            self.params["even_with_messages"] or not self.params["guard"]
+        )
+        consent = ["--yes"] if accepts_any else ["--yes", "--max-unread", str(limit or 0)]
         result = self.cli.ask("topic", "delete", name, "--dry-run")
         if result.code != 3:  # 3 is a refusal, whose output counts the loss.
             self.cli.checked(result, ["topic", "delete", name, "--dry-run"])
-            return
+            return consent
         loss = result.data["loss"]
         # Releases before 0.12.0 do not report `deletion`. All stored messages count as unread
         # then, because they may wait for a group that has not come yet.
         unread = loss["deletion"]["unread"] if "deletion" in loss else loss["messages"]
         # `uncounted` has the brokers that did not respond. They may have any number of messages.
         if not (unread or loss["uncounted"]):
-            return
+            return consent
         text = EXPIRES_SOONER % (name, minutes, result.problem)
-        limit = self.params["max_unread"]
-        if limit is None:
-            is_accepted = self.params["even_with_messages"] or not self.params["guard"]
-        else:
-            is_accepted = unread <= limit and not loss["uncounted"]
-        if not is_accepted:
+        if not accepts_any and (loss["uncounted"] or unread > (limit or 0)):
             advice = "let the groups catch up, or give the topic max_unread: %d" % unread
             self.cli.fail("%s: %s, or even_with_messages: true" % (text, advice))
         self.module.warn(text)
+        return consent
 
     def lite_options(self):
         if not self.params["lite"]:

@@ -4,6 +4,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.hosts import encode_host
 from broker_trio.model.message import MessageExt
 from broker_trio.model.route import MessageQueue
+from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.route import (
     ClusterInfo,
@@ -11,7 +12,7 @@ from broker_trio.wire.bodies.route import (
     encode_kv_table,
     encode_topic_list,
 )
-from broker_trio.wire.bodies.topic_config import TopicOffset, TopicStatsTable
+from broker_trio.wire.bodies.topic_config import TopicOffset, TopicStatsTable, encode_topic_config
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.records.properties import format_properties
 from broker_trio.wire.records.record import encode_record
@@ -61,6 +62,7 @@ class FakeCluster(FakeNet):
     def _broker(self, address: str, command: Command) -> Command:
         handler = {
             RequestCode.UPDATE_AND_CREATE_TOPIC: self._create,
+            RequestCode.GET_TOPIC_CONFIG: self._config,
             RequestCode.GET_TOPIC_STATS_INFO: self._stats,
             RequestCode.DELETE_TOPIC_IN_BROKER: lambda _command: yes(),
             RequestCode.GET_BROKER_RUNTIME_INFO: self._runtime,
@@ -86,6 +88,11 @@ class FakeCluster(FakeNet):
     def _create(self, command: Command) -> Command:
         self.topics[str(command.ext["topic"])] = int(command.ext["writeQueueNums"])
         return yes()
+
+    def _config(self, command: Command) -> Command:
+        topic = str(command.ext["topic"])
+        config = TopicConfig(topic, self.topics[topic], self.topics[topic])
+        return yes(encode_topic_config(config, command.serialize))
 
     def _stats(self, command: Command) -> Command:
         topic = str(command.ext["topic"])

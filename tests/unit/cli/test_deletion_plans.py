@@ -2,13 +2,14 @@
 
 import shlex
 from collections.abc import Awaitable, Callable, Iterator
+from unittest.mock import AsyncMock
 
 import click
 import pytest
 
 from broker_trio.cli.cluster import config
 from broker_trio.cli.common import confirmation
-from broker_trio.client.admin.loss.settings import read_deletion
+from broker_trio.client.admin.loss.settings import SettingsPreviews, read_deletion
 from broker_trio.client.admin.loss.wording import describe_deletion
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.wire.retention import DeletionLoss, UnreadCount
@@ -57,7 +58,7 @@ def test_all_commands_count_alike_and_name_a_group_that_never_committed(cluster:
         return {
             "messages": messages,
             "unread": unread,
-            "topics": [{**topic, "dead_letters": 0}],
+            "topics": [{**topic, "dead_letters": 0, "unclaimed": 0}],
             "pending": {},
             "new_groups": ["newcomer"],
         }
@@ -150,3 +151,44 @@ def test_changes_name_the_replica_and_say_when_expired_segments_go(cluster: Live
     lines = cluster.run(*SHORTEN).stdout.splitlines()
     assert "in force on broker-a on 127.0.0.1" in lines
     assert config.WHEN_DELETED in lines
+
+
+def test_messages_without_a_group_are_unread_for_every_command(cluster: Live) -> None:
+    """The offsets of `consume` are only a bookmark, and make no reader."""
+    cluster.run("group", "delete", "billing", "--yes")
+    cluster.run("consume", "orders", "--from-first", "--count", "4")
+    for words, unread in ((DELETE, 4), (HIDE, 4), (SHORTEN, 2), (FREE, 2)):
+        refusal = cluster.run(*words, "--yes", "--max-unread", "1", code=3).stderr
+        assert f"{unread} unread messages are more than --max-unread 1" in refusal
+    (preview,) = cluster.json(*SHORTEN, code=3)["replicas"].values()
+    assert preview["deletes"]["unread"] == 2, "the commands of 0.11.0 and 0.12.0 decide by it"
+    assert cluster.json(*HOLDINGS)["deletion"]["unread"] == 4
+    assert_nothing_changed(cluster)
+
+
+def test_lite_messages_without_a_subscriber_are_unread_for_every_command(cluster: Live) -> None:
+    async def add_reader(running: Running) -> None:
+        await running.admin.groups.put(SubscriptionGroupConfig("archive"))
+        await running.admin.offsets.commit("archive", running.queue("chats"), cluster.broker, 1)
+
+    cluster.run("topic", "create", "chats", "--lite", "--queues", "1")
+    cluster.run("group", "create", "bots", "--lite-parent", "chats")
+    cluster.run("message", "send", "chats", "hello", "--lite-topic", "chat-1")
+    cluster.do(add_reader)
+    waiting = "1 messages of chats wait for a lite subscriber"
+    assert waiting in cluster.run(*HOLDINGS).stdout
+    for line in ("topic delete chats", "topic create chats --lite --lite-expiration 1h"):
+        assert waiting in cluster.run(*line.split(), "--yes", "--max-unread", "0", code=3).stderr
+
+
+@pytest.mark.parametrize(
+    ("change", "code"),
+    [("fileReservedTime=71", 3), ("fileReservedTime=72", 0), ("deleteWhen=05", 0)],
+)
+def test_broker_without_previews_gets_a_shorter_retention_only_by_yes_alone(
+    cluster: Live, monkeypatch: pytest.MonkeyPatch, change: str, code: int
+) -> None:
+    monkeypatch.setattr(SettingsPreviews, "preview", AsyncMock(return_value=None))
+    cluster.run(*SHORTEN[:4], change, "--yes", "--max-unread", "9", code=code)
+    assert_nothing_changed(cluster)
+    cluster.run(*SHORTEN[:4], change, "--yes")

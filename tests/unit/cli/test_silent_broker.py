@@ -72,3 +72,18 @@ def test_a_change_is_no_success_while_a_broker_has_not_taken_it(cluster: Live) -
         assert "next: run the same command again" in result.stderr
     for words in (("topic", "delete", "orders"), ("group", "delete", "billing")):
         assert "not counted: broker-b" in cluster.run(*words, code=3).stderr
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "topic delete orders", "topic change orders --queues 1", "group delete billing",
+        "group bar late orders", "offset forget billing orders", "dlq dismiss late",
+    ],
+)  # fmt: skip
+def test_limit_of_unread_messages_does_not_cover_the_silent_broker(
+    cluster: Live, line: str
+) -> None:
+    refusal = cluster.run(*line.split(), "--yes", "--max-unread", "99", code=3).stderr
+    assert "the loss cannot be counted" in refusal
+    assert f"accept any loss: broker-trio {line} --yes\n" in refusal

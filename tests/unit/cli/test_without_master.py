@@ -67,3 +67,13 @@ def test_unknown_topic_is_put_down_to_the_broker_without_a_master(cluster):
     error = cluster.run("topic", "describe", "orders", code=None).stderr
     assert "it may be on a broker that has no master: broker-b" in error
     assert "broker-trio pair status broker-b" in error
+
+
+@pytest.mark.parametrize("command", ["count", "peek"])
+def test_group_without_dead_letters_is_not_said_to_have_none_anywhere(cluster, command):
+    cluster.run("group", "create", "late")
+    assert "warning: not counted: broker-b" in cluster.run("dlq", command, "late").stderr
+
+
+def test_pending_work_of_a_broker_without_a_master_is_not_taken_for_none(cluster):
+    assert list(cluster.json("cluster", "pending")["problems"]) == ["broker-b"]

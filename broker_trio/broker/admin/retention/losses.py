@@ -73,12 +73,13 @@ class DeletionLosses:
             for group, count in one.unread_by.items()
             if count
         ]
+        dead_letters = sum(one.dead_letters for one in deletion.topics)
         return DeletionLoss(
             segments=len(segments),
             bytes=log_end - segments[0].base if segments else 0,
-            unread=sum(row.messages for row in rows),
+            unread=deletion.unread - dead_letters,
             by_group=sorted(rows, key=lambda row: -row.messages)[:UNREAD_ROWS_MAX],
-            dead_letters=sum(one.dead_letters for one in deletion.topics),
+            dead_letters=dead_letters,
             deletion=msgspec.structs.replace(
                 deletion,
                 topics=deletion.topics[:NAMES_MAX],

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, final
 from broker_trio.client.admin.asking import Asked, ask_each
 from broker_trio.client.admin.brokers import Brokers, headless
 from broker_trio.client.admin.groups import Groups
+from broker_trio.client.admin.guard import Loss
 from broker_trio.client.admin.lite.pages import LitePage, merge_page
 from broker_trio.client.admin.problems import NoSuchGroup, listed, reasons
 from broker_trio.client.admin.topics import Topics
@@ -73,15 +74,23 @@ class LiteAdmin:
         self._groups = groups
 
     async def create_parent(
-        self, topic: str, *, queues: int | None = None, expiration_minutes: int | None = None
+        self,
+        topic: str,
+        *,
+        queues: int | None = None,
+        expiration_minutes: int | None = None,
+        accept_loss: bool | Loss = False,
     ) -> dict[str, TopicConfig]:
         """Create a parent on every master, or change it. Raises the errors of `Topics.create`.
 
         A lite topic is deleted, read or not, `expiration_minutes` after its last send; -1 is never.
+        So a shorter time than before needs `accept_loss` while the parent has unread messages.
         """
         changes = {} if queues is None else {"read_queue_nums": queues, "write_queue_nums": queues}
         attributes = parent_attributes(expiration_minutes)
-        return await self._topics.create(topic, changes, attributes=attributes)
+        return await self._topics.create(
+            topic, changes, attributes=attributes, accept_loss=accept_loss
+        )
 
     async def create_group(
         self,

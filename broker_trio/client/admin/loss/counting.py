@@ -5,29 +5,61 @@ The counts are shown before the deletion, and decide whether it is refused. A de
 
 A group reads a topic if it subscribes to it now or has an offset in it on any broker. Without an
 offset in a queue it has read nothing of that queue. Groups in broadcast mode keep their offsets at
-the clients and are not counted.
+the clients and are not counted. Nor is the default group of `broker-trio consume`, whose offsets
+are only bookmarks, for which brokers keep no message either.
 """
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping
-from typing import final
+from collections.abc import Mapping
+from typing import NamedTuple, final
 
-from broker_trio.client.admin.brokers import Brokers
+from broker_trio.client.admin.asking import Asked, ask_each
+from broker_trio.client.admin.brokers import Brokers, headless
 from broker_trio.client.admin.dead_queue import read_dead_queue
 from broker_trio.client.admin.groups import Groups, readers_of
 from broker_trio.client.admin.offsets import Lag, Offsets, below
-from broker_trio.client.routes.calls import Calls
+from broker_trio.client.errors import ClientError
+from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
+from broker_trio.client.routes.nameservers import Nameservers, masters
+from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.deletion import Deletion, DeletionOfTopic, add_up_deletion
-from broker_trio.model.names import is_dlq, is_retry
+from broker_trio.model.names import CONSUME_GROUP, is_dlq, is_retry
 from broker_trio.model.route import MessageQueue
+from broker_trio.wire.bodies.coding.codec import decode_body
+from broker_trio.wire.bodies.group import decode_group_list
 from broker_trio.wire.bodies.topic_config import TopicOffset
+from broker_trio.wire.headers.admin import QueryTopicConsumeByWhoRequestHeader
+from broker_trio.wire.lite.listing import ListLiteTopicsRequestHeader, LiteTopicList
 
 Queues = Mapping[MessageQueue, TopicOffset]
-GroupsOf = Callable[[str], Awaitable[list[str]]]
+
+
+class Counted(NamedTuple):
+    """A deletion, which may be too small if there are `problems`: brokers that did not report."""
+
+    deletion: Deletion
+    problems: dict[str, ClientError]
+
+
+async def ask_groups_of(
+    calls: Calls, addresses: Mapping[str, str], topic: str
+) -> Asked[str, list[str]]:
+    """Ask masters for the groups that subscribe to a topic now or have offsets in it."""
+    header = QueryTopicConsumeByWhoRequestHeader(topic=topic)
+
+    async def one(address: str) -> list[str]:
+        response = await calls.ask(address, RequestCode.QUERY_TOPIC_CONSUME_BY_WHO, header)
+        return decode_group_list(response.body, response.serialize)
+
+    return await ask_each(addresses, one)
 
 
 def count_topic(
-    topic: str, queues: Queues, lags: Mapping[str, Lag], settled_letters: int = 0
+    topic: str,
+    queues: Queues,
+    lags: Mapping[str, Lag],
+    settled_letters: int = 0,
+    unclaimed: int = 0,
 ) -> DeletionOfTopic:
     """Count queues of one topic. `lags` has the groups that read it.
 
@@ -42,23 +74,33 @@ def count_topic(
             for group, lag in lags.items()
         },
         dead_letters=max(0, messages - settled_letters) if is_dlq(topic) else 0,
+        unclaimed=unclaimed if lags else 0,  # Without a group, all messages count anyway.
     )
 
 
 @final
 class QueueCounter:
-    """Counts the stored and the unread messages of whole queues.
-
-    `groups_of` returns the groups that brokers list for a topic. Methods raise `ClientError`.
-    """
+    """Counts the stored and the unread messages of whole queues. Methods raise `ClientError`."""
 
     def __init__(
-        self, calls: Calls, brokers: Brokers, offsets: Offsets, groups_of: GroupsOf
+        self, calls: Calls, nameservers: Nameservers, brokers: Brokers, offsets: Offsets
     ) -> None:
         self._calls = calls
+        self._nameservers = nameservers
         self._offsets = offsets
         self._groups = Groups(calls, brokers, offsets)
-        self._groups_of = groups_of
+
+    async def count_unclaimed(self, address: str, parent: str) -> int:
+        """Count the lite messages that wait for a subscriber, and so are in no group's lag.
+
+        Returns 0 for Apache's brokers, which do not report them.
+        """
+        header = ListLiteTopicsRequestHeader(topic=parent)
+        code = RequestCode.LIST_LITE_TOPICS
+        response = await self._calls.ask(address, code, header, accept=SUCCESS_OR_UNSUPPORTED)
+        if response.code != ResponseCode.SUCCESS:
+            return 0
+        return decode_body(response.body, response.serialize, LiteTopicList).unclaimed
 
     async def count_settled_letters(self, queues: Mapping[MessageQueue, str]) -> Counter[str]:
         """Count by topic the dead letters that were sent back or dismissed, at these addresses.
@@ -74,30 +116,46 @@ class QueueCounter:
         return settled
 
     async def count(
-        self, queues: Queues, settled_letters: Mapping[str, int], pending: Mapping[str, int]
-    ) -> Deletion:
-        """Count the queues with these bounds, and add the pending work that goes with them."""
+        self,
+        queues: Queues,
+        *,
+        settled_letters: Mapping[str, int],
+        unclaimed: Mapping[str, int],
+        pending: Mapping[str, int],
+    ) -> Counted:
+        """Count the queues with these bounds, and add the pending work that goes with them.
+
+        Every broker of a topic has to name its groups, also one whose queues stay: it may be the
+        only one that knows a group, which then has read nothing at the others.
+        """
         by_topic: dict[str, dict[MessageQueue, TopicOffset]] = {
             queue.topic: {} for queue, at in queues.items() if at.max_offset > at.min_offset
         }
         if not by_topic:
-            return add_up_deletion([], pending=pending)
+            return Counted(add_up_deletion([], pending=pending), {})
         for queue, at in queues.items():
             if queue.topic in by_topic:
                 by_topic[queue.topic][queue] = at
         lags = await self._offsets.everything()
         topics_of = {group: {queue.topic for queue in lag.queues} for group, lag in lags.items()}
         topics = []
+        problems: dict[str, ClientError] = {}
         for topic, own in by_topic.items():
+            route = await self._nameservers.route(topic)
+            named = await ask_groups_of(self._calls, masters(route), topic)
+            problems |= {**named.problems, **headless(route)}
+            listed = [group for groups in named.answers.values() for group in groups]
             known = {group: lags[group] for group, read in topics_of.items() if topic in read}
             readers = {
                 group: known[group] if group in known else await self._offsets.lag(group, topic)
-                for group in readers_of(topic, [*known, *await self._groups_of(topic)])
+                for group in readers_of(topic, [*known, *listed])
+                if group != CONSUME_GROUP
             }
-            topics.append(count_topic(topic, own, readers, settled_letters.get(topic, 0)))
+            settled = settled_letters.get(topic, 0)
+            topics.append(count_topic(topic, own, readers, settled, unclaimed.get(topic, 0)))
         started = {group for group, read in topics_of.items() if not all(map(is_retry, read))}
         started.update(
             group for one in topics if not is_retry(one.topic) for group in one.unread_by
         )
         new_groups = set(await self._groups.names()) - started
-        return add_up_deletion(topics, pending=pending, new_groups=new_groups)
+        return Counted(add_up_deletion(topics, pending=pending, new_groups=new_groups), problems)

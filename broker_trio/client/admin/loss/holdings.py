@@ -13,7 +13,7 @@ need a gloss: `unowned` is messages that no group reads, and `promised` is topic
 within their retention. *Pending work* is acknowledged messages that are delivered later, such as
 delayed messages, retries and timers.
 
-counting.py counts the first three rows. `Holdings.deletion` has the counts in the form that all
+counting.py counts the first four rows. `Holdings.deletion` has the counts in the form that all
 deleting commands share.
 """
 
@@ -31,7 +31,7 @@ from broker_trio.client.admin.loss.placement import list_too_short
 from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.topics import Topics
 from broker_trio.client.errors import BrokerRefused
-from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
+from broker_trio.client.routes.calls import Calls
 from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.deletion import Deletion, DeletionOfTopic
@@ -46,7 +46,6 @@ from broker_trio.wire.bodies.route import decode_route
 from broker_trio.wire.bodies.topic_config import TopicOffset, TopicStatsTable
 from broker_trio.wire.headers.admin import GetTopicStatsInfoRequestHeader
 from broker_trio.wire.headers.route import GetRouteInfoRequestHeader
-from broker_trio.wire.lite.listing import ListLiteTopicsRequestHeader, LiteTopicList
 
 
 class Unread(msgspec.Struct, frozen=True):
@@ -136,7 +135,7 @@ class AllHoldings:
         self._brokers = Brokers(nameservers)
         self._topics = Topics(calls, nameservers, self._brokers)
         offsets = Offsets(calls, nameservers, self._brokers)
-        self._counter = QueueCounter(calls, self._brokers, offsets, self._topics.groups_of)
+        self._counter = QueueCounter(calls, nameservers, self._brokers, offsets)
         self._pending = PendingCounts(calls)
 
     async def of(self, broker: str, now_ms: int = 0) -> Holdings:
@@ -153,15 +152,23 @@ class AllHoldings:
         dead_queues = await self._bounds(address, [topic for topic in topics if is_dlq(topic)])
         settled = await self._counter.count_settled_letters(dict.fromkeys(dead_queues, address))
         queues = await self._bounds(address, topics)
-        deletion = await self._counter.count(queues, settled, pending)
+        unclaimed = {
+            topic: await self._counter.count_unclaimed(address, topic)
+            for topic in topics
+            if is_lite_parent(tables[broker][topic])
+        }
+        deletion, problems = await self._counter.count(
+            queues, settled_letters=settled, unclaimed=unclaimed, pending=pending
+        )
+        for problem in problems.values():
+            raise problem
         without_group = list_without_group(deletion)
         unowned = [
             Unread("", one.topic, one.unread) for one in without_group if not is_dlq(one.topic)
         ]
-        for one in deletion.topics:
-            is_read_parent = one.unread_by and is_lite_parent(tables[broker][one.topic])
-            if is_read_parent and (unclaimed := await self._count_unclaimed(address, one.topic)):
-                unowned.append(Unread("", one.topic, unclaimed))
+        unowned += [
+            Unread("", one.topic, one.unclaimed) for one in deletion.topics if one.unclaimed
+        ]
         elsewhere = {name for other, table in tables.items() if other != broker for name in table}
         topic_hours, stranded = await self._check_topic_retentions(broker, tables)
         users = set(await self._topics.names())
@@ -211,18 +218,6 @@ class AllHoldings:
             if here.perm & Perm.WRITE and not is_placed:
                 stranded.add(topic)
         return topic_hours, stranded
-
-    async def _count_unclaimed(self, address: str, parent: str) -> int:
-        """Count the lite messages that wait for a subscriber, and so are in no group's lag.
-
-        Returns 0 for Apache's brokers, which do not report them.
-        """
-        header = ListLiteTopicsRequestHeader(topic=parent)
-        code = RequestCode.LIST_LITE_TOPICS
-        response = await self._calls.ask(address, code, header, accept=SUCCESS_OR_UNSUPPORTED)
-        if response.code != ResponseCode.SUCCESS:
-            return 0
-        return decode_body(response.body, response.serialize, LiteTopicList).unclaimed
 
     async def _count_undecided(self, address: str) -> list[Unread]:
         listed = await self._pending.undecided(address)

@@ -87,6 +87,9 @@ class SpaceFreer:
         # A backup that reads from a slave may be known only to that slave.
         holds = [hold for slave in asked.answers.values() for hold in slave.keeps]
         holds = master.keeps + [hold for hold in holds if hold.cause == HoldCause.BACKUP]
+        for address in asked.problems:
+            text = f"the slave at {address} does not respond, and a backup of it may be behind"
+            holds.append(RetentionHold(HoldCause.SLAVE, master.log_begin, text))
         first_hold = msgspec.structs.replace(master, keeps=holds).find_first_hold(ignored)
         kept_by: RetentionHold | None = first_hold
         up_to = first_hold.offset - first_hold.offset % master.segment_bytes

@@ -9,6 +9,9 @@ queue that can no longer be read, for example because `read_queue_nums` is lower
 A message may arrive between the count and the change. So queues that were empty are counted once
 more when they no longer accept messages. `accept_loss=True` leaves out both counts. With a `Loss`
 in its place, both counts may find as much as that loss, and no more.
+
+A shorter expiration of lite topics counts as a deletion of their parent, because any of them may
+have been idle for long enough.
 """
 
 import shlex
@@ -21,11 +24,14 @@ from broker_trio.client.admin.asking import Asked, ask_each
 from broker_trio.client.admin.guard import (
     Loss,
     closed_queues,
+    expires_sooner,
     hidden_queues,
+    must_count,
     refuse,
     unreadable_queues,
 )
-from broker_trio.client.admin.loss.topic_loss import TopicLosses
+from broker_trio.client.admin.loss.topic_loss import TopicLosses, list_all_queues
+from broker_trio.client.errors import ClientError
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.names import TBW102
@@ -52,6 +58,18 @@ def attribute_changes(asked: str, wanted: Mapping[str, str], present: Mapping[st
     return ",".join([*([asked] if asked else []), *more])
 
 
+def _apply_attributes(present: TopicConfig, wanted: TopicConfig, asked: str) -> TopicConfig:
+    """Return `wanted` with the attributes that a broker has after the change."""
+    attributes = {**present.attributes, **wanted.attributes}
+    for part in map(str.strip, asked.split(",")):
+        name, _, value = part[1:].partition("=")
+        if part.startswith("+"):
+            attributes[name] = value
+        else:
+            attributes.pop(name, None)
+    return msgspec.structs.replace(wanted, attributes=attributes)
+
+
 def _count_all(loss: Loss) -> int:
     return loss.messages + sum(loss.pending.values())
 
@@ -75,18 +93,27 @@ class TopicChanger:
         self._before = before
 
     async def make(
-        self, after: Configs, attributes: str = "", *, accept_loss: bool | Loss, dry_run: bool
+        self,
+        after: Configs,
+        attributes: str = "",
+        *,
+        accept_loss: bool | Loss,
+        dry_run: bool,
+        left_out: Mapping[str, ClientError] = {},
     ) -> dict[str, TopicConfig]:
         """Write each broker's configuration. Raises `LossRefused`, `DoneInPart`.
 
-        `dry_run`: nothing is changed; the result is the same.
+        `dry_run`: nothing is changed; the result is the same. `left_out` has further brokers of the
+        topic that cannot be changed now. They fail only a change whose loss must be counted.
         """
         had = self._before.answers
-        pairs = {name: (had[name], config) for name, config in after.items() if name in had}
-        confirmed = accept_loss if isinstance(accept_loss, Loss) else None
-        is_counted = confirmed is not None or not accept_loss
-        if is_counted:
-            await self._check(pairs, confirmed)
+        pairs = {
+            name: (had[name], _apply_attributes(had[name], config, attributes))
+            for name, config in after.items()
+            if name in had
+        }
+        if must_count(accept_loss):
+            await self._check(pairs, accept_loss, {**left_out, **self._before.problems})
         if dry_run:
             return Asked(dict(after), self._before.problems).some()
         closed = {name: ids for name, pair in pairs.items() if (ids := closed_queues(*pair))}
@@ -96,9 +123,9 @@ class TopicChanger:
         }
         (await self._put(fewer_to_write)).done()
         asked = await self._put(after, attributes)
-        if is_counted:
+        if must_count(accept_loss):
             await self._undo_if_messages_arrived(
-                {name: ids for name, ids in closed.items() if name in asked.answers}, confirmed
+                {name: ids for name, ids in closed.items() if name in asked.answers}, accept_loss
             )
         problems = {**self._before.problems, **asked.problems}
         return Asked(asked.answers, problems).done(self.describe_closing(closed))
@@ -116,7 +143,7 @@ class TopicChanger:
         undo = " && ".join(commands)
         return f"queues were closed for writing first; to undo that: {undo}" if undo else ""
 
-    async def close(self, confirmed: Loss | None) -> None:
+    async def close(self, confirmed: bool | Loss) -> None:
         """Take the write permission away from a topic that is empty, or whose loss is confirmed.
 
         Raises `LossRefused` if the topic has more messages, or the problem of a broker that failed.
@@ -133,42 +160,49 @@ class TopicChanger:
             (await self._put({name: configs[name] for name in asked.answers})).done()
             asked.raise_first_error()
         await self._undo_if_messages_arrived(
-            {
-                name: range(max(config.read_queue_nums, config.write_queue_nums))
-                for name, config in configs.items()
-            },
-            confirmed,
+            {name: list_all_queues(config) for name, config in configs.items()}, confirmed
         )
 
     async def _check(
-        self, pairs: Mapping[str, tuple[TopicConfig, TopicConfig]], confirmed: Loss | None
+        self,
+        pairs: Mapping[str, tuple[TopicConfig, TopicConfig]],
+        confirmed: bool | Loss,
+        uncounted: Mapping[str, ClientError],
     ) -> None:
-        """Raise `LossRefused` if the change would hide stored messages, or future ones."""
+        """Raise `LossRefused` if the change would lose stored messages, or hide future ones."""
         hidden = {name: ids for name, pair in pairs.items() if (ids := hidden_queues(*pair))}
+        expiring = [name for name, pair in pairs.items() if expires_sooner(*pair)]
         loss = await self._losses.of(self._topic, self._masters, hidden)
+        held = (
+            f"{loss.messages} messages in {loss.queues} queues of topic {self._topic} "
+            "could not be read any more"
+        )
+        if expiring:
+            affected = {name: pairs[name][0] for name in (*hidden, *expiring)}
+            worst = await self._losses.whole(self._topic, self._masters, affected)
+            if worst.deletion.unread or worst.uncounted:
+                loss = worst
+                held = f"lite topics of {self._topic} would expire sooner, read or not"
+        if hidden or expiring:
+            loss = loss.with_uncounted(uncounted)
         loss = msgspec.structs.replace(
             loss, unreadable=sum(unreadable_queues(*pair) for pair in pairs.values())
         )
         leaves = any(new.write_queue_nums < old.write_queue_nums for old, new in pairs.values())
-        refuse(
-            loss,
-            f"{loss.messages} messages in {loss.queues} queues of topic {self._topic} "
-            "could not be read any more",
-            "lowering only the write queues loses nothing" if leaves else "",
-            confirmed=confirmed,
-        )
+        instead = "lowering only the write queues loses nothing" if leaves else ""
+        refuse(loss, held, instead, confirmed=confirmed)
 
     async def _undo_if_messages_arrived(
-        self, closed: Mapping[str, range], confirmed: Loss | None
+        self, closed: Mapping[str, range], confirmed: bool | Loss
     ) -> None:
         """Count closed queues again. With further messages in them, undo and raise `LossRefused`.
 
         The groups are not compared, because brokers report no offsets of hidden queues.
         """
         loss = await self._losses.of(self._topic, self._masters, closed)
-        planned = Loss() if confirmed is None else confirmed
+        planned = confirmed if isinstance(confirmed, Loss) else Loss()
         arrived = _count_all(loss) - _count_all(planned)
-        if arrived > 0 or not loss.uncounted.keys() <= planned.uncounted.keys():
+        if arrived > 0 or loss.uncounted:
             (await self._put({name: self._before.answers[name] for name in closed})).done()
             refuse(loss, f"{max(arrived, 0)} messages arrived in topic {self._topic} just now")
 

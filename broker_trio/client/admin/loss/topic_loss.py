@@ -6,23 +6,25 @@ queues. *Pending work*, such as delayed messages and timers for those queues, co
 """
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import final
 
-import msgspec
-
 from broker_trio.client.admin.asking import ask_each
-from broker_trio.client.admin.brokers import headless
 from broker_trio.client.admin.guard import Loss
 from broker_trio.client.admin.loss.counting import QueueCounter, Queues
 from broker_trio.client.admin.loss.pending import PendingCounts
 from broker_trio.client.admin.offsets import Offsets
 from broker_trio.client.admin.problems import reasons
 from broker_trio.client.errors import ClientError
-from broker_trio.client.routes.nameservers import masters
 from broker_trio.model.deletion import DeletionOfTopic, add_up_deletion
-from broker_trio.model.route import MessageQueue, TopicRouteData
+from broker_trio.model.lite import is_lite_parent
+from broker_trio.model.route import MessageQueue
+from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.bodies.topic_config import TopicOffset
+
+
+def list_all_queues(config: TopicConfig) -> range:
+    return range(max(config.read_queue_nums, config.write_queue_nums))
 
 
 @final
@@ -34,17 +36,13 @@ class TopicLosses:
         self._pending = pending
         self._counter = counter
 
-    async def whole(self, topic: str, route: TopicRouteData) -> Loss:
-        """The loss if the topic is deleted on all of its brokers."""
-        addresses = masters(route)
-        queues = {
-            data.broker_name: range(max(data.read_queue_nums, data.write_queue_nums))
-            for data in route.queue_datas
-            if data.broker_name in addresses
-        }
-        loss = await self.of(topic, addresses, queues, whole=True)
-        silent = {**loss.uncounted, **reasons(headless(route))}
-        return msgspec.structs.replace(loss, uncounted=silent)
+    async def whole(
+        self, topic: str, addresses: Mapping[str, str], configs: Mapping[str, TopicConfig]
+    ) -> Loss:
+        """The loss if the topic is deleted on the brokers of these configurations."""
+        queues = {name: list_all_queues(config) for name, config in configs.items()}
+        parents = [name for name, config in configs.items() if is_lite_parent(config)]
+        return await self.of(topic, addresses, queues, whole=True, parents=parents)
 
     async def of(
         self,
@@ -53,20 +51,26 @@ class TopicLosses:
         queues: Mapping[str, range],
         *,
         whole: bool = False,
+        parents: Collection[str] = (),
     ) -> Loss:
         """The loss of these queues. `queues`: ids by broker name; `addresses`: the masters.
 
         Each queue needs a request of its own, because a broker does not list hidden queues.
         With `whole`, pending work counts whichever queue it is for. It is counted first, so that a
-        message which is delivered meanwhile is not missed.
+        message which is delivered meanwhile is not missed. At the brokers in `parents`, the topic's
+        lite topics are lost too.
         """
         wanted = dict.fromkeys(queues) if whole else queues
         waiting = await self._pending.loss(topic, addresses, wanted)
         settled = Counter[str]()
+        unclaimed = Counter[str]()
 
         async def one(broker: str) -> Queues:
             own = {MessageQueue(topic, broker, each): addresses[broker] for each in queues[broker]}
             settled.update(await self._counter.count_settled_letters(own))
+            if broker in parents:
+                count = await self._counter.count_unclaimed(addresses[broker], topic)
+                unclaimed[topic] += count
             found = {}
             for queue, address in own.items():
                 low, high = await self._offsets.bounds(queue, address)
@@ -78,7 +82,10 @@ class TopicLosses:
         sizes = [at.max_offset - at.min_offset for at in bounds.values()]
         uncounted = {**waiting.uncounted, **reasons(asked.problems)}
         try:
-            deletion = await self._counter.count(bounds, settled, waiting.pending)
+            deletion, problems = await self._counter.count(
+                bounds, settled_letters=settled, unclaimed=unclaimed, pending=waiting.pending
+            )
+            uncounted = reasons(problems) | uncounted
         except ClientError as problem:
             uncounted |= reasons({f"groups of {topic}": problem})
             stored = DeletionOfTopic(topic=topic, messages=sum(sizes))

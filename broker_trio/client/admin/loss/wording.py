@@ -1,5 +1,6 @@
 """Describes which messages a change would delete, in the words of every command and playbook."""
 
+from collections.abc import Mapping
 from typing import Final
 
 from broker_trio.client.admin.problems import listed
@@ -21,6 +22,10 @@ def describe_deletion(deletion: Deletion) -> list[str]:
     return lines + describe_new_groups(deletion)
 
 
+def describe_uncounted(uncounted: Mapping[str, str]) -> list[str]:
+    return [f"not counted: {name} ({why})" for name, why in uncounted.items()]
+
+
 def describe_new_groups(deletion: Deletion) -> list[str]:
     if not deletion.new_groups:
         return []
@@ -30,8 +35,12 @@ def describe_new_groups(deletion: Deletion) -> list[str]:
 
 def describe_topic(one: DeletionOfTopic) -> str:
     messages = f"{_count(one.messages, 'message')} of {one.topic}"
+    unclaimed = f"{one.unclaimed} messages of {one.topic} wait for a lite subscriber"
     if waiting := [f"{group} ({count})" for group, count in one.unread_by.items() if count]:
-        return f"{messages}, not consumed yet by {listed(waiting)}"
+        text = f"{messages}, not consumed yet by {listed(waiting)}"
+        return f"{text}, and {unclaimed}" if one.unclaimed else text
+    if one.unclaimed:
+        return unclaimed
     if one.unread_by:
         return f"{messages}, consumed by {listed(one.unread_by)}"
     if not is_dlq(one.topic):

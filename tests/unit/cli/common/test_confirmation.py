@@ -137,7 +137,8 @@ def test_suggested_command_repeats_all_options(cluster: Live, name: str) -> None
     refused = cluster.run("offset", "reset", name, name, "--queue", "0", "--to-time", "1h", code=3)
     found = re.search(r"next: broker-trio (.*)", refused.stderr)
     assert found is not None
-    assert re.fullmatch(rf"offset reset {name} {name} --to-time \d{{13}} --queue 0 --yes", found[1])
+    typed = rf"offset reset {name} {name} --to-time \d{{13}} --queue 0"
+    assert re.fullmatch(f"{typed} --yes --max-unread 0", found[1])
     cluster.run(*found[1].split())
     assert cluster.json("offset", "show", name)["lag"] == 4
     refused = cluster.run("group", "change", name, "--unordered", "--disable", code=3)

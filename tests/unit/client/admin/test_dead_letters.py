@@ -6,7 +6,8 @@ import trio
 from broker_trio.broker.produce import send_back
 from broker_trio.client.admin.dead_letters import OrderedGroup, cause_of
 from broker_trio.client.admin.problems import NoSuchGroup
-from broker_trio.model.codes import RequestCode
+from broker_trio.client.errors import BrokerRefused
+from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.message import MessageExt
 from broker_trio.wire.bodies.lock import LockRequest, encode_lock_request
@@ -166,3 +167,22 @@ def test_cause_comes_from_the_consumer_if_reported(
         reconsume_times=attempts, properties=properties,
     )  # fmt: skip
     assert cause_of(message) == cause
+
+
+async def test_dead_letter_goes_on_waiting_while_its_copy_is_not_durable(
+    cluster: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await with_dead(cluster, 1)
+    remoting = cluster.calls._client
+    call = type(remoting).call
+
+    async def call_late(self, address, command, *arguments):
+        response = await call(self, address, command, *arguments)
+        if command.code == RequestCode.SEND_MESSAGE_V2:
+            response.code = ResponseCode.FLUSH_SLAVE_TIMEOUT
+        return response
+
+    monkeypatch.setattr(type(remoting), "call", call_late)
+    with pytest.raises(BrokerRefused, match="FLUSH_SLAVE_TIMEOUT"):
+        await all_of(cluster)
+    assert (await cluster.admin.dead_letters.of("billing")).waiting == 1

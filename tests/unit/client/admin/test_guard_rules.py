@@ -4,6 +4,7 @@ import pytest
 
 from broker_trio.client.admin import guard
 from broker_trio.client.admin.guard import Loss, LossRefused, refuse
+from broker_trio.model.lite import LITE_EXPIRATION
 from broker_trio.model.topic import TopicConfig
 
 TIMERS = Loss().with_pending(Loss(pending={"timer": 7}))
@@ -25,13 +26,36 @@ def test_any_loss_is_refused_and_named(loss, named):
     assert ("HELD" in str(raised.value), raised.value.loss) == (named == "HELD", loss)
 
 
-@pytest.mark.parametrize("loss", [TIMERS, Loss(unreadable=1), Loss(uncounted={"b": "down"})])
+@pytest.mark.parametrize("loss", [TIMERS, Loss(unreadable=1), Loss(members=1)])
 def test_confirmation_covers_only_what_was_counted(loss):
     refuse(Loss(), "")
     refuse(Loss(), "", confirmed=loss)
     refuse(loss, "", confirmed=loss)
     with pytest.raises(LossRefused, match=guard.MORE_THAN_CONFIRMED):
         refuse(loss, "", confirmed=Loss())
+
+
+def test_only_consent_to_any_loss_covers_a_broker_that_was_not_counted():
+    loss = Loss(uncounted={"b": "down"})
+    refuse(loss, "", confirmed=True)
+    with pytest.raises(LossRefused, match=guard.NOT_COUNTED):
+        refuse(loss, "", confirmed=loss)
+
+
+@pytest.mark.parametrize(
+    ("kind", "before", "after", "is_sooner"),
+    [
+        ("LITE", "-1", "60", True),
+        ("LITE", "60", "59", True),
+        ("LITE", "60", "60", False),
+        ("LITE", "60", "-1", False),
+        ("NORMAL", "-1", "60", False),
+    ],
+)
+def test_only_a_shorter_expiration_of_a_parent_can_delete(kind, before, after, is_sooner):
+    old = TopicConfig("T", attributes={"message.type": kind, LITE_EXPIRATION: before})
+    new = TopicConfig("T", attributes={"message.type": "LITE", LITE_EXPIRATION: after})
+    assert guard.expires_sooner(old, new) is is_sooner
 
 
 @pytest.mark.parametrize(

@@ -1,12 +1,14 @@
 """Dismissed dead letters need no attention, and stay counted and readable."""
 
 import json
+import re
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from broker_trio.broker.balance import dismissals
+from broker_trio.client.admin.dead_letters import cause_of
 from broker_trio.client.errors import BrokerRefused, NotAllowed
 from broker_trio.wire.dismissals import has_offset, merge_runs, subtract_runs
 from tests.unit.console.pages.dead_letters import dead_letters
@@ -112,3 +114,20 @@ def test_runs_behave_as_sets_of_offsets(runs, removed):
     left = subtract_runs(merge_runs(runs), merge_runs(removed))
     assert sorted(set(offsets(runs)) - set(offsets(removed))) == offsets(left)
     assert offsets(left) == [offset for offset in range(30) if has_offset(left, offset)]
+
+
+@pytest.mark.parametrize("action", ["dismiss", "send-back"])
+async def test_row_of_a_cause_acts_only_on_its_own_letters(web, cluster, action):
+    others = ["timeout of the bank", "Timeout", "no route to 10.0.0.1", "no route to 10.0.0.2"]
+    await dead_letters(cluster, ["timeout", "timeout", *others])
+    page = await web.get("/dead-letters/billing")
+    exports = page.all(r'href="([^"]*/export\?[^"]*)"')
+    assert [len((await web.get(one)).body.splitlines()) for one in exports] == [2, 2, 1, 1]
+    form = await web.get(page.all(rf'href="(/actions/{action}\?[^"]*=timeout)"')[0])
+    fields = dict(re.findall(r'<input name="(\w+)" value="([^"]*)"', form.html))
+    plan = await web.plan(action, **fields)
+    assert "--exact-cause timeout" in plan.command
+    await typed(plan, "--dry-run", "--yes")
+    await web.confirm(plan)
+    waiting = await cluster.admin.dead_letters.peek("billing", 10)
+    assert [cause_of(one) for one in waiting] == others

@@ -75,7 +75,7 @@ async def test_causes_that_differ_in_an_address_have_one_row_whose_links_select_
         "HTTP 503",
         "no mailbox ada@example.org",
     ]
-    exported = await web.get(page.all(r'href="([^"]*export\?cause=[^"]*)"')[0])
+    exported = await web.get(page.all(r'href="([^"]*export\?exact_cause=[^"]*)"')[0])
     assert [one["cause"] for one in read_lines(exported.html)] == REFUSED
 
 

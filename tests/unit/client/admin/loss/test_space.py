@@ -68,6 +68,13 @@ async def test_plan_heeds_the_master_and_the_backups_of_a_slave(wanted, up_to, k
     assert plan.bytes == {"master": up_to - 100, "slave": max(0, up_to - 400)}
 
 
+async def test_slave_that_cannot_report_its_backups_keeps_everything():
+    slave = Replica()
+    slave.code = ResponseCode.REQUEST_CODE_NOT_SUPPORTED
+    plan = await Pair(master=Replica(), slave=slave).freer.plan("b")
+    assert (plan.bytes, plan.kept_by.cause) == ({"master": 0}, "slave")
+
+
 async def test_nothing_is_planned_without_a_master():
     with pytest.raises(CannotFree, match="not a master"):
         await Pair(slave=Replica()).freer.plan("b")
@@ -77,7 +84,7 @@ async def test_each_replica_reports_what_it_freed_and_why_not_more(autojump_cloc
     held, late, old, failing = Replica(pending=250), Replica(pending=400), Replica(), Replica()
     pair = Pair(master=Replica(group=400), failing=failing, held=held, late=late, old=old)
     held.limit, late.limit, old.code = 200, 100, ResponseCode.REQUEST_CODE_NOT_SUPPORTED
-    plan, progress = await pair.freer.plan("b"), []
+    plan, progress = await pair.freer.plan("b", ignored=["slave"]), []
     failing.code = old.code
     freed = await pair.freer.free(plan, lambda *step: progress.append(step))
     assert progress == [("master", 100), ("master", 200)]

@@ -34,7 +34,8 @@ def comparing(response, changed_live=(SHORTER,), **params):
 
 def previewed(*losses, **fields):
     preview = {"changes": [SHORTER], "needs_restart": [], "refusal": "", **fields}
-    return 0, json.dumps({"replicas": {ADDRESS: preview}, "losses": losses, "unread": 5}), ""
+    counted = {"losses": losses, "unread": 5 if losses else 0}
+    return 0, json.dumps({"replicas": {ADDRESS: preview}, **counted}), ""
 
 
 def test_only_live_changes_need_no_restart():
@@ -146,3 +147,10 @@ def test_check_mode_shows_the_values_and_reloads_nothing():
 def test_guard_does_not_blame_a_live_change_whose_undoing_deletes_nothing():
     refusal = run("rmq_settings", comparing(previewed(LOSS), guard=True))["msg"]
     assert ("Let the groups catch up" in refusal, "undoes" in refusal) == (True, False)
+
+
+def test_guard_stops_a_loss_that_release_0_12_counts_but_does_not_list():
+    code, output, errors = previewed()
+    counted = json.dumps({**json.loads(output), "unread": 7})
+    result = run("rmq_settings", comparing((code, counted, errors), guard=True))
+    assert "would delete 7 unread messages" in result["msg"]
