@@ -1,5 +1,7 @@
 """The test kit's embedded cluster, with what tests of the admin client do to it."""
 
+from collections.abc import Iterable
+
 from broker_trio.client.connect import Client
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.message import PROPERTY_KEYS, PROPERTY_TAGS, PROPERTY_UNIQ_KEY
@@ -16,10 +18,11 @@ from broker_trio.wire.records.properties import format_properties
 class Running:
     """A running cluster and an admin client of it."""
 
-    def __init__(self, rocketmq: RocketMQ, mq: Client) -> None:
+    def __init__(self, rocketmq: RocketMQ, mq: Client, brokers: Iterable[str] = ()) -> None:
+        """`brokers` names those that run, if not all do."""
         self.rocketmq, self.admin = rocketmq, mq.admin
         self.calls, self.nameservers = mq.session.calls, mq.session.nameservers
-        self.brokers = {name: rocketmq.machines.app(name) for name in rocketmq.addresses}
+        self.brokers = {name: rocketmq.machines.app(name) for name in brokers or rocketmq.addresses}
 
     async def topic(self, name: str, queues: int = 1) -> None:
         await self.admin.topics.put(TopicConfig(name, queues, queues))
