@@ -167,7 +167,7 @@ def preview_changes(broker: str, changes: dict[str, str], confirmation: Confirma
     """Ask the replica what the changes would do.
 
     An older release has no preview and would silently ignore keys that it does not know, so these
-    raise `Failure`. A change that may make it delete messages needs --yes alone.
+    raise `Failure`. At Apache's broker, a change that may delete messages needs --yes alone.
     """
 
     async def work(cluster: Cluster) -> Previews:
@@ -184,7 +184,8 @@ def preview_changes(broker: str, changes: dict[str, str], confirmation: Confirma
                 "upgrade it, or edit its file and restart it",
             )
         uncounted = f"{broker} cannot count the messages that this would delete"
-        if any(may_delete(name, text, shown[name]) for name, text in changes.items()):
+        is_stricter = any(may_delete(name, text, shown[name]) for name, text in changes.items())
+        if is_stricter and await SettingsPreviews(cluster.calls).is_apache(address):
             confirmation.ask(uncounted, {"replicas": {}}, is_counted=False)
         warn(uncounted)
         return {}

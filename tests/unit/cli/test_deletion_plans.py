@@ -185,10 +185,11 @@ def test_lite_messages_without_a_subscriber_are_unread_for_every_command(cluster
     ("change", "code"),
     [("fileReservedTime=71", 3), ("fileReservedTime=72", 0), ("deleteWhen=05", 0)],
 )
-def test_broker_without_previews_gets_a_shorter_retention_only_by_yes_alone(
+def test_broker_of_apache_gets_a_shorter_retention_only_by_yes_alone(
     cluster: Live, monkeypatch: pytest.MonkeyPatch, change: str, code: int
 ) -> None:
     monkeypatch.setattr(SettingsPreviews, "preview", AsyncMock(return_value=None))
+    monkeypatch.setattr(SettingsPreviews, "is_apache", AsyncMock(return_value=True))
     cluster.run(*SHORTEN[:4], change, "--yes", "--max-unread", "9", code=code)
     assert_nothing_changed(cluster)
     cluster.run(*SHORTEN[:4], change, "--yes")

@@ -21,6 +21,7 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.deletion import Deletion, DeletionOfTopic, add_up_deletion
 from broker_trio.model.names import dlq_topic
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
+from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.retention import DeletionLoss, SettingsPreview, SettingsQuestion
 
 COUNTING_S: Final = 30.0  # The broker searches each queue in which a group is behind.
@@ -77,6 +78,14 @@ class SettingsPreviews:
         if response.code != ResponseCode.SUCCESS:
             return None
         return decode_body(response.body, response.serialize, SettingsPreview)
+
+    async def is_apache(self, address: str) -> bool:
+        """Whether a broker is Apache's, which changes its retention without offering a preview.
+
+        Our releases without previews refuse such a change.
+        """
+        response = await self._calls.ask(address, RequestCode.GET_BROKER_CONFIG)
+        return response.serialize is not Serialize.CBOR
 
     async def reload(self, address: str) -> SettingsPreview:
         """Have one replica take its live settings from its file."""
