@@ -100,11 +100,6 @@ TESTED_ELSEWHERE = {
         "--give-up is for a replica that is away, and gives up only the damage that it has listed",
         "interop/test_verify.py::test_giving_up_lists_the_messages_and_needs_a_yes",
     ),
-    "backup take": (
-        "--keep deletes backups only after it has taken a newer one",
-        "unit/ops/backup/directory/test_saved.py"
-        "::test_schedule_keeps_the_newest_backups_and_all_manual_ones",
-    ),
     "backup ship": (
         "--keep-days decides by the bucket, and asks no broker",
         "unit/ops/backup/bucket/test_shipping.py"

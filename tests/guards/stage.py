@@ -100,8 +100,9 @@ class Stage(Live):
 
 
 @contextmanager
-def open_stage(directory: Path) -> Iterator[Stage]:
-    with open_threaded(SingleAndPair()) as rocketmq:
+def open_stage(directory: Path, *, on_disk: bool) -> Iterator[Stage]:
+    """The stores are in memory, or with `on_disk` in the directory."""
+    with open_threaded(SingleAndPair(folder=directory if on_disk else None)) as rocketmq:
         stage = Stage(rocketmq, directory)
         stage.do(_fill)
         yield stage
@@ -185,6 +186,8 @@ async def read_state(cluster: Running) -> dict[str, Any]:
     Dismissals, recalls of timers and decisions of transactions are records of system topics.
     """
     state: dict[str, Any] = {}
+    if (directory := cluster.rocketmq.options.folder) is not None:
+        state["backups"] = sorted(await trio.Path(directory, "backups").iterdir())
     for name, parts in list_running(cluster.rocketmq).items():
         store = parts.store
         own: dict[str, Any] = {"first offset": store.log.min_offset, "settings": parts.live.config}

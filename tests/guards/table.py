@@ -30,6 +30,7 @@ from tests.guards.stage import (
 )
 from tests.guards.ways import AtPrompt, InConsole, Way, WithLimit
 from tests.unit.client.admin.cluster import Running
+from tests.unit.console.served import command_at
 from tests.waiting import until
 
 BLIND: Mapping[str, Step] = {"frozen": freeze(MASTER), "master away": kill(MASTER)}
@@ -59,6 +60,7 @@ class Guarded:
     is_spared: Callable[[Running], Awaitable[bool]] | None = None
     may_fail: bool = False
     only_checks: bool = False
+    on_disk: bool = False
 
 
 def command(subject: str, arguments: str, grow: Step | None, **more: object) -> list[Guarded]:
@@ -190,6 +192,11 @@ async def leave_slave_behind(cluster: Running) -> None:
     await cluster.rocketmq.restart_broker(SLAVE)
 
 
+async def take_backup(cluster: Running) -> None:
+    await cluster.send("orders", b"x", broker=SINGLE)
+    await command_at(cluster.rocketmq, *ways.list_backup_words(cluster.rocketmq.options.folder))
+
+
 async def add_empty_topic(cluster: Running) -> None:
     await cluster.admin.topics.put(TopicConfig("drafts", 2, 2))
 
@@ -256,6 +263,10 @@ GUARDED = [
     ),
     Guarded(
         "promote", "promote", AtPrompt(f"promote {MASTER}/2"), leave_slave_behind, **LOST_MASTER
+    ),
+    Guarded(
+        "backup take", "backup take --keep", ways.replace_backup, None, prepare=(take_backup,),
+        faults={"frozen": freeze(SINGLE), "broker away": kill(SINGLE)}, on_disk=True,
     ),
 
     console("create-topic", send_order, {"topic": "orders", "queues": "1"}),

@@ -72,7 +72,7 @@ def stage(action: Guarded, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> I
     monkeypatch.setattr(pending, "READING_S", 0.0)
     monkeypatch.setattr(settings, "COUNTING_S", 0.0)
     monkeypatch.setattr(space, "COUNTING_S", 0.0)
-    with open_stage(tmp_path) as running:
+    with open_stage(tmp_path, on_disk=action.on_disk) as running:
         for step in action.prepare:
             running.do(step)
         yield running

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
+from pathlib import Path
 from typing import Any, NamedTuple
 from unittest import mock
 
@@ -19,7 +20,17 @@ import yaml
 
 from broker_trio.cli.common import confirmation
 from playbooks.plugins.plugin_utils.failover_steps import fail_over
-from tests.guards.stage import MASTER, SLAVE, Stage, Step, address_of, list_running, write_settings
+from tests.guards.stage import (
+    MASTER,
+    SINGLE,
+    SLAVE,
+    Stage,
+    Step,
+    address_of,
+    list_running,
+    write_settings,
+)
+from tests.unit.cli.small_segments import SEGMENT
 from tests.unit.client.admin.cluster import Running
 from tests.unit.console.served import served
 from tests.unit.playbooks.ansible_programs import ansible
@@ -102,6 +113,22 @@ class InConsole:
             return Outcome(is_done, not page.path.startswith("/changes/"), page.text)
 
         return stage.do(visit)
+
+
+def list_backup_words(directory: Path) -> list[str]:
+    """Return the command that backs up broker-a, and keeps only that backup."""
+    config = directory / "broker.toml"
+    config.write_text(
+        f'listen = "{address_of(SINGLE)}"\ndata = "{directory / SINGLE}"\n'
+        f"[store]\ncommit_log_segment_bytes = {SEGMENT}\nmessage_size_max = {SEGMENT // 4}\n"
+        "reserve_bytes = 1024\n"
+    )
+    return ["backup", "take", f"--config={config}", f"--to={directory / 'backups'}", "--keep=1"]
+
+
+def replace_backup(stage: Stage, meanwhile: Step | None) -> Outcome:
+    assert meanwhile is None
+    return _run_command(stage, *list_backup_words(stage.directory))
 
 
 # -- playbooks ------------------------------------------------------------------------------------
