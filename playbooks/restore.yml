@@ -126,7 +126,9 @@
     - name: Fail if the nameservers cannot say which brokers run
       ansible.builtin.assert:
         that: restore_others.rc | default(1) == 0
-        fail_msg: "another {{ pair }} may be running, so nothing was restored: {{ restore_others.stderr | default('', true) or restore_others.msg | default('') }}"
+        fail_msg: >-
+          another {{ pair }} may be running, so nothing was restored:
+          {{ restore_others.stderr | default('', true) or restore_others.msg | default('') }}
         quiet: true
       run_once: true
       when: not ansible_check_mode # which has not deployed the nameservers

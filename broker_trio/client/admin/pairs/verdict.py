@@ -112,11 +112,11 @@ class Instruction(NamedTuple):
 
 
 def _advise(
-    verb: str, text: str, command: str, replica: MemberStatus, option: str = ""
+    verb: str, text: str, word: str, replica: MemberStatus, option: str = ""
 ) -> Instruction:
-    """Advise a command that makes a replica create an epoch record."""
+    """Advise the command `word`, which makes a replica create an epoch record."""
     name = label(replica)
-    return Instruction(verb, text, f"broker-trio {command} {quote(name)}{option}", name)
+    return Instruction(verb, text, f"broker-trio {word} {quote(name)}{option}", name)
 
 
 class PairVerdict(NamedTuple):
