@@ -142,9 +142,9 @@ class ChangeConfirmer:
     def is_start_waiting(self, group: str, topic: str) -> bool:
         return bool(self._starts.numbers) and f"{topic}@{group}" in self._starts.numbers
 
-    async def confirm_starts(self) -> None:
-        """Wait until the starts of groups are as durable as a send. Raises `Refused`."""
-        await self.confirm(self.count_step_downs(), is_start=True)
+    async def confirm_starts(self) -> list[str]:
+        """Wait until the starts of groups are as durable as a send, as `confirm` does."""
+        return await self.confirm(self.count_step_downs(), is_start=True)
 
     def _warn_of_start(self, reason: str) -> None:
         if self._failure_log.skipped_before(self._clock.monotonic()) is not None:

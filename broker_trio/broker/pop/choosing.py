@@ -67,10 +67,13 @@ class QueueChooser:
         queues = self._find_or_open(wish, wish.topic, queue_ids)
         wish.has_started = True
         if self._confirmer.is_start_waiting(wish.group, wish.topic):
-            raise Unfinished(self._confirmer.confirm_starts)
+            raise Unfinished(partial(self._confirm_start, wish))
         if len(queues) > 1:
             queues = self._rotate(wish, queues, config, group)
         return self._find_retry_queues(wish) + queues
+
+    async def _confirm_start(self, wish: PopWish) -> None:
+        wish.start_warnings = tuple(await self._confirmer.confirm_starts())
 
     def _rotate(
         self,

@@ -40,12 +40,15 @@ HANDLE_NAME: Final = PROPERTY_POP_CK.encode() + b"\x01"
 
 def pop_fields(wish: PopWish, pop_time: int, rest: int = 0) -> Ext:
     """Return the fields that every response needs, since clients do not check them for null."""
-    return {
+    fields: Ext = {
         "popTime": str(pop_time),
         "invisibleTime": str(wish.invisible_ms),
         "reviveQid": str(ORDERED_REVIVE_QID if wish.is_ordered else 0),
         "restNum": str(rest),
     }
+    for name in wish.start_warnings:
+        fields[name] = "true"
+    return fields
 
 
 def build_response(batch: PopBatch, pop_time: int, rest: int, broker_name: str) -> Response:

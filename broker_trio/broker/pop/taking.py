@@ -90,6 +90,7 @@ class PopWish:
     finds_crashes: bool = False
     session: int = 0  # the id of the pop's connection
     has_started: bool = False  # An earlier try had offsets, so missing ones were deleted since.
+    start_warnings: tuple[str, ...] = ()  # the `CHANGE_WARNINGS` of a start that this pop awaited
     turn: int | None = None  # the pop's number in its group, by which the first queue rotates
     cold: dict[ColdRead, GetResult] = field(default_factory=dict)
 

@@ -45,10 +45,11 @@ async def promote_behind_a_cut(pair):
     await promote(pair)
 
 
-async def hang_the_masters_disk(pair):
-    pair.node("b0").disk.hang()
-    await until(lambda: pair.master_name() == "b1")
-    pair.node("b0").disk.resume()
+async def freeze_the_master(pair):
+    """It wakes as the failover begins, with its lease still valid and sends in its sockets."""
+    pair.node("b0").freeze()
+    await until(lambda: pair.replica("b1").leads)
+    pair.node("b0").thaw()
 
 
 async def send_one(mq, body, key):
@@ -74,7 +75,7 @@ async def send_transaction(mq, body, key):
 
 @pytest.mark.parametrize("send", [send_one, send_batch, send_delayed, send_transaction])
 @pytest.mark.parametrize(
-    ("takeover", "fault"), [("manual", promote_behind_a_cut), ("auto", hang_the_masters_disk)]
+    ("takeover", "fault"), [("manual", promote_behind_a_cut), ("auto", freeze_the_master)]
 )
 @simulated(1)
 async def test_every_send_that_returns_is_delivered_in_order(world, takeover, fault, send):

@@ -304,11 +304,9 @@ async def test_resets_on_full_disks_are_saved(world):
     assert offset_of(pair.parts("b")) == 2
 
 
-@pytest.mark.parametrize(
-    ("start", "warns"), [(commit("late", 0), True), (pop("late"), False)], ids=["pull", "pop"]
-)
+@pytest.mark.parametrize("start", [commit("late", 0), pop("late")], ids=["pull", "pop"])
 @simulated(1)
-async def test_new_group_consumes_on_a_full_disk_without_spare_files(world, start, warns):
+async def test_new_group_consumes_on_a_full_disk_without_spare_files(world, start):
     pair = await start_pair(world, RefusingPair)
     disk = pair.node("a").disk
     capacity = disk.capacity_bytes
@@ -318,7 +316,7 @@ async def test_new_group_consumes_on_a_full_disk_without_spare_files(world, star
     with pytest.raises(BrokerRefused, match="not on disk yet"):
         await ask(pair, reset_to(2))
     response = await ask(pair, start)
-    assert (NOT_SAVED_FIELD in response.ext) == warns
+    assert NOT_SAVED_FIELD in response.ext
     disk.capacity_bytes = capacity
     await until(lambda: not pair.parts("a").offsets.file.has_urgent_change)
     assert [offset_of(pair.parts(name), "late") for name in "ab"] == [0, 0]
