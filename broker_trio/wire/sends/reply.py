@@ -14,6 +14,7 @@ from typing import Any, Final, final
 
 import msgspec
 
+from broker_trio.model.codes import ResponseCode
 from broker_trio.native import compiled
 from broker_trio.wire.frames.command import RESPONSE, Command, Ext, Serialize
 from broker_trio.wire.frames.serialize import encode
@@ -90,6 +91,17 @@ def encode_doubts(
         encode(replace(sample, opaque=opaque, flag=RESPONSE, ext=SendReply(suffix, values).ext()))
         for opaque, values in _rows(prefix, columns)
     ]
+
+
+def read_code(response: Command) -> int:
+    """The code of a response, but FLUSH_SLAVE_TIMEOUT for a send that a replaced master has stored.
+
+    That master responds with SYSTEM_ERROR and the message's position, so that the sends of Java and
+    Go fail. Our clients can handle it as any other send whose copy was not confirmed.
+    """
+    if response.code == ResponseCode.SYSTEM_ERROR and "queueOffset" in response.ext:
+        return ResponseCode.FLUSH_SLAVE_TIMEOUT
+    return response.code
 
 
 def _rows(prefix: bytes, columns: Columns) -> list[tuple[int, ReplyValues]]:
