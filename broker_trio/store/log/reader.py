@@ -186,8 +186,7 @@ class StoreReader:
         """As `get_nowait`, but waits for the device and repairs. Raises `OSError`, `Refused`."""
         queue = self._queues.get(topic, queue_id)
         if queue is None or not queue.min_offset <= offset < queue.max_offset:
-            await trio.lowlevel.checkpoint()
-            return outside(queue, offset)
+            return await _report_outside(queue, offset)
         limits = self._page.asked(count_max, bytes_max)
         units = await queue.unchecked_units(offset, self._scan_count(limits, count_max, codes))
         plan = plan_reads(units, offset, limits, codes, self._log.min_offset)
@@ -381,8 +380,7 @@ class StoreReader:
         queue = self._queues.get(sieve.topic, sieve.queue_id)
         offset = sieve.next_offset
         if queue is None or not queue.min_offset <= offset < queue.max_offset:
-            await trio.lowlevel.checkpoint()
-            return outside(queue, offset)
+            return await _report_outside(queue, offset)
         units = await queue.unchecked_units(offset, self._scan_max)
         limits = self._page.asked(count_max, bytes_max)
         for position, size in sieve.reads(units, limits, self._log.min_offset):
@@ -599,6 +597,13 @@ def outside(queue: ConsumeQueue | None, offset: int) -> GetResult:
         return GetResult(GetStatus.OFFSET_OVERFLOW_ONE, offset, low, high, [])
     assert offset > high, f"{offset} is inside [{low}, {high})"
     return GetResult(GetStatus.OFFSET_OVERFLOW_BADLY, high, low, high, [])
+
+
+async def _report_outside(queue: ConsumeQueue | None, offset: int) -> GetResult:
+    """Like `outside`, with a checkpoint. It comes last, since a message may arrive during it."""
+    result = outside(queue, offset)
+    await trio.lowlevel.checkpoint()
+    return result
 
 
 def carries(info: RecordInfo, topic: str, key: bytes, begin_ms: int, end_ms: int) -> bool:

@@ -243,6 +243,20 @@ def test_bytes_limit_never_stops_the_first(rig: Rig) -> None:
     assert len(bodies(rig.get(1))) == 2
 
 
+async def test_message_that_arrives_during_a_read_at_the_end_breaks_nothing() -> None:
+    rig = Rig()
+    rig.append()
+
+    async def append() -> None:
+        rig.append()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(append)
+        results = [await rig.reader.get("T", 0, 1, count_max=1) for _ in range(3)]
+    assert (results[0].status, results[0].max_offset) == (Status.OFFSET_OVERFLOW_ONE, 1)
+    assert results[-1].count == 1
+
+
 async def test_a_cold_page_is_as_long_as_a_hot_one(rig: Rig) -> None:
     """As many as were asked for, read from the device eight at a time and off the loop."""
     sent = [b"%d" % k * (k + 1) for k in range(40)]
