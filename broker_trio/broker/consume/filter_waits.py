@@ -190,12 +190,13 @@ class FilterWaits:
             self._forget(name, config, online)
             return
         group = self._filters.get(name)
-        is_new = group is None
+        saved_before = None if group is None else group.config.attributes.get(DIFFERING_FILTERS)
         if group is None:
             group = self._filters[name] = GroupFilters(config, wait_s)
         group.config = config
         group.wait_s = wait_s
-        if is_new or not self._role.is_master():
+        # A slave awaits the saved filters for as long as its master does.
+        if saved_before != config.attributes.get(DIFFERING_FILTERS) or not self._role.is_master():
             self._adopt_saved(group)
         now = self._clock.monotonic()
         named = {self._note(group, one) for one in _list_subscriptions(online)}
@@ -259,7 +260,10 @@ class FilterWaits:
     def _expire(self) -> Slices[None]:
         """Let time pass for all groups, and have the pops try again that wait before a message."""
         chars = 0
-        for count, (name, group) in enumerate(list(self._filters.items()), 1):
+        for count, name in enumerate(list(self._filters), 1):
+            group = self._filters.get(name)
+            if group is None:  # It was forgotten during a pause of this pass.
+                continue
             if group.needs_clock:
                 stopped_topics = {queue.topic for queue in group.waits}
                 self._follow_members(name)
@@ -267,8 +271,9 @@ class FilterWaits:
                 for topic in sorted(stopped_topics):
                     for recheck in self.on_recheck:
                         recheck(name, popped_topic(name, topic))
-                yield
-            elif count % GROUPS_A_SLICE == 0:
+            elif not group.topics and self._sessions.consumer_group(name) is None:
+                self._filters.pop(name, None)
+            if group.needs_clock or count % GROUPS_A_SLICE == 0:
                 yield
         self._differing_chars = chars
 

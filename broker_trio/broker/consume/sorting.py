@@ -26,7 +26,7 @@ from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.consume.subscriptions import FilterKey, VariantKey
 from broker_trio.broker.groups.queue_tally import Wanted
 from broker_trio.model.errors import Refused
-from broker_trio.model.names import is_retry
+from broker_trio.model.names import dlq_topic, is_retry
 from broker_trio.model.subscription import TAG, SubscriptionData
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.log.reader import GetResult, GetStatus
@@ -198,6 +198,8 @@ class MessageSorter:
     def _make_dead_letter(self, queue: ReadQueue, record: bytes, cause: str) -> Fate:
         """Append the dead letter. On a slave or a full disk the message waits on instead."""
         group = self._group.config.group_name
+        if queue.topic == dlq_topic(group):  # It is one already, and its copy would come next.
+            return Fate.FILTERED
         try:
             self._dead_letters.append(group, queue.topic, record, cause)
         except Refused as refusal:

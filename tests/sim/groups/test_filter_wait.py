@@ -4,17 +4,24 @@ from collections import Counter
 
 import pytest
 import trio
+from msgspec.structs import replace
 
-from broker_trio import sql
+from broker_trio import Delivered, sql
 from broker_trio.broker.consume.filter_waits import TURN_S
-from broker_trio.broker.consume.known_filters import ABSENT_S
+from broker_trio.broker.consume.known_filters import ABSENT_S, encode_filters
 from broker_trio.broker.consume.sorting import MEMBER_LEFT, WAIT_IS_OVER
 from broker_trio.broker.metrics.client_samples import client_samples
 from broker_trio.client.admin.dead_letters import cause_of
+from broker_trio.client.errors import BrokerRefused
+from broker_trio.model.codes import RequestCode
 from broker_trio.model.group import DIFFERING_FILTERS, FILTER_WAIT
 from broker_trio.model.names import dlq_topic
 from broker_trio.model.route import MessageQueue
+from broker_trio.model.subscription import build_subscription
 from broker_trio.sim.cluster.cluster import SimCluster
+from broker_trio.wire.headers.pull import PullMessageRequestHeader
+from broker_trio.worker import Worker
+from tests.sim.admin_calls import why
 from tests.sim.clients import TOPIC, Member, client
 from tests.simulated import simulated
 from tests.waiting import until
@@ -34,6 +41,17 @@ MODES = {
     "handover": {"handover": True},
     "pop": {"mode": "pop"},
 }
+JAVA_PULL = PullMessageRequestHeader(
+    consumer_group="g",
+    topic=TOPIC,
+    queue_id=0,
+    queue_offset=0,
+    max_msg_nums=32,
+    sys_flag=0,  # Its filter is left to the heartbeats.
+    commit_offset=0,
+    suspend_timeout_millis=0,
+    sub_version=0,
+)
 
 
 class Shop:
@@ -375,3 +393,96 @@ async def test_nothing_waits_for_members_that_share_no_queues(cluster: SimCluste
     assert await shop.read_dead_letters() == {}
     await member.stop()
     await other.stop()
+
+
+@simulated(73)
+async def test_pull_before_its_members_heartbeat_passes_nothing(cluster: SimCluster) -> None:
+    shop = await Shop(cluster).create()
+    member = await Member(cluster, "new", filter="refunded").joined()
+    await shop.send("placed", "refunded", "placed")
+    async with client(cluster, "old") as mq:
+        queue = MessageQueue(TOPIC, "b0", 0)
+        pulled = await mq.pull("g").pull(queue, 0, filter="placed")
+        assert ([one.body for one in pulled.messages], pulled.next_offset) == ([b"placed-0"], 1)
+        address = await mq.session.broker_address("b0")
+        with pytest.raises(BrokerRefused, match="has not sent a heartbeat yet"):
+            await mq.session.calls.ask(address, RequestCode.PULL_MESSAGE, JAVA_PULL)
+        wrong = replace(JAVA_PULL, sys_flag=4, subscription="a != 1", expression_type="SQL92")
+        with pytest.raises(BrokerRefused, match="at character"):
+            await mq.session.calls.ask(address, RequestCode.PULL_MESSAGE, wrong)
+    await member.stop()
+
+
+@simulated(74)
+async def test_group_why_reports_a_wait_that_outlasts_its_member(cluster: SimCluster) -> None:
+    shop = await Shop(cluster).create()
+    old, new = await join_both(cluster, *FILTERS["tags"])
+    await shop.send("refunded", "placed")
+    await new.stop()
+    await trio.sleep(10)
+    diagnosis = await why(cluster)
+    (cause,) = (one for one in diagnosis.causes if one.kind == "subscriptions_differ")
+    assert not diagnosis.healthy
+    assert cause.evidence[0].startswith("a queue has waited")
+    await old.stop()
+
+
+@simulated(76)
+async def test_broker_awaits_saved_filters_that_it_has_not_saved_itself(
+    cluster: SimCluster,
+) -> None:
+    """So it is for a promoted slave, which the new member has not reached."""
+    shop = await Shop(cluster).create()
+    old = await Member(cluster, "old", filter="placed").joined()
+    config = shop.parts.groups.table["g"]
+    saved = encode_filters(build_subscription(TOPIC, one) for one in FILTERS["tags"])
+    shop.parts.groups.put(
+        replace(config, attributes={**config.attributes, DIFFERING_FILTERS: saved})
+    )
+    await shop.send("refunded", "placed")
+    await trio.sleep(ABSENT_S - 5)
+    assert old.bodies == []
+    await until(lambda: handled(old) == shop.tagged("placed"), 10)
+    assert sorted(await shop.read_dead_letters()) == shop.tagged("refunded")
+    await old.stop()
+    await trio.sleep(ABSENT_S + 3)
+    assert shop.parts.filter_waits._filters == {}
+
+
+@simulated(77)
+async def test_group_that_reads_its_own_dead_letters_does_not_copy_them(
+    cluster: SimCluster,
+) -> None:
+    shop = await Shop(cluster).create(wait_s=5)
+    topic = shop.parts.topics.ensure_dlq("g").topic_name
+    await trio.sleep(1)
+    first, second = await join_both(cluster, "placed", "refunded", topic=topic)
+    async with client(cluster, "producer") as mq:
+        for tag in ("placed", "refunded") * 2:
+            await mq.send(topic, tag, tag=tag)
+    await trio.sleep(30)
+    assert len(first.got + second.got) == 2
+    assert shop.parts.store.queues.max_offset(topic, 0) == 4
+    await first.stop()
+    await second.stop()
+
+
+@simulated(75)
+async def test_worker_that_adds_a_handler_loses_nothing_without_any_setting(
+    cluster: SimCluster,
+) -> None:
+    shop = await Shop(cluster).create(None)
+    bodies = []
+
+    async def note(message: Delivered) -> None:
+        bodies.append(message.body.decode())
+
+    old, new = Worker(), Worker()
+    for app, tag in ((old, "placed"), (new, "placed"), (new, "refunded")):
+        app.handler(TOPIC, group="g", filter=tag)(note)
+    async with client(cluster, "new") as new_mq, new.running(new_mq):
+        async with client(cluster, "old") as old_mq, old.running(old_mq):
+            await trio.sleep(3)
+            await shop.send(*["placed", "refunded"] * 5)
+            await trio.sleep(20)
+        await until(lambda: sorted(bodies) == sorted(shop.sent), 20)
