@@ -76,6 +76,7 @@
         coming: "{{ topics_brokers | default([]) }}"
         ordered: "{{ consumers.ordered | default(consumers.lite_parent is defined) }}"
         enabled: "{{ consumers.enabled | default(true) }}"
+        filter_wait_s: "{{ consumers.filter_wait | default(omit) }}"
         lite_parent: "{{ consumers.lite_parent | default(omit) }}"
         lite_mode: "{{ consumers.lite_mode | default('shared') | lower }}"
         even_with_messages: "{{ consumers.even_with_messages | default(false) }}"

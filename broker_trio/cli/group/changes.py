@@ -6,12 +6,15 @@ from typing import TYPE_CHECKING, Any
 import click
 import msgspec
 
+from broker_trio.cli.common.amounts import WholeAmount
 from broker_trio.cli.common.cluster_options import cluster_command
 from broker_trio.cli.common.confirmation import Confirmation, deleting_command, was_typed
 from broker_trio.cli.common.names import BrokerName, GroupName, TopicName
 from broker_trio.cli.common.output import print_result, print_table
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.guard import Loss, LossRefused, must_count, refuse
+from broker_trio.model.group import FILTER_WAIT, FILTER_WAIT_MAX_S
+from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.actions.consent import Consent
 from broker_trio.ops.connection.run import ClusterTarget, run, wait_for_local_cluster
 from broker_trio.ops.text import one_line
@@ -30,6 +33,17 @@ lite_mode_option = click.option(
     "exclusive: only its latest subscriber. wildcard: the group gets all lite topics without "
     "subscribing.",
 )
+filter_wait_option = click.option(
+    "--filter-wait",
+    type=WholeAmount(Quantity.SECONDS, 0, FILTER_WAIT_MAX_S),
+    help="While members have different filters, a message waits so long for one that wants it, "
+    "and then becomes a dead letter. With 0 it is skipped. Default: 10m for workers, else 0.",
+)
+
+
+def plan_filter_wait(seconds: int | None) -> dict[str, str]:
+    """The change of a group's attributes for `--filter-wait`."""
+    return {} if seconds is None else {f"+{FILTER_WAIT}": str(seconds)}
 
 
 @click.command()
@@ -50,6 +64,7 @@ lite_mode_option = click.option(
     help="The group consumes the lite topics of this parent topic.",
 )
 @lite_mode_option
+@filter_wait_option
 @cluster_command
 def create(
     *,
@@ -60,6 +75,7 @@ def create(
     broker: str,
     lite_parent: str | None,
     lite_mode: "LiteMode | None",
+    filter_wait: int | None,
     target: ClusterTarget,
     as_json: bool,
 ) -> None:
@@ -69,6 +85,8 @@ def create(
     """
     if lite_mode is not None and lite_parent is None:
         raise click.UsageError("--lite-mode needs --lite-parent")
+    if filter_wait is not None and lite_parent is not None:
+        raise click.UsageError("a group of lite topics has no filters: leave out --filter-wait")
     # Only typed options become changes, so that an existing group keeps its other settings.
     changes: dict[str, int | bool] = {
         **({"retry_max_times": retries} if was_typed("retries") else {}),
@@ -77,7 +95,10 @@ def create(
 
     async def work(known: Cluster) -> "dict[str, SubscriptionGroupConfig]":
         if lite_parent is None:
-            return await known.admin.groups.create(name, changes, cluster, broker)
+            attributes = plan_filter_wait(filter_wait)
+            return await known.admin.groups.create(
+                name, changes, cluster, broker, attributes=attributes
+            )
         return await known.admin.lite.create_group(
             name,
             lite_parent,
@@ -92,9 +113,8 @@ def create(
     found = run(target, work, changes=True)
     brokers = list(found)
     row = configs_to_json(name, found)["brokers"][0]
-    tree = {
-        key: row[key] for key in ("retries", "ordered", "lite_parent", "lite_mode") if key in row
-    }
+    keys = ("retries", "ordered", "lite_parent", "lite_mode", "filter_wait_s")
+    tree = {key: row[key] for key in keys if key in row}
     text = f"{name}: {row['retries']} retries, on {', '.join(brokers)}"
     print_result(
         {"group": name, **tree, "brokers": brokers}, text, *binding_lines([row]), as_json=as_json
@@ -118,6 +138,7 @@ def binding_lines(rows: list[dict[str, Any]]) -> list[str]:
 @click.option("--ordered/--unordered", default=None, help="The group consumes in order.")
 @click.option("--broadcast/--no-broadcast", default=None, help="Allow broadcast consumption.")
 @lite_mode_option
+@filter_wait_option
 @deleting_command
 def change(
     *,
@@ -127,6 +148,7 @@ def change(
     ordered: bool | None,
     broadcast: bool | None,
     lite_mode: "LiteMode | None",
+    filter_wait: int | None,
     confirmation: Confirmation,
 ) -> None:
     """Change the given settings of a group.
@@ -140,15 +162,16 @@ def change(
         "consume_broadcast_enable": broadcast,
     }
     changes = {member: value for member, value in wanted.items() if value is not None}
-    if not changes and lite_mode is None:
+    if not changes and lite_mode is None and filter_wait is None:
         raise click.UsageError(
-            "nothing to change: --retries, --disable, --ordered, --broadcast, --lite-mode"
+            "nothing to change: --retries, --disable, --ordered, --broadcast, --lite-mode, "
+            "--filter-wait"
         )
 
     async def work(admin: "Admin", consent: Consent) -> "dict[str, SubscriptionGroupConfig]":
-        attributes = {}
+        attributes = plan_filter_wait(filter_wait)
         if lite_mode is not None:
-            attributes = await admin.lite.plan_mode(name, lite_mode)
+            attributes |= await admin.lite.plan_mode(name, lite_mode)
         return await admin.groups.change(name, changes, attributes=attributes, **consent)
 
     found, loss = confirmation.carry_out(work, {"group": name})
@@ -171,6 +194,9 @@ def print_configs(title: str, found: "Mapping[str, SubscriptionGroupConfig]") ->
     print_table(title, columns, shown)
     for line in binding_lines(tree["brokers"]):
         click.echo(line)
+    for row in tree["brokers"]:
+        if "filter_wait_s" in row:
+            click.echo(one_line(f"filter wait on {row['broker']}: {row['filter_wait_s']} s"))
     for line in tree.get("no_effect", []):
         click.echo(one_line(line))
     if "paused_on" in tree:

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from broker_trio.client.admin.offsets import Lag, behind
-from broker_trio.model.group import SubscriptionGroupConfig, is_paused
+from broker_trio.model.group import SubscriptionGroupConfig, filter_wait_s, is_paused
 from broker_trio.model.lite import bound_parent, lite_mode
 from broker_trio.model.settings.attributes import find_ignored
 from broker_trio.ops.views.balances import balance_to_json, shown_balances
@@ -78,6 +78,8 @@ def configs_to_json(name: str, found: Mapping[str, SubscriptionGroupConfig]) -> 
         if parent := bound_parent(config):
             row["lite_parent"] = parent
             row["lite_mode"] = lite_mode(config)
+        if (wait_s := filter_wait_s(config)) is not None:
+            row["filter_wait_s"] = wait_s
     paused = [broker for broker, config in found.items() if is_paused(config)]
     tree: dict[str, Any] = {"group": name, "brokers": rows}
     if paused:

@@ -32,6 +32,11 @@ options:
     elements: str
     default: []
   enabled: {description: Whether the group may consume., type: bool, default: true}
+  filter_wait_s:
+    description:
+      - How many seconds a message waits for a member whose filter selects it, while the members differ.
+      - With 0 it is skipped. If omitted, the group keeps the wait that it has.
+    type: int
   lite_parent:
     description: The topic whose lite topics the group consumes. If omitted, the group keeps the parent that it has.
     type: str
@@ -121,7 +126,13 @@ class Group(Declared):
 
     def wanted(self):
         keys = KEYS + LITE_KEYS if self.params.get("lite_parent") else KEYS
+        if self.params.get("filter_wait_s") is not None:
+            keys += ("filter_wait_s",)
         return {key: self.params[key] for key in keys}
+
+    def filter_wait_options(self):
+        seconds = self.params.get("filter_wait_s")
+        return [] if seconds is None else ["--filter-wait", str(seconds)]
 
     def lite_options(self):
         if not self.params.get("lite_parent"):
@@ -135,14 +146,14 @@ class Group(Declared):
 
     def change_options(self):
         order = "--ordered" if self.params["ordered"] else "--unordered"
-        options = ["--retries", str(self.params["retries"]), order]
+        options = ["--retries", str(self.params["retries"]), order, *self.filter_wait_options()]
         if not self.paused_on:  # Enabling a group ends its pause.
             options.append("--enable" if self.params["enabled"] else "--disable")
         return options
 
     def create_options(self):
         order = ["--ordered"] if self.params["ordered"] else []
-        return ["--retries", str(self.params["retries"]), *order]
+        return ["--retries", str(self.params["retries"]), *order, *self.filter_wait_options()]
 
     def is_created_so(self):
         """Whether `create` is enough: it always enables a group, and makes a lite one ordered."""
@@ -155,6 +166,7 @@ def main():
         "retries": {"type": "int", "default": 16},
         "ordered": {"type": "bool", "default": False},
         "enabled": {"type": "bool", "default": True},
+        "filter_wait_s": {"type": "int"},
         "lite_parent": {"type": "str"},
         "lite_mode": {
             "type": "str",

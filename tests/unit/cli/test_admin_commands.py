@@ -113,6 +113,15 @@ def test_empty_group_list_is_reported_on_stderr() -> None:
         assert fresh.json("group", "list") == {"groups": []}
 
 
+def test_filter_wait_is_set_shown_and_kept(cluster: Live, name: str) -> None:
+    assert cluster.json("group", "create", name, "--filter-wait", "10m")["filter_wait_s"] == 600
+    cluster.run("group", "change", name, "--retries", "3")
+    assert "filter wait on broker-a: 600 s" in cluster.run("group", "describe", name).stdout
+    (changed,) = cluster.json("group", "change", name, "--filter-wait", "0")["brokers"]
+    assert changed["filter_wait_s"] == 0
+    cluster.run("group", "change", name, "--filter-wait", "2d", code=2)
+
+
 def test_a_group_from_its_making_to_its_end(cluster: Live, name: str) -> None:
     made = cluster.json("group", "create", name, "--retries", "3")
     assert made == {"group": name, "retries": 3, "ordered": False, "brokers": ["broker-a"]}

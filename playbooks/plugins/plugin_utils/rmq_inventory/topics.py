@@ -47,7 +47,15 @@ KEYS = {
         "lite_expiration_minutes",
         "max_unread",
     ),
-    "groups_of_consumers": (*COMMON, "retries", "ordered", "enabled", "lite_parent", "lite_mode"),
+    "groups_of_consumers": (
+        *COMMON,
+        "retries",
+        "ordered",
+        "enabled",
+        "filter_wait",
+        "lite_parent",
+        "lite_mode",
+    ),
 }
 ALIASES = {
     "topics": {
@@ -113,6 +121,10 @@ def _read_entry(entry: Mapping[str, Any], variable: str) -> ReadEntry:
             minutes = normalized["lite_expiration_minutes"]
             refuse_ambiguity(minutes)
             normalized["lite_expiration_minutes"] = Quantity.MINUTES.read_whole(minutes)
+    if "filter_wait" in normalized:
+        with suppress(ValueError):  # The module rmq_group then fails for this group alone.
+            refuse_ambiguity(normalized["filter_wait"])
+            normalized["filter_wait"] = Quantity.SECONDS.read_whole(normalized["filter_wait"])
     if "retention" in normalized:
         try:
             read_retention(normalized["retention"])

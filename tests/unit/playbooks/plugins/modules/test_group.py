@@ -45,6 +45,14 @@ def test_a_group_is_made_everywhere_and_then_unchanged() -> None:
     assert [each for each in again.asked if "create" in each or "change" in each] == []
 
 
+def test_filter_wait_is_applied_only_if_the_inventory_names_it() -> None:
+    waiting = {"a": {**AS_WANTED, "filter_wait_s": 600}, "b": {**AS_WANTED, "filter_wait_s": 600}}
+    assert not group(waiting).result["changed"]
+    assert not group(waiting, filter_wait_s=600).result["changed"]
+    assert "--filter-wait 0 " in group(waiting, filter_wait_s=0).asked[-1]
+    assert group({}, filter_wait_s=600).asked[-1].endswith("--retries 16 --filter-wait 600")
+
+
 def test_a_group_that_differs_is_changed_and_check_mode_shows_it() -> None:
     """Before and after of each broker; a dry run only asks what a change would do."""
     rows = {"a": AS_WANTED, "b": {**AS_WANTED, "retries": 3}}

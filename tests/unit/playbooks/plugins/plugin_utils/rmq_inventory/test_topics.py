@@ -41,6 +41,7 @@ def test_key_without_a_near_one_gets_the_list_of_keys() -> None:
         ("topics", {"lite-expiration": "never"}, {"lite_expiration_minutes": -1}),
         ("topics", {"read-queues": 4, "write-queues": 2}, {"queues": 4, "write_queues": 2}),
         (GROUPS, {"lite-parent": "b", "unordered": True}, {"lite_parent": "b", "ordered": False}),
+        (GROUPS, {"filter-wait": "10m"}, {"filter_wait": 600}),
         (GROUPS, {"disable": "yes"}, {"enabled": False}),
         (GROUPS, {"enable": False, "enabled": False}, {"enabled": False}),
     ],
