@@ -9,6 +9,7 @@ import trio
 from click.testing import CliRunner
 
 from broker_trio.broker.balance.unread import UnreadFinder
+from broker_trio.broker.consume.filter_waits import FilterWaits
 from broker_trio.broker.consume.stopping import StopRefusals
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.groups.tallies import GroupTallies
@@ -18,6 +19,7 @@ from broker_trio.broker.pop.leases import QueueLeases
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.pop.taking import PopTaker
 from broker_trio.broker.produce.congestion import Congestion
+from broker_trio.broker.produce.dead_letters import DeadLetterWriter
 from broker_trio.broker.tables import live_settings
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.live_settings import LiveSettings
@@ -149,6 +151,15 @@ FILTERING = """
     send 4 tagged blue, plain; handlers succeed
     send 4 tagged red, plain; handlers succeed
 """
+DEPLOYING = """
+    broker-a is a single broker
+    a member joins billing: pull, filter red
+    a member with every tag joins billing, beside those that filter
+    send 8 tagged blue, plain; handlers succeed
+    send 8 tagged red, plain; handlers succeed
+    wait 8 s
+"""
+ROLLING_BACK = DEPLOYING + "    the deployment of billing is rolled back\n"
 STOPPED = """
     broker-a is a single broker
     a member joins billing: pull, filter *
@@ -279,6 +290,14 @@ def filtered_messages_count_as_done(patch):
     patch.setattr(GroupTallies, "note_filtered", lambda *_: None)
 
 
+def no_message_waits_for_another_member(patch):
+    patch.setattr(FilterWaits, "make_sorter", lambda *_: None)
+
+
+def a_rollback_leaves_no_dead_letter(patch):
+    patch.setattr(DeadLetterWriter, "append", lambda *_: None)
+
+
 def offsets_run_ahead(patch):
     query = ConsumerOffsets.query
 
@@ -305,6 +324,8 @@ def no_sender_waits(patch):
         (a_lease_never_ends, POPPING, "I47"),
         (dead_letters_are_not_counted, POPPING, "I48"),
         (filtered_messages_count_as_done, FILTERING, "I48"),
+        (no_message_waits_for_another_member, DEPLOYING, "I46"),
+        (a_rollback_leaves_no_dead_letter, ROLLING_BACK, "I46"),
         (offsets_run_ahead, STOPPED, "I46"),  # its wrong lag comes first, and must not end the run
         (a_slave_takes_no_offsets, PAIRED, "I54"),
         (a_slave_takes_no_settings, CONFIGURED, "I54"),
@@ -324,6 +345,31 @@ def test_planted_bug_is_found(plant, steps, invariant, monkeypatch):
     with pytest.raises(Violation, match=invariant) as raised:
         take_steps(steps)
     assert isinstance(raised.value, WrongFigure) == (invariant == "I48")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("ending", ["wait 1 s", "the deployment of billing is rolled back"])
+@pytest.mark.parametrize(
+    ("mode", "kind"),
+    [
+        (BrokerMode.PAIR, ConsumerKind.ORDERED),
+        (BrokerMode.PAIR, ConsumerKind.GRPC_ORDERED),
+        (BrokerMode.SINGLE, ConsumerKind.GRPC_SIMPLE),
+        (BrokerMode.MANUAL_PAIR, ConsumerKind.PULL),  # Its slave serves the pulls meanwhile.
+    ],
+)
+def test_deployment_outlives_its_master(mode, kind, ending):
+    steps = f"""
+        broker-a is {mode}
+        a member joins billing: {kind}, filter red
+        a member with every tag joins billing, beside those that filter
+        send 8 tagged blue, plain; handlers succeed
+        send 8 tagged red, plain; handlers succeed
+        kill -9 of the master (broker-a), for 8 s
+        wait 8 s
+        {ending}
+    """
+    assert take_steps(steps).delivered >= 8
 
 
 @pytest.mark.slow

@@ -135,6 +135,10 @@ DAMAGE_CHANCE: Final = 0.6  # among the seeds whose pairs have the default mode
 FREEING_CHANCE: Final = 0.25
 FIREWALL_CHANCE: Final = 0.25
 FLOOD_CHANCE: Final = 0.3
+DEPLOYMENT_CHANCE: Final = 0.3  # among the seeds with one of these modes
+LOSSLESS_MODES: Final = (BrokerMode.SINGLE, BrokerMode.PAIR, BrokerMode.MANUAL_PAIR)
+DEPLOYMENT_FAULTS: Final = (StepVerb.KILL, StepVerb.POWER, StepVerb.SHUT_DOWN, StepVerb.SWITCHOVER)
+ROLLBACK_CHANCE: Final = 0.4
 
 STEPS: Final = (20, 40)
 # Steps that take long, and so are not repeated within `LONG_STEPS_APART` steps.
@@ -178,7 +182,28 @@ def draw_plan(seed: int) -> MixedPlan:
     plan = StepDrawer(rng, features + _draw_lite_features(seed)).draw()
     for insert in (_insert_damages, _insert_retention_steps, _insert_firewall, _insert_flood):
         plan = insert(plan, seed)
-    return plan
+    return _insert_deployment(plan, seed)
+
+
+def _insert_deployment(plan: MixedPlan, seed: int) -> MixedPlan:
+    """In some seeds, deploy a wider filter under sends, with a fault, and perhaps roll it back.
+
+    Modes that may lose a confirmed change have none, since they may lose the filter wait.
+    """
+    rng = random.Random(f"{seed}/deployment")
+    if plan.mode not in LOSSLESS_MODES or rng.random() >= DEPLOYMENT_CHANCE:
+        return plan
+    steps = list(plan.steps)
+    joins = [step for step in steps if step.verb is StepVerb.JOIN and step.group in GROUPS]
+    join = rng.choice(joins)._replace(tag=TAGS[0])
+    sends = [MixedStep(StepVerb.SEND, messages=4, tag=tag) for tag in (*TAGS, *TAGS)]
+    fault = MixedStep(rng.choice(DEPLOYMENT_FAULTS), target=rng.choice(REPLICAS), seconds=4)
+    sends.insert(rng.randint(0, len(sends)), fault)
+    more = [join, MixedStep(StepVerb.DEPLOY, join.group), *sends]
+    if rng.random() < ROLLBACK_CHANCE:
+        more.append(MixedStep(StepVerb.ROLL_BACK, join.group))
+    _insert_before_send(steps, more, rng)
+    return plan._replace(steps=tuple(steps))
 
 
 def _insert_flood(plan: MixedPlan, seed: int) -> MixedPlan:

@@ -49,6 +49,7 @@ class MemberProcess(Protocol):
 
     cluster: MixedCluster
     group: ModelGroup
+    tag: str
     node: Node
 
     def note_joined(self) -> None: ...
@@ -131,7 +132,7 @@ class GrpcMember:
                 request = requests.receive(
                     self._group, TOPIC, poll_s=poll_s, invisible_s=LEASE_S, queue=queue, count=BATCH
                 )
-                request.filter_expression.expression = self._member.group.tag
+                request.filter_expression.expression = self._member.tag
                 request.attempt_id = attempt_id
                 try:
                     responses = await self._caller.responses(

@@ -75,10 +75,11 @@ class MixedMember:
     """One member. It has `joined` once its client says that it receives."""
 
     def __init__(
-        self, cluster: MixedCluster, model: DeliveryModel, group: ModelGroup, host: str
+        self, cluster: MixedCluster, model: DeliveryModel, group: ModelGroup, host: str, tag: str
     ) -> None:
         self.cluster = cluster
         self.group = group
+        self.tag = tag  # of its filter
         self.has_joined = False
         self._model = model
         self.may_hold_start = False  # perhaps only this process knows the start that it has chosen
@@ -137,9 +138,7 @@ class MixedMember:
     def _subscribe(self, client: Client) -> Subscription:
         group = self.group
         if not group.kind.is_lite:
-            return client.subscribe(
-                TOPIC, group=group.name, filter=group.tag, **OPTIONS[group.kind]
-            )
+            return client.subscribe(TOPIC, group=group.name, filter=self.tag, **OPTIONS[group.kind])
         names = list_lite_topics(group.tag) if group.kind.names_lite_topics else []
         return client.subscribe_lite(TOPIC, group=group.name, lite_topics=names, lease_s=LEASE_S)
 
@@ -218,9 +217,12 @@ class MixedMembers:
         members = self.of_group[group.name]
         if len(members) >= (1 if group.kind is ConsumerKind.BROADCAST else MEMBERS_MAX):
             return None
+        return self.start(group, group.tag)
+
+    def start(self, group: ModelGroup, tag: str) -> MixedMember:
         self._count += 1
-        member = MixedMember(self._cluster, self._model, group, f"{group.name}-{self._count}")
-        members.append(member)
+        member = MixedMember(self._cluster, self._model, group, f"{group.name}-{self._count}", tag)
+        self.of_group[group.name].append(member)
         group.note_member()
         member.node.start()
         return member
@@ -229,11 +231,7 @@ class MixedMembers:
         """Stop all members. One that still waits for the cluster is killed."""
         members = self.of_group.pop(group.name, [])
         for member in members:
-            member.ask_to_end()
-            with trio.move_on_after(15.0 if member.has_joined else 0.0):
-                await member.node.stopped()
-            if member.node.running:
-                await self._kill(member)
+            await self._end(member)
         group.note_no_member()
         # If the group was allowed to stand still, as during a slow handler, the stop may have cut a
         # handler short. That counts as a crash.
@@ -243,6 +241,20 @@ class MixedMembers:
         # group, and for a while after the topic was recreated (`has_lost_offsets`).
         if group.kind is ConsumerKind.BROADCAST or group.has_lost_offsets:
             group.forget_start()
+
+    async def stop_some(self, group: ModelGroup, members: list[MixedMember]) -> None:
+        """Stop these members, whose queues move to the others."""
+        for member in members:
+            self.of_group[group.name].remove(member)
+            await self._end(member)
+        group.interrupt(PAUSE_S[group.kind])
+
+    async def _end(self, member: MixedMember) -> None:
+        member.ask_to_end()
+        with trio.move_on_after(15.0 if member.has_joined else 0.0):
+            await member.node.stopped()
+        if member.node.running:
+            await self._kill(member)
 
     async def crash(self, group: ModelGroup) -> MixedMember | None:
         """Kill the oldest member, if there is one."""

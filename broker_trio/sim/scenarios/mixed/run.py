@@ -34,6 +34,7 @@ from broker_trio.sim.scenarios.mixed.group import HELD_S, ModelGroup
 from broker_trio.sim.scenarios.mixed.members import PAUSE_S, MixedMember, MixedMembers
 from broker_trio.sim.scenarios.mixed.model import DeliveryModel
 from broker_trio.sim.scenarios.mixed.operator.brokers import BrokerOperator
+from broker_trio.sim.scenarios.mixed.operator.deployments import DeploymentOperator
 from broker_trio.sim.scenarios.mixed.operator.desk import OperatorDesk
 from broker_trio.sim.scenarios.mixed.operator.disks import RETENTION_MS, DiskOperator
 from broker_trio.sim.scenarios.mixed.operator.offsets import OffsetOperator
@@ -130,6 +131,7 @@ class MixedRun:
         self._retention = RetentionOperator(desk, self._disks)
         self._tasks = tasks
         self._checks = MixedChecks(operator.admin, cluster, self._model, self._members)
+        self._deployments = DeploymentOperator(desk, self._checks.check_delivery)
 
     async def take_all(self, plan: MixedPlan) -> PassedRun:
         await self._brokers.add_broker(BROKERS[0])
@@ -144,8 +146,10 @@ class MixedRun:
                 await trio.sleep(GAP_S)
             await self._tables.repeat_lost_changes()
             self._cluster.world.log("step", str(step))
+            await self._deployments.finish_before(step)
             await self._take(step)
         await trio.sleep(GAP_S)
+        await self._deployments.finish()
         await self._check()
         stopped = [
             one for one in self._model.groups.values() if not self._members.of_group[one.name]
@@ -200,6 +204,8 @@ class MixedRun:
             StepVerb.STOP: self._members.stop,
             StepVerb.CRASH: self._members.crash,
             StepVerb.RESTART: self._restart,
+            StepVerb.DEPLOY: self._deployments.begin,
+            StepVerb.ROLL_BACK: self._deployments.roll_back,
             StepVerb.RESET_TO_FIRST: self._offsets.reset_to_first,
             StepVerb.RESET_TO_LAST: self._offsets.reset_to_last,
             StepVerb.SEND_BACK: partial(self._offsets.send_back, tag=step.tag),

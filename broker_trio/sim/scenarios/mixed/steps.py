@@ -135,6 +135,8 @@ class StepVerb(StrEnum):
     STOP = "the members of {group} stop"
     CRASH = "a member of {group} crashes"
     RESTART = "a member of {group} crashes, and starts again on its host"
+    DEPLOY = "a member with every tag joins {group}, beside those that filter"
+    ROLL_BACK = "the deployment of {group} is rolled back"
 
     ADD_QUEUES = "add two queues"
     ADD_BROKER = "add broker-b"
