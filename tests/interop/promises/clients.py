@@ -57,6 +57,7 @@ class ConsumerSettings:
     tags: str = "*"
     sql: str = ""
     is_ordered: bool = False
+    pops: bool = False  # of a remoting client, whose group's request mode must say so too
     own_retries: int | None = None  # of a remoting client, instead of the group's
     invisible_s: int = 3  # of a simple consumer
 
@@ -249,6 +250,8 @@ class RemotingConsumer:
         }
         if settings.is_ordered:
             options["ordered"] = 1
+        if settings.pops:
+            options["pop"] = 1
         if settings.own_retries is not None:
             options["max"] = settings.own_retries
         self._ask("subscribe", settings.topic, namesrv=nameserver, **options)
