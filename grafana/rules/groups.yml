@@ -54,13 +54,28 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Members of consumer group {{ $labels.consumer_group }} have different subscriptions"
-          description: "They use {{ $value }} different sets of topics and filters, so messages are skipped or not read."
+          description: "They use {{ $value }} different sets of topics and filters, so messages wait or are skipped."
           next: "broker-trio client consumers {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-lag
           panel: "Different subscriptions"
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=571956{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ConsumerSubscriptionsDiffer
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ConsumerSubscriptionsDiffer{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
+      - alert: ConsumerFilterWaitLong
+        expr: "(max by (cluster, consumer_group) (brokertrio_consumer_filter_wait_ratio) > 0.5) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"ConsumerFilterWaitLong\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "Queues of consumer group {{ $labels.consumer_group }} stand still, because its members differ"
+          description: "A queue has used {{ $value | humanizePercentage }} of the group's filter wait."
+          next: "broker-trio group why {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          dashboard: bt-lag
+          panel: "Different subscriptions"
+          panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=571956{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
+          runbook: broker-trio runbook ConsumerFilterWaitLong
+          runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ConsumerFilterWaitLong{{ end }}"
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: DeadLetters

@@ -76,6 +76,22 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"ConsumerSubscriptionsDiffer\",alertstate=\"firing\"})"
         eval_time: 15m
         exp_samples: []
+  - name: "ConsumerFilterWaitLong fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_consumer_filter_wait_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",consumer_group=\"billing\"}", values: "0+0.025x100"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"ConsumerFilterWaitLong\",alertstate=\"firing\"})"
+        eval_time: 15m
+        exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
+  - name: "ConsumerFilterWaitLong is silent"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_consumer_filter_wait_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",consumer_group=\"billing\"}", values: "_x40 0+0.025x18 stale"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"ConsumerFilterWaitLong\",alertstate=\"firing\"})"
+        eval_time: 15m
+        exp_samples: []
   - name: "DeadLetters fires"
     interval: 15s
     input_series:

@@ -20,6 +20,7 @@ LAG = (
     "`broker-trio group lag billing --queues` shows whether all queues are behind or one is stuck."
 )
 WHY = "`broker-trio group why billing` names the cause, its evidence and the next command."
+FILTER_WAIT = f'brokertrio_consumer_filter_wait_ratio{{{BROKER},consumer_group="billing"}}'
 SUBSCRIPTIONS = f'brokertrio_consumer_subscriptions{{{BROKER},consumer_group="billing"}}'
 OF_GROUP = "(cluster, topic, consumer_group)"
 ONLY_RETRIES = f'max by {OF_GROUP} (rocketmq_consumer_queueing_latency_milliseconds) <= {limits.LAG_AGE_S * 1000:.0f} and on {OF_GROUP} brokertrio_pop_leases{{state="waiting"}} > 0'
@@ -124,12 +125,12 @@ GROUPS = (
         expr="max by (cluster, consumer_group) (brokertrio_consumer_subscriptions) > 1",
         wait="10m",
         summary="Members of consumer group {{ $labels.consumer_group }} have different subscriptions",
-        description="They use {{ $value }} different sets of topics and filters, so messages are skipped or not read.",
+        description="They use {{ $value }} different sets of topics and filters, so messages wait or are skipped.",
         examples={"value": "2"},
         dashboard="bt-lag",
         panel="Different subscriptions",
         meaning="The members share the queues, but each reads only its own topics and tags from its share. A rolling deployment that changes a subscription does this briefly; two applications with one group name do it permanently.",
-        affected="With different filters the group skips messages, and the lag does not show that. With different topics some queues are not read.",
+        affected="With different topics some queues are not read. With different filters the group skips messages, and the lag does not show that, unless it has a filter wait: `broker-trio group change billing --filter-wait 10m` sets one.",
         steps=[
             "`broker-trio client consumers billing` names the members that differ, and how.",
             "Finish or roll back the deployment. If the members belong to different applications, give each its own group.",
@@ -138,6 +139,27 @@ GROUPS = (
         checked_at="15m",
         fires=[{SUBSCRIPTIONS: "2x100"}],
         silent={SUBSCRIPTIONS: "_x40 2x10 stale"},
+    ),
+    AlertRule(
+        name="ConsumerFilterWaitLong",
+        severity="page",
+        expr="max by (cluster, consumer_group) (brokertrio_consumer_filter_wait_ratio) > 0.5",
+        wait="1m",
+        summary="Queues of consumer group {{ $labels.consumer_group }} stand still, because its members differ",
+        description="A queue has used {{ $value | humanizePercentage }} of the group's filter wait.",
+        examples={"value": "60%"},
+        dashboard="bt-lag",
+        panel="Different subscriptions",
+        meaning="The member that has a queue does not subscribe to its next message, and another member does. So the message waits, for ten minutes by default. A deployment is stuck, or two applications share one group.",
+        affected="The messages behind it wait too. From 100% on, such messages become dead letters, and members with different topics take turns.",
+        steps=[
+            "`broker-trio group why billing` names the members that differ, and how long a queue has waited.",
+            "Finish or roll back the deployment. If the members belong to different applications, give each its own group.",
+        ],
+        remedy="`broker-trio dlq list` counts the dead letters. Send them back once the members agree.",
+        checked_at="15m",
+        fires=[{FILTER_WAIT: "0+0.025x100"}],
+        silent={FILTER_WAIT: "_x40 0+0.025x18 stale"},
     ),
     AlertRule(
         name="DeadLetters",

@@ -133,8 +133,9 @@ def _balances(board: Dashboard) -> None:
     )  # fmt: skip
     board.graph(
         "Different subscriptions",
-        "Sets of topics and filters among the members of a group that do not agree. Such a group misses messages.",
+        "Sets of topics and filters among the members of a group that do not agree, and the used share of its filter wait. From 1 on, that wait is over.",
         q('max by (consumer_group) (brokertrio_consumer_subscriptions{[n],consumer_group=~"$group"})' + or_none("consumer_group"), "{{consumer_group}}"),
+        q('max by (consumer_group) (brokertrio_consumer_filter_wait_ratio{[n],consumer_group=~"$group"})' + or_none("consumer_group"), "{{consumer_group}} wait"),
     )  # fmt: skip
 
 

@@ -41,6 +41,14 @@ async def main():
 
 trio.run(main)
 """
+WAITING: Final = DISAGREEING.replace(
+    "        await trio.sleep_forever()",
+    """\
+        await one.admin.groups.change("billing", {}, attributes={"+filter.wait.seconds": "20"})
+        while True:
+            await one.send("orders", "for one of them", tag="new")
+            await trio.sleep(0.2)""",
+)
 FAST: Final = ("orders", "--rate", "200", "--tasks", "8")
 LARGE: Final = ("bills", "--rate", "12", "--tasks", "4", "--size", "500000")
 LOOKED_UP_S: Final = 2 * POLL_INTERVAL_S
@@ -67,6 +75,11 @@ def nothing(_site: Site) -> None:
 def run_consumers(program: str, site: Site) -> None:
     command = [sys.executable, "-c", program, *site.watch.ready_line["nameservers"]]
     site.held.enter_context(child(command, site.directory / "consumer.log"))
+
+
+def end_filter_wait(site: Site) -> None:
+    let_go(site)
+    site.run("group", "change", "billing", "--filter-wait", "0", "--yes")
 
 
 def give_up(site: Site) -> None:
@@ -119,6 +132,14 @@ GROUPS: Final = {
         do=partial(run_consumers, DISAGREEING),
         undo=let_go,
         finds={"ConsumerSubscriptionsDiffer": "members disagree"},
+    ),
+    "members_wait": AlertFault(
+        "two members of a group with a filter wait filter by different tags, and messages come",
+        raises={"ConsumerFilterWaitLong"},
+        do=partial(run_consumers, WAITING),
+        undo=end_filter_wait,
+        calm=nothing_waits,
+        finds={"ConsumerFilterWaitLong": "its members subscribe differently"},
     ),
     "given_up": AlertFault(
         "a consumer sends three messages back for good",
