@@ -1,4 +1,4 @@
-"""Measures the Python client beside the previous release's, against the same broker."""
+"""Measures the Python client beside those of two earlier releases, against the same broker."""
 
 import json
 import os
@@ -14,11 +14,15 @@ from tests.bench.harness.servers import OURS, PREVIOUS, OurCluster, environment_
 from tests.bench.harness.turns import Figures
 
 PROGRAM = Path(__file__).with_name("client_load.py")
+EARLIER = (PREVIOUS, "0.11.0")  # Two, so that small losses cannot add up unseen.
 LOADS = {
     "serial": "`send`, one at a time",
     "concurrent": "`send`, 64 in flight",
+    "traced": "the same; only ours has OpenTelemetry's API installed",
     "send_batch": "`send_batch` of 32, 4 in flight",
     "each": "consuming one by one",
+    "handler": "consuming with a handler, by `each`",
+    "worker": "consuming with a worker's handler",
     "batches": "consuming in `batches` of 100",
 }
 
@@ -32,11 +36,12 @@ def measure(run: Run) -> Table:
 
     cluster = run.start(OurCluster)
     run.isolate(cluster, cluster.master)
-    sides, rows = {OURS: __version__, PREVIOUS: PREVIOUS}, []
+    sides, rows = {OURS: __version__} | {version: version for version in EARLIER}, []
     for backend in ("asyncio", "Trio"):
         rounds = run.take_turns(backend, sides, partial(take_turn, backend))
         for load, title in LOADS.items():
             rate = rounds.median(OURS, f"{load}_per_s")
-            rows.append([title, backend, rate, *rounds.compare(OURS, PREVIOUS, f"{load}_us")])
+            ratios = [rounds.ratio(OURS, version, f"{load}_us") for version in EARLIER]
+            rows.append([title, backend, rate, rounds.median(OURS, f"{load}_us"), *ratios])
     head = ["load", "on", "messages a second", "CPU time for a message, µs"]
-    return Table([*head, f"{PREVIOUS}, µs", f"ours ÷ {PREVIOUS}"], rows)
+    return Table([*head, *(f"ours ÷ {version}" for version in EARLIER)], rows)

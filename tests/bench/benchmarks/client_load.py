@@ -9,11 +9,12 @@ import json
 import secrets
 import sys
 import time
-from contextlib import contextmanager
+from contextlib import AsyncExitStack, contextmanager
 
 import anyio
 
 from broker_trio import connect
+from broker_trio.worker import Worker
 
 BODY = b"x" * 128
 BATCH = 32
@@ -63,23 +64,63 @@ async def consume_batches(messages, count):
     assert count <= 0
 
 
+def make_counting_handler(count, done):
+    async def handle(body: bytes):
+        nonlocal count
+        assert body == BODY
+        count -= 1
+        if count == 0:
+            done.set()
+
+    return handle
+
+
+async def consume_with_handler(messages, count):
+    done = anyio.Event()
+    handle = make_counting_handler(count, done)
+
+    async def handle_message(message):
+        await handle(message.body)
+
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(messages.each, handle_message)
+        await done.wait()
+        tasks.cancel_scope.cancel()
+
+
 async def measure(nameserver, scale):
     topic, figures = f"load-{secrets.token_hex(4)}", {}
     few, some, many = 100 * scale, 800 * scale, 3_200 * scale
-    async with connect(nameserver) as mq:
+    # Only our environment has OpenTelemetry's API, which a client then asks for every message.
+    async with connect(nameserver, tracing=False) as mq, connect(nameserver) as traced:
         await send(mq, topic, 500, in_flight=1)  # This creates the topic, and loads all code.
         with timed(figures, "serial", few):
             await send(mq, topic, few, in_flight=1)
         with timed(figures, "concurrent", some):
             await send(mq, topic, some, in_flight=64)
+        await send(traced, f"{topic}-traced", 500, in_flight=1)
+        with timed(figures, "traced", some):
+            await send(traced, f"{topic}-traced", some, in_flight=64)
         with timed(figures, "send_batch", many):
             await send(mq, topic, many, in_flight=4, batch=BATCH)
         stored = 500 + few + some + many
         # Each consumer reads all messages, so that it pays for none that it only prefetches.
-        for load, consume in (("each", consume_each), ("batches", consume_batches)):
+        consumers = {
+            "each": consume_each,
+            "handler": consume_with_handler,
+            "batches": consume_batches,
+        }
+        for load, consume in consumers.items():
             async with mq.subscribe(topic, group=f"{topic}-{load}", start="first") as messages:
                 with timed(figures, load, stored):
                     await consume(messages, stored)
+        app, done = Worker(), anyio.Event()
+        declare = app.handler(topic, group=f"{topic}-worker", start="first")
+        declare(make_counting_handler(stored, done))
+        async with AsyncExitStack() as stack:
+            with timed(figures, "worker", stored):  # It consumes as soon as it has joined.
+                await stack.enter_async_context(app.running(mq))
+                await done.wait()
     return figures
 
 
