@@ -256,8 +256,8 @@ class Client:
     ) -> Receipt:
         """Store one message; the receipt says where it is stored and how durably.
 
-        - `body`: bytes; text, which is sent as UTF-8; a pydantic model, a dataclass or a msgspec
-          struct, which is sent as JSON; or any value that `codec` encodes.
+        - `body`: bytes; text, which is sent as UTF-8; a `dict`, a `list`, a pydantic model, a
+          dataclass or a msgspec struct, which is sent as JSON; or any value that `codec` encodes.
         - `tag`: consumers filter by it.
         - `keys`: tools find the message by them.
         - `properties`: text by name, for consumers.
