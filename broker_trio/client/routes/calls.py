@@ -30,6 +30,7 @@ from broker_trio.runtime.ambient import process_id
 from broker_trio.wire.frames.binary_header import text_of
 from broker_trio.wire.frames.command import Command, Ext, Serialize
 from broker_trio.wire.headers.base import Header, from_ext, to_ext
+from broker_trio.wire.sends.reply import read_code
 
 TIMEOUT_S: Final = 5.0
 SUCCESS: Final = (ResponseCode.SUCCESS,)
@@ -136,7 +137,9 @@ class Calls:
             self._client.drop_silent(address, began)
             raise NoAnswer(address, f"no answer within {within_s + longer_s:.3g} s") from None
         if response.code not in accept:
-            raise self._describe_refusal(address, code, response)
+            response.code = read_code(response)  # a replaced master hides a stored send in an error
+            if response.code not in accept:
+                raise self._describe_refusal(address, code, response)
         _report_warnings(address, response)
         return response
 
