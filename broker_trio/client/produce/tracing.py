@@ -31,28 +31,28 @@ class Tracing:
         self._client_id = client_id
         self._current = context.get_current
         self._tracer = trace.get_tracer(SCOPE)
-        # Asking costs a tenth of a consumed message, so a consumer resets this only now and then.
-        self.has_seen_sdk: bool | None = None
+        self._proxy_provider = trace.ProxyTracerProvider()
 
     def sending(
         self, topic: str, message_id: str | None, count: int = 1
     ) -> AbstractContextManager[Mapping[str, str]]:
         """The span of a send, current inside the block; yields the properties that carry it."""
-        # There is no surrounding span, and no SDK that would export a new one.
-        if not self._current() and not self._has_sdk():
+        if self._is_unexported():
             return NO_SPAN
         return self._trace_send(topic, message_id, count)
 
     def is_traced(self, properties: Mapping[str, str]) -> bool:
         """Whether the handling of a message with these properties needs `processing`."""
-        if TRACEPARENT in properties or BAGGAGE in properties or self._current():
-            return True
-        if self.has_seen_sdk is None:
-            self.has_seen_sdk = self._has_sdk()
-        return self.has_seen_sdk
+        return TRACEPARENT in properties or BAGGAGE in properties or not self._is_unexported()
 
-    def _has_sdk(self) -> bool:
-        return not isinstance(self._trace.get_tracer_provider(), self._trace.ProxyTracerProvider)
+    def _is_unexported(self) -> bool:
+        """Whether there is no surrounding span and no SDK that would export a new one."""
+        if self._current() or not isinstance(self._tracer, self._trace.ProxyTracer):
+            return False
+        # The SDK may be set up at any time, and the proxy then returns its tracer. This is three
+        # times as fast as `get_tracer_provider`, which searches the environment.
+        self._tracer = self._proxy_provider.get_tracer(SCOPE)
+        return isinstance(self._tracer, self._trace.ProxyTracer)
 
     @contextmanager
     def _trace_send(

@@ -110,7 +110,6 @@ class InFlightMessages:
             await anyio.lowlevel.checkpoint_if_cancelled()
         else:
             await anyio.lowlevel.checkpoint()
-            self._forget_tracing_sdk()
         member = self._member
         limit = member.options.concurrency
         while not self._closed:
@@ -132,7 +131,6 @@ class InFlightMessages:
                 self._hand_out(message)
                 return message
             await self._wait_for_messages(1, self._inbox.wake_at())
-            self._forget_tracing_sdk()
         raise StopAsyncIteration
 
     async def next_batch(self, size: int, wait_s: float) -> list[Delivered]:
@@ -216,11 +214,6 @@ class InFlightMessages:
         return self._tracing.processing(
             message.topic, message.message_id, properties, self._member.group
         )
-
-    def _forget_tracing_sdk(self) -> None:
-        """Have the next message look for an SDK again: the program may have set one meanwhile."""
-        if self._tracing is not None:
-            self._tracing.has_seen_sdk = None
 
     async def _wait_for_free_handler(self) -> None:
         self._has_waiting_task = True

@@ -3,7 +3,6 @@
 import importlib
 
 import pytest
-import trio
 from opentelemetry import trace
 from opentelemetry.trace import NonRecordingSpan, SpanContext, TraceFlags
 
@@ -85,19 +84,9 @@ def test_a_provider_that_is_set_later_gets_spans(monkeypatch: pytest.MonkeyPatch
     assert tracing.sending("t", "id") is not NO_SPAN
 
 
-@pytest.mark.parametrize("backlog", [0, 40])
-async def test_a_running_consumer_notices_a_provider_that_is_set_later(
-    rocketmq_simulated: RocketMQ, monkeypatch: pytest.MonkeyPatch, backlog: int
-):
-    """After its next wait for a message, or within a few messages of a backlog."""
-    await rocketmq_simulated.create_topic("orders", queues=1)
-    async with rocketmq_simulated.connect() as mq, mq.subscribe("orders", group="g") as messages:
-        await mq.send_batch("orders", ["x"] * (1 + backlog))
-        async with await anext(messages) as first:
-            monkeypatch.setattr(trace, "_TRACER_PROVIDER", trace.NoOpTracerProvider())
-        async with trio.open_nursery() as tasks:
-            tasks.start_soon(mq.send, "orders", "later")
-            for _ in range(16 if backlog else 1):
-                async with await anext(messages) as last:
-                    pass
-    assert (first.trace_context, last.trace_context is not None) == (None, True)
+def test_a_consumer_notices_a_provider_that_is_set_later(monkeypatch: pytest.MonkeyPatch):
+    tracing = tracing_of("client", wanted=True)
+    assert tracing is not None
+    assert not tracing.is_traced({})
+    monkeypatch.setattr(trace, "_TRACER_PROVIDER", trace.NoOpTracerProvider())
+    assert tracing.is_traced({})
