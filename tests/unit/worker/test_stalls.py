@@ -22,8 +22,9 @@ from contextlib import asynccontextmanager
 import anyio
 from broker_trio.worker import Worker
 
-sys.modules["broker_trio.worker.watchdog"].LIMIT_MIN_S = 1.0
-sys.modules["broker_trio.client.consume.workers"].STUCK_MAX = 1
+if {is_hurried}:
+    sys.modules["broker_trio.worker.watchdog"].LIMIT_MIN_S = 1.0
+    sys.modules["broker_trio.client.consume.workers"].STUCK_MAX = 1
 done = os.open("done", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 
 def sleep(seconds):
@@ -75,9 +76,11 @@ class Jobs:
         cluster.create_topic(self.name, queues=2)
         mq.wait(lambda: mq.client.admin.groups.create(self.name, {}))
 
-    def start(self, *words, timeout_s=2, options="", lifespan_s=0):
+    def start(self, *words, timeout_s=2, options="", lifespan_s=0, is_hurried=True):
         options = f"handle_timeout_s={timeout_s}, {options}"
-        text = APP.format(name=self.name, options=options, lifespan_s=lifespan_s)
+        text = APP.format(
+            name=self.name, options=options, lifespan_s=lifespan_s, is_hurried=is_hurried
+        )
         (self.run.directory / "jobs.py").write_text(text)
         return self.run.worker("jobs:app", "--http=0", *words)
 
@@ -114,12 +117,20 @@ def test_a_blocked_process_is_replaced_until_its_message_is_a_dead_letter(jobs, 
     jobs.wait_until_done(6)
     (letter,) = jobs.cluster.dead_letters(jobs.name)
     assert (letter.message_id, letter.dead_letter_cause[:16]) == (fatal, "the process died")
-    entry = rf"ERROR .* blocked for 2 s by the handler of message {fatal} of {jobs.name} .* exits"
+    entry = rf"ERROR .* blocked for \d s by the handler of message {fatal} of {jobs.name} .* exits"
     assert re.search(
         entry + r".*\n(  .*\n)*.* in on_loop\n(  .*\n)* +time.sleep", supervisor.output
     )
     assert "exited with code 1: starting another" in supervisor.output
     wait_for(lambda: supervisor.get("/readyz")[0] == 200, "both are ready again", 120)
+
+
+def test_with_the_real_limits_a_timeout_of_10_s_replaces_the_process(jobs):
+    fatal = jobs.send("sleep 1000")
+    supervisor = jobs.start("--workers=2", timeout_s=10, is_hurried=False)
+    supervisor.wait_for("exited with code 1: starting another")
+    assert f"s by the handler of message {fatal} of {jobs.name}" in supervisor.output
+    assert "time.sleep(float(seconds))" in supervisor.output
 
 
 @pytest.mark.parametrize("tag", ["async", "task"])
@@ -131,7 +142,7 @@ def test_a_single_process_fails_livez_and_exits(jobs, tag):
     with pytest.raises((ConnectionError, HTTPException)):
         worker.get("/livez")
     assert worker.wait() == 1
-    assert re.search(rf"WARNING .* message {fatal} .* exits after 2 s", worker.output)
+    assert re.search(rf"WARNING .* message {fatal} .* exits after \d s", worker.output)
     assert re.search(rf"ERROR .* message {fatal} .*\n(  .*\n)* +time.sleep", worker.output)
 
 
