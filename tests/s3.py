@@ -57,11 +57,13 @@ class S3Server:
         assert self.process.poll() is None, log[-3000:]
         return "Start Seaweed S3 API Server" in log
 
-    def administer(self, *commands: str) -> None:
+    def administer(self, *commands: str) -> str:
         port = self._ports["master"]
         shell = [*self._inside, "weed", "shell", f"-master=127.0.0.1:{port}.{port + 1}"]
         lines = "".join(f"{command}\n" for command in commands)
-        subprocess.run(shell, input=lines, text=True, capture_output=True, check=True, timeout=60)
+        return subprocess.run(
+            shell, input=lines, text=True, capture_output=True, check=True, timeout=60
+        ).stdout
 
     def write_settings(self, path: Path, prefix: str, **changes: str) -> Path:
         settings = {"endpoint": self.endpoint, "bucket": BUCKET, "prefix": prefix, **SECRETS}

@@ -110,6 +110,12 @@ class Small(Fleet):
         (other,) = set(self.members) - {self.master()}
         return other
 
+    def lose_stores(self) -> None:
+        """Stop broker-a, and empty both of its data directories."""
+        script = "systemctl stop 'broker-trio-broker@*'; rm -r /var/lib/broker-trio/broker-a-*/*"
+        for host in self.members:
+            self.lab.execute(host, "sh", "-ec", script)
+
     # -- check mode --------------------------------------------------------------------------------
 
     def traces(self) -> dict[str, list[str]]:

@@ -68,6 +68,22 @@ def saved(small: Small) -> Saved:
     return Saved(dry_run, play, directory, ledger, offsets)
 
 
+def test_backup_shares_pieces_with_the_previous_one_unless_it_is_full(
+    small: Small, tmp_path: Path
+) -> None:
+    options = {"backup_to": str(tmp_path), "backup_piece_bytes": 16_384}
+    small.play("backup", **options)
+    small.play("backup", **options)
+    small.play("backup", backup_full=True, **options)
+    first, second, full = (
+        {piece.stat().st_ino for piece in backup.glob("log/*")}
+        for backup in sorted(tmp_path.iterdir())
+    )
+    assert len(first) == len(full) > 1
+    assert first & second
+    assert not full & (first | second)
+
+
 def test_backup_check_mode_names_the_source_replica(small: Small, saved: Saved) -> None:
     assert (
         f"plan: copy broker-a/{small.members.index(small.slave()) + 1} to " in saved.dry_run.output
@@ -173,6 +189,28 @@ def test_destroyed_cluster_comes_back_from_its_backup(small: Small, saved: Saved
     small.wait_until_healthy()
     proxy = small.lab.execute("ns1", "systemctl", "is-active", "broker-trio-proxy")
     assert proxy.stdout == "active\n"
+
+
+def test_damaged_backup_is_restored_only_if_its_loss_is_accepted(
+    small: Small, tmp_path: Path
+) -> None:
+    small.program("topic", "create", "invoices", "--queues", "1")
+    small.program("produce", "invoices", text="earlier\nit will rot\nlater\n")
+    small.play("backup", backup_to=str(tmp_path))
+    (directory,) = tmp_path.iterdir()
+    (piece,) = (path for path in directory.glob("log/*") if b"it will rot" in path.read_bytes())
+    piece.write_bytes(piece.read_bytes().replace(b"it will rot", b"it has rott"))
+    small.lose_stores()
+
+    options = {"pair": "broker-a", "from": str(directory)}
+    refused = small.play("restore", good=False, **options)
+    assert "add -e accept_loss=true" in refused.failures
+    assert not small.has(small.members[0], "/var/lib/broker-trio/broker-a-1/commitlog")
+
+    small.play("restore", accept_loss=True, restore_timeout="10m", progress_seconds=5, **options)
+    words = ("consume", "invoices", "--group", "after-damage", "--from-first")
+    assert small.program(*words).splitlines() == ["earlier", "later"]
+    assert set(small.read("after-damage", len(SENT))) == set(SENT)
 
 
 def test_hosts_with_0_10_0_are_restored_and_backed_up(small: Small, saved: Saved) -> None:

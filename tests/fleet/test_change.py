@@ -79,3 +79,32 @@ def test_failover_loses_nothing_and_rejoin_saves_the_divergent_tail(manual: Flee
     assert TOPIC in lab.execute(old, "grep", "-aho", TOPIC, *new).stdout
     manual.wait_until_healthy()
     assert manual.master() == other
+
+
+def test_failover_gives_up_messages_only_if_the_loss_is_accepted(manual: Fleet) -> None:
+    """The master runs degraded, acknowledges a message, and then loses its power."""
+    lab, old = manual.lab, manual.master()
+    (other,) = MEMBERS.keys() - {old}
+    replicas = {host: f"broker-a/{instance[-1]}" for host, instance in MEMBERS.items()}
+    unit = f"broker-trio-broker@{MEMBERS[other]}"
+    manual.program("topic", "create", "invoices", "--queues", "1")
+    manual.program("produce", "invoices", text="on both\n")
+    lab.execute(other, "systemctl", "stop", unit)
+    manual.program("degrade", replicas[old], "--yes")
+    manual.program("produce", "invoices", text="only on the master\n")
+    lab.power_off(old)
+    lab.execute(other, "systemctl", "start", unit)
+
+    refused = manual.play("failover", good=False, pair="broker-a", to=replicas[other])
+    assert "accept" in refused.failures, refused.output[-3000:]
+    assert manual.master_status() is None
+
+    consent = {"accept_loss": True, "reason": "its host burnt"}
+    play = manual.play("failover", pair="broker-a", failover_timeout="2s", **consent)
+    assert "a loss is accepted: its host burnt" in play.output
+    assert manual.master() == other
+    words = ("consume", "invoices", "--group", "after-the-loss", "--from-first")
+    assert manual.program(*words) == "on both\n"
+    lab.power_on(old)
+    manual.play("rejoin", pair="broker-a", rejoin_timeout="5m")
+    assert manual.master() == other

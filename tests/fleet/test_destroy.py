@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.fleet.small_cluster import CLUSTER, Small
+from tests.fleet.small_cluster import CLUSTER, SENT, Small
 
 pytestmark = pytest.mark.fleet
 PATHS = ("/opt/broker-trio", "/etc/broker-trio", "/etc/sysctl.d/60-broker-trio.conf")
@@ -34,13 +34,47 @@ def test_check_mode_names_a_host_without_power_and_goes_on(small: Small) -> None
     small.wait_until_healthy()
 
 
+def hash_logs(small: Small) -> dict[str, str]:
+    """The first megabyte of each replica's commit log, which holds all that was sent."""
+    script = "head -qc 1M /var/lib/broker-trio/broker-a-*/commitlog/00000000000000000000 | cksum"
+    return {host: small.lab.execute(host, "sh", "-c", script).stdout for host in small.members}
+
+
+def list_units(small: Small, host: str) -> list[str]:
+    words = ("systemctl", "list-unit-files", "--no-legend", "broker-trio-*")
+    return small.lab.execute(host, *words, check=False).stdout.splitlines()
+
+
+def test_destroy_of_a_part_leaves_the_other_hosts_serving(small: Small) -> None:
+    slave, logs = small.slave(), hash_logs(small)
+    small.play(
+        "destroy", "--limit", slave, cluster=CLUSTER, destroy_part=True, destroy_keep_data=True
+    )
+    assert [host for host in small.hosts if not list_units(small, host)] == [slave]
+    assert hash_logs(small) == logs
+    assert set(small.read("after-a-part", len(SENT))) == set(SENT)
+
+
+def test_kept_data_is_served_by_the_next_deployment(small: Small) -> None:
+    stored = {(host, path) for host, path in small.stored_files() if not path.endswith("/abort")}
+    play = small.play("destroy", cluster=CLUSTER, destroy_keep_data=True)
+    assert "stores kept" in play.output
+    assert stored - small.stored_files() == set()
+    for host in small.hosts:
+        assert [path for path in PATHS if small.has(host, path)] == []
+        assert list_units(small, host) == []
+        assert small.lab.execute(host, "find", "/var/lib/broker-trio", "-nouser").stdout == ""
+    small.play("site")
+    small.wait_until_healthy()
+    assert set(small.read("after-destroy", len(SENT))) == set(SENT)
+
+
 def test_destroy_leaves_bare_hosts(small: Small) -> None:
     dry_run, _ = small.rehearsed("destroy", cluster=CLUSTER)
     assert f"stores deleted: {small.members[0]}:/var/lib/broker-trio/broker-a-1" in dry_run.output
     for host in small.hosts:
         assert [path for path in PATHS if small.has(host, path)] == []
-        units = ("systemctl", "list-unit-files", "--no-legend", "broker-trio-*")
-        assert small.lab.execute(host, *units, check=False).stdout == ""
+        assert list_units(small, host) == []
         data = small.lab.execute(host, "ls", "-A", "/var/lib/broker-trio").stdout.split()
         assert set(data) <= {"lost+found"}
         assert small.lab.execute(host, "id", "broker-trio", check=False).returncode

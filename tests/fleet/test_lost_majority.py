@@ -109,6 +109,8 @@ def test_survivor_serves_only_after_the_loss_is_shown_and_accepted(fleet: ThreeH
     refused = type_playbook(fleet, "See what may be lost", good=False)
     assert "may be lost: nothing, unless" in refused.output
     assert "-e accept_loss=true" in refused.failures
+    unaccepted = fleet.play("recover_majority", good=False, reason="fire")
+    assert "nothing was changed" in unaccepted.failures
     assert fleet.pair()["owner"] == ""
 
     type_playbook(fleet, "Serve from the survivor")

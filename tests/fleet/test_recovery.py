@@ -13,6 +13,7 @@ import trio
 import yaml
 
 from broker_trio import connect
+from broker_trio.ops.backup.reading import format_time
 from broker_trio.ops.lab.plan import CONTROLLER, HostCounts
 from tests.fleet.controller import ROOT, installed
 from tests.fleet.output import advised_playbook, assert_brief
@@ -42,7 +43,8 @@ class Site(Small):
 
     def command(self, book, *words, **extra):
         command, environment = super().command(book, *words, **extra)
-        return command, environment | {"ANSIBLE_VAULT_PASSWORD_FILE": f"{self.directory}/password"}
+        environment["ANSIBLE_VAULT_PASSWORD_FILE"] = f"{self.directory}/password"
+        return self.lab.network_command(command), environment
 
     def type(self, lines, code=0):
         _, environment = self.command("typed")
@@ -64,17 +66,19 @@ class Site(Small):
     def read_journal(self, host):
         return self.type_on(host, "journalctl -n 20 -u broker-trio-ship@*")
 
-    def wait_for_backup(self, host, lineage):
+    def wait_for_backup(self, host, lineage=None, end=0):
+        """Return the first backup from now on whose log reaches `end`, as the command lists it."""
         since_ms = time.time() * 1000
         page = (ROOT / "docs/operating/backup.md").read_text()
         command = re.findall(r"`(sudo broker-trio backup list)`", page)[0]
 
-        def is_shipped():
+        def list_new():
             listed = self.type_on(host, f"{command} --json")
             backups = json.loads(listed)["backups"] if listed else []
-            return any(one["lineage"] == lineage and one["time_ms"] > since_ms for one in backups)
+            new = [one for one in backups if one["time_ms"] > since_ms and one["end"] >= end]
+            return [one for one in new if lineage in (None, one["lineage"])]
 
-        wait_for(is_shipped, lambda: self.read_journal(host), 120, pause_s=5)
+        return wait_for(list_new, lambda: self.read_journal(host), 120, pause_s=2)[0]
 
     def run_client(self, function, *arguments):
         login = {"user": "admin", "secret_file": self.directory / "admin.secret"}
@@ -93,6 +97,7 @@ def boot_site(directory):
         serve_s3(directory / "s3", CONTROLLER, lab.network_command([])) as s3,
     ):
         site = Site(lab, installed().bundle, directory)
+        site.s3 = s3
         (variables,) = read_blocks(*BUCKET, "yaml")
         site.variables |= yaml.safe_load(variables.replace("https://s3.example.com", s3.endpoint))
         site.variables["broker_restore_drill_schedule"] = "yearly"
@@ -194,11 +199,33 @@ def test_second_recovery_replaces_no_store(site):
 
 
 def test_backup_in_a_directory_still_restores(site):
-    for host in NEW_MEMBERS:
-        script = "systemctl stop 'broker-trio-broker@*'; rm -r /var/lib/broker-trio/broker-a-*/*"
-        site.lab.execute(host, "sh", "-ec", script)
+    site.lose_stores()
     (directory,) = (site.directory / "backups").iterdir()
     play = site.play("restore", pair="broker-a", supersede=True, **{"from": str(directory)})
     assert not [task for _, task in play.changed_tasks if re.search("bucket's|continuous", task)]
     assert set(SENT) == set(site.read("after-restore", len(SENT)))
     site.wait_for_backup("broker-c1", lineage=3)
+
+
+def test_recovery_gives_up_only_what_its_options_accept(site):
+    """The stores are lost just after a backup, and the bucket loses one object of the log."""
+    site.program("topic", "create", "invoices", "--queues", "1")
+    backups = {}
+    for body in ("kept", "in a lost object", "too late"):
+        site.program("produce", "invoices", text=f"{body}\n")
+        backups[body] = site.wait_for_backup(site.members[1], end=site.stored())
+    site.lose_stores()
+    chosen = backups["in a lost object"]
+    log = f"/buckets/backups/{CLUSTER}/broker-a/{chosen['lineage']:06d}/log"
+    (lost,) = re.findall(rf"{chosen['end']:020d}-\w+", site.s3.administer(f"fs.ls {log}"))
+    site.s3.administer(f"fs.rm {log}/{lost}")
+
+    refused = site.play("recover", good=False, confirm=CLUSTER)
+    assert "add -e supersede=true" in refused.failures
+    assert "accept_loss=true" in refused.failures
+    assert not site.has(site.members[0], "/var/lib/broker-trio/broker-a-1/commitlog")
+
+    moment = format_time(chosen["time_ms"])
+    play = site.play("recover", confirm=CLUSTER, time=moment, supersede=True, accept_loss=True)
+    assert "an object is missing or cut" in play.output
+    assert site.program("consume", "invoices", "--group", "auditing", "--from-first") == "kept\n"

@@ -1,0 +1,43 @@
+"""A rollback to a release that cannot serve all data needs the operator's consent.
+
+test_journey.py rolls back to the previous release, which needs none.
+"""
+
+from pathlib import Path
+
+import pytest
+
+from broker_trio.ops.lab.plan import HostCounts
+from tests.fleet.controller import installed
+from tests.fleet.plays import booted
+from tests.fleet.small_cluster import KEPT, SENT, Small
+from tests.releases import COMMITS
+
+pytestmark = pytest.mark.fleet
+WITHOUT_LITE_TOPICS = "0.8.0"
+
+
+def read_releases(fleet: Small) -> set[str]:
+    words = ("readlink", "/opt/broker-trio/current")
+    return {Path(fleet.lab.execute(host, *words).stdout.strip()).name for host in fleet.hosts}
+
+
+@pytest.mark.usefixtures("lab_can_run")
+def test_rollback_abandons_lite_topics_only_with_consent(tmp_path: Path) -> None:
+    with booted("rollback", HostCounts(pairs=1, nameservers=1)) as lab:
+        fleet = Small(lab, installed(COMMITS[WITHOUT_LITE_TOPICS]).bundle, tmp_path)
+        fleet.play("site")
+        (old,) = read_releases(fleet)
+        fleet.bundle = installed().bundle
+        fleet.play("upgrade")
+        (new,) = read_releases(fleet)
+        fleet.program("produce", KEPT, text="".join(f"{each}\n" for each in SENT))
+        fleet.program("topic", "create", "chats", "--lite")
+
+        refused = fleet.play("rollback", good=False)
+        assert "has no lite topics, and the cluster has some (chats" in refused.failures
+        assert read_releases(fleet) == {new} != {old}
+
+        fleet.play("rollback", rollback_abandon=True, rollback_release=old)
+        assert read_releases(fleet) == {old}
+        assert set(fleet.read("after-rollback", len(SENT))) == set(SENT)
