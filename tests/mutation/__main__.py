@@ -36,6 +36,12 @@ class NoResult(click.ClickException):
 @click.option("--sample", type=click.IntRange(1), metavar="N", help="Try N random mutants.")
 @click.option("--seed", default=0, show_default=True, help="The seed of the sample.")
 @click.option(
+    "--exclude",
+    multiple=True,
+    type=click.File(),
+    help="Leave out the mutants of this output of --json. Repeatable.",
+)
+@click.option(
     "--seconds",
     type=click.FloatRange(0, min_open=True),
     default=10.0,
@@ -44,7 +50,7 @@ class NoResult(click.ClickException):
 )
 @click.option("--fresh", is_flag=True, help="Discard the results of earlier runs.")
 @click.option("--json", "as_json", is_flag=True, help="Print every mutant's result as JSON.")
-def main(*, paths, diff, scope, tests, sample, seed, seconds, fresh, as_json) -> None:
+def main(*, paths, diff, scope, tests, sample, seed, exclude, seconds, fresh, as_json) -> None:
     """Plant small bugs in the modules at PATHS, and list those that the fast tests miss.
 
     Run it in the root of the checkout. An interrupted run continues where it stopped.
@@ -59,6 +65,8 @@ def main(*, paths, diff, scope, tests, sample, seed, seconds, fresh, as_json) ->
         raise click.UsageError(str(error)) from None
     if mutants and not files:
         raise click.UsageError("found no tests of these modules: name some with --tests")
+    tried = {row["name"] for file in exclude for row in json.load(file)["mutants"]}
+    mutants = [mutant for mutant in mutants if mutant.name not in tried]
     population = len(mutants)
     if sample and sample < population:
         drawn = random.Random(seed).sample(range(population), sample)
@@ -127,6 +135,7 @@ def report(verdicts: dict[Mutant, Verdict], population: int, as_json: bool) -> N
     if as_json:
         rows = [
             {"path": mutant.path, "line": mutant.line, "operator": mutant.operator}
+            | {"name": mutant.name}
             | asdict(verdict)
             | ({} if verdict.killer else {"diff": mutant.describe()})
             for mutant, verdict in verdicts.items()

@@ -2,6 +2,7 @@
 
 import difflib
 import re
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -28,6 +29,8 @@ class Mutant:
     """The lines of its statement, or of its condition."""
     body: range
     """The lines of the body of the outermost function around it; empty if there is none."""
+    name: str
+    """Identifies it among all mutants, also after other lines of its module have changed."""
 
     @cached_property
     def source(self) -> str:
@@ -49,7 +52,9 @@ class Mutant:
 def list_mutants(path: str) -> list[Mutant]:
     source = Path(path).read_text()
     nodes = list(ast_nodes(get_ast(source)))
+    lines = source.splitlines()
     mutants = []
+    alike: Counter[str] = Counter()
     for name, operator in OPERATORS.items():
         places = [(node, *span) for node in nodes for span in operator.mutation_positions(node)]
         for occurrence, (node, start, end) in enumerate(places):
@@ -58,9 +63,10 @@ def list_mutants(path: str) -> list[Mutant]:
             excerpt, body = _find_function(node)
             earlier = sum(begin[0] < excerpt.start for _, begin, _ in places)
             statement = _find_statement(node) or range(start[0], end[0] + 1)
-            mutants.append(
-                Mutant(path, source, name, excerpt, occurrence - earlier, start[0], statement, body)
-            )
+            kind = f"{path} {name} {lines[start[0] - 1].strip()}"
+            alike[kind] += 1
+            place = excerpt, occurrence - earlier, start[0], statement, body
+            mutants.append(Mutant(path, source, name, *place, f"{kind} #{alike[kind]}"))
     return sorted(mutants, key=lambda mutant: mutant.line)
 
 

@@ -1,6 +1,9 @@
 """Names lists of modules whose mutation score is measured together, and their tests."""
 
 from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
 
 
 @dataclass(frozen=True)
@@ -12,6 +15,12 @@ class Scope:
 
 def _modules(directory: str, names: str) -> tuple[str, ...]:
     return tuple(f"broker_trio/{directory}/{name}.py" for name in names.split())
+
+
+def _package(directory: str) -> tuple[str, ...]:
+    """All modules of a directory, so that a new one is in the scope too."""
+    files = ROOT.glob(f"broker_trio/{directory}/*.py")
+    return tuple(sorted(file.relative_to(ROOT).as_posix() for file in files))
 
 
 def _tests(directory: str, names: str) -> tuple[str, ...]:
@@ -78,4 +87,39 @@ GUARD_TESTS = (
     *_tests("sim/replication", "replication replication_cases"),
     *_tests("sim/retention", "*"),
 )
-SCOPES = {"guards": Scope(ADMIT + CONFIRM + DELETE + BACK_UP + CHECK_RIGHTS, GUARD_TESTS)}
+
+DELIVER = (
+    *_package("broker/timers"),
+    *_package("broker/pop"),
+    *_package("broker/transactions"),
+    *_package("worker"),
+    *_modules("proxy/grpc", "connection"),
+)
+PROBE = _modules("namesrv/pairs", "hearing probing sightings")
+RESTORE = _modules("ops/backup", "reading recovery restored store_writer")
+DELIVERY_TESTS = (
+    *_tests("unit/broker", "*"),
+    *_tests("unit/broker/lite", "*"),
+    *_tests("unit/broker/pending", "*"),
+    *_tests("unit/broker/pop", "*"),
+    *_tests("unit/broker/produce", "diversion"),
+    *_tests("unit/broker/timers", "*"),
+    *_tests("unit/broker/transactions", "*"),
+    *_tests("unit/cli", "pending timer transaction"),
+    *_tests("unit/client/consume/pop", "*"),
+    *_tests("unit/client/produce", "timers transaction"),
+    *_tests("unit/namesrv/pairs", "*"),
+    *_tests("unit/ops/backup/bucket", "reading uploading"),
+    *_tests("unit/ops/backup/directory", "saved writing"),
+    *_tests("unit/ops/backup", "*"),
+    *_tests("unit/proxy/calls", "consume"),
+    *_tests("unit/proxy/grpc", "*"),
+    *_tests("unit/worker", "*"),
+    *_tests("sim/features", "lite_* pop_failover pop_tools timers_in_a_pair"),
+    *_tests("sim/groups", "retries_follow"),
+    *_tests("sim/pair", "confirmed_changes"),
+)
+SCOPES = {
+    "guards": Scope(ADMIT + CONFIRM + DELETE + BACK_UP + CHECK_RIGHTS, GUARD_TESTS),
+    "delivery": Scope(DELIVER + PROBE + RESTORE, DELIVERY_TESTS),
+}

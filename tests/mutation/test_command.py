@@ -117,6 +117,17 @@ def test_each_kind_of_mutant_gets_its_outcome_and_the_source_stays(project):
     assert (project.root / MODULE).stat().st_mtime_ns == written_ns
 
 
+def test_second_sample_leaves_out_the_first_although_lines_have_moved(project):
+    project.write("first.json", first := project.run(MODULE, "--sample=7", "--json", code=1))
+    project.write(MODULE, "# A comment.\n" + SOURCE)
+    everything = json.loads(project.run(MODULE, "--json", code=1))["mutants"]
+    (left,) = {one["name"] for one in everything} - {
+        one["name"] for one in json.loads(first)["mutants"]
+    }
+    with project.start(MODULE, "--exclude=first.json", "--json") as process:
+        assert [one["name"] for one in json.load(process.stdout)["mutants"]] == [left]
+
+
 def test_diff_takes_new_lines_and_a_changed_test_is_run_again(project):
     git = ["git", "-C", project.root, "-c", "user.name=test", "-c", "user.email=test@localhost"]
     for command in (["init"], ["add", "."], ["commit", "-m", "Begin"]):
