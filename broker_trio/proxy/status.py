@@ -8,6 +8,7 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import BrokerTrioError
 from broker_trio.wire.access.signing import REFUSAL
 from broker_trio.wire.frames.command import Command
+from broker_trio.wire.sends.reply import read_code
 
 BUSY_DELAY_S: Final = 0.1  # a push consumer would return after 20 ms
 
@@ -88,5 +89,6 @@ def refusal_of(broker: str, response: Command, own: Mapping[int, StatusCode] = {
     if REFUSAL in response.ext:
         text = f"{broker} does not accept this proxy: compare auth.inner_file and [tls] of both"
         return CallRefused(StatusCode.INTERNAL_SERVER_ERROR, text)
-    code = own.get(response.code) or OF_BROKERS.get(response.code, StatusCode.INTERNAL_SERVER_ERROR)
+    read = read_code(response)
+    code = own.get(read) or OF_BROKERS.get(read, StatusCode.INTERNAL_SERVER_ERROR)
     return CallRefused(code, f"{broker}: {response.remark or f'response code {response.code}'}")

@@ -11,7 +11,6 @@ import trio
 
 from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
 from broker_trio.model.hosts import encode_host
-from broker_trio.remoting.dispatch import Session
 from broker_trio.remoting.turns.scheduler import FairShare
 from broker_trio.wire.frames.command import Command
 
@@ -26,8 +25,8 @@ class DistantSession:
     is_tls = False
     user = ""
 
-    def __init__(self, peer_address: str, relay: Session) -> None:
-        """Stand for the client at this address. `relay` is the other replica's connection.
+    def __init__(self, peer_address: str) -> None:
+        """Stand for the client at this address.
 
         Raises `RemoteProtocolError` for an address that no record can hold.
         """
@@ -36,7 +35,6 @@ class DistantSession:
         except LocalProtocolError as error:
             raise RemoteProtocolError(str(error)) from error
         self.peer_address = peer_address
-        self._relay = relay
         self.share = FairShare()
 
     def send_oneway(self, command: Command) -> bool:
@@ -47,5 +45,4 @@ class DistantSession:
         raise trio.ClosedResourceError(f"request {command.code} cannot reach {self.peer_address}")
 
     def give_up(self) -> None:
-        """Close the other replica's connection, which makes it close the client's."""
-        self._relay.give_up()
+        """Do nothing, because this session is always closed."""

@@ -102,8 +102,7 @@ class ForwardingReceiver:
         responses = _RoundResponses(request, commands)
         requests = []
         for index, command in enumerate(commands):
-            # The remark has the client's address.
-            session = DistantSession(command.remark or "", request.session)
+            session = DistantSession(command.remark or "")  # The remark has the client's address.
             deliver = partial(responses.deliver, index)
             requests.append(Request(session, command, request.received, deliver))
         self._replay.replay_requests(requests)

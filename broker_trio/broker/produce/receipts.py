@@ -12,14 +12,13 @@ A message with WAIT=false never waits. A response is built when the wait ends, b
 record, and with it the meaning of SEND_OK, may have changed meanwhile. In a pair each response
 carries the counter of its epoch, by which a client can order the responses of different masters.
 
-A master that has stepped down closes the connections of its waiting sends instead of responding.
-The new master may have these messages or not, and no response code says that: with 10, 11 and 12
-the sends of Java and Go return normally, and any other code promises that nothing was stored. But
-every client of every release takes a closed connection for an unknown outcome.
+The sends of Java and Go return normally at the codes of a late send (10, 11 and 12). So a master
+that has stepped down, and whose log may be cut, gives its waiting sends SYSTEM_ERROR instead. The
+response keeps its fields, by which our clients recognise it (`read_code` in wire/sends/reply.py).
 """
 
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from functools import lru_cache, partial
 from itertools import groupby
 from typing import Final, final
@@ -29,7 +28,8 @@ import msgspec
 from broker_trio.broker.counters import Receipts
 from broker_trio.broker.pair.acks import REMARKS, AckOutcome
 from broker_trio.broker.role import BrokerRole
-from broker_trio.remoting.dispatch import PARKED, Burst, Parked, Request, Response, Session
+from broker_trio.model.codes import ResponseCode
+from broker_trio.remoting.dispatch import PARKED, Burst, Parked, Request, Response
 from broker_trio.store.store import Store
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.sends.reply import (
@@ -43,6 +43,10 @@ from broker_trio.wire.sends.reply import (
 )
 
 OK: Final = AckOutcome.OK  # Python 3.11 looks up the members of an enum slowly.
+STEPPED_DOWN: Final = (
+    "stored here, but this broker is no longer the master, and the new one may lack the message: "
+    "send it again"
+)
 
 
 class StoredSend(msgspec.Struct, gc=False):
@@ -125,9 +129,9 @@ class SendReceipts:
             request.respond(Response(frame=reply))
         else:
             self._counts.fail(outcome, 1)
-            self._close_if_stepped_down([request.session])
+            code, remark = self._describe_late(outcome)
             reply = SendReply(self._build_late_suffix(stored.log_end), stored.reply)
-            request.respond(Response(outcome, REMARKS[outcome], reply.ext()))
+            request.respond(Response(code, remark, reply.ext()))
 
     def respond_to_batch_when_confirmed(self, stored: StoredBatch) -> None:
         """Respond to each of the sends as soon as it is confirmed, which may be now."""
@@ -149,20 +153,20 @@ class SendReceipts:
                 stored.respond(outcome, encode_replies(template, self._id_prefix, columns))
             return
         self._counts.fail(outcome, count)
-        self._close_if_stepped_down(burst.session for burst in stored.bursts)
+        code, remark = self._describe_late(outcome)
         for index in range(begin, end):  # Some of them may be on this disk, and others not.
             serialize = Serialize(stored.serializations[index])
-            sample = Command(outcome, remark=REMARKS[outcome], serialize=serialize)
+            sample = Command(code, remark=remark, serialize=serialize)
             suffix = self._build_late_suffix(stored.log_ends[index])
             columns = stored.reply_columns(index, index + 1)
-            stored.respond(outcome, encode_doubts(sample, suffix, self._id_prefix, columns))
+            stored.respond(code, encode_doubts(sample, suffix, self._id_prefix, columns))
 
-    def _close_if_stepped_down(self, sessions: Iterable[Session]) -> None:
-        """Close these connections, which then count and drop the responses that follow."""
+    def _describe_late(self, outcome: AckOutcome) -> tuple[int, str]:
+        """Return the code and the remark for a send that was stored, but not confirmed."""
         acks = self._role.acks
         if acks is not None and acks.has_stepped_down:
-            for session in sessions:
-                session.give_up()
+            return ResponseCode.SYSTEM_ERROR, STEPPED_DOWN
+        return outcome, REMARKS[outcome]
 
     def _count_confirmed(self, count: int) -> SendSuffix:
         """Count confirmed sends, and return the fields that state their durability."""

@@ -23,6 +23,7 @@ from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.sim.cluster.history import AttemptOutcome, SendAttempt
 from broker_trio.sim.cluster.pair import NAME, Pair
 from broker_trio.wire.frames.command import Command
+from broker_trio.wire.sends.reply import read_code
 
 RESPONSE_S: Final = 3.5  # longer than a master lets a send wait for its slave
 PAUSE_S: Final = (0.2, 0.8)
@@ -120,10 +121,10 @@ async def _send(pair: Pair, client: RemotingClient, address: str, sent: SendAtte
 
 
 def _note(sent: SendAttempt, response: Command) -> None:
-    sent.code = response.code
+    sent.code = read_code(response)
     sent.reason = response.remark or ""
     if response.code != ResponseCode.SUCCESS:
-        sent.outcome = AttemptOutcome.UNKNOWN if response.code in DOUBTS else AttemptOutcome.REFUSED
+        sent.outcome = AttemptOutcome.UNKNOWN if sent.code in DOUBTS else AttemptOutcome.REFUSED
         return
     ext = {key: str(value) for key, value in response.ext.items()}
     sent.outcome = AttemptOutcome.ACKED

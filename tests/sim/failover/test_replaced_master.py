@@ -5,7 +5,9 @@ import trio
 
 from broker_trio.client.errors import ClientError
 from broker_trio.client.produce.message import DelayLevel
-from broker_trio.remoting.client import RemotingClient, Unreachable
+from broker_trio.model.codes import ResponseCode
+from broker_trio.proxy.status import StatusCode, refusal_of
+from broker_trio.remoting.client import RemotingClient
 from broker_trio.sim.cluster.pair import BROKERS, MODES, Pair
 from broker_trio.sim.cluster.pair_operator import HOST as OPERATOR
 from broker_trio.sim.cluster.pair_operator import Operator
@@ -128,7 +130,7 @@ async def test_send_that_outwaits_the_slave_is_reported_as_what_it_is(world, is_
 @pytest.mark.parametrize("properties", ["", "DELAY\x011\x02"], ids=["burst", "single"])
 @pytest.mark.parametrize("verb", ["promote", "fence"])
 @simulated(1)
-async def test_master_that_steps_down_closes_the_connection_of_a_waiting_send(
+async def test_master_that_steps_down_responds_to_a_waiting_send_with_an_error(
     world, verb, properties
 ):
     pair = await start_pair(world, "manual")
@@ -143,19 +145,32 @@ async def test_master_that_steps_down_closes_the_connection_of_a_waiting_send(
     dial = pair.dial(world.network.boot("java"))
     async with RemotingClient(dial) as java, trio.open_nursery() as nursery:
         nursery.start_soon(step_down)
-        with pytest.raises(Unreachable) as raised:
-            await java.call("b0:10911", command)
-    assert raised.value.sent
-    assert not pair.replica("b0").leads
+        response = await java.call("b0:10911", command)
+    assert response.code == ResponseCode.SYSTEM_ERROR
+    assert "no longer the master" in response.remark
+    assert refusal_of("pair", response).code is StatusCode.SLAVE_PERSISTENCE_TIMEOUT
 
 
 @simulated(1)
-async def test_forwarded_send_gets_no_response_from_a_master_that_steps_down(world):
+async def test_client_that_sends_at_most_once_gets_the_receipt_of_a_replaced_master(world):
+    """It must not take the error for a refusal: the new master might have the message."""
+    pair = await start_pair(world, "manual")
+    async with client(pair, "producer", resend_unknown=False) as mq, trio.open_nursery() as nursery:
+        await mq.send(TOPIC, "safe")
+        nursery.start_soon(promote_behind_a_cut, pair)
+        await until(lambda: world.network.is_cut(*BROKERS))
+        receipt = await mq.send(TOPIC, "doubtful")
+        assert not pair.replica("b0").leads
+    assert (receipt.status, receipt.queue_offset, receipt.attempts) == ("FLUSH_SLAVE_TIMEOUT", 1, 1)
+
+
+@simulated(1)
+async def test_forwarded_send_gets_the_error_of_a_master_that_steps_down(world):
     pair = await auto_pair(world)
     old = await OldRoute.to(pair, "b")
     pair.node("b").disk.hang()
     await old.send(2)
     await until(lambda: count_waiting(pair, "a"))
     await pair.send_action("a", "fence")
-    assert await old.read_responses(2) == []
-    assert pair.counts("b") == {"unknown": 2}
+    assert [one.code for one in await old.read_responses(2)] == [ResponseCode.SYSTEM_ERROR] * 2
+    assert pair.counts("b") == {"passed_on": 2}

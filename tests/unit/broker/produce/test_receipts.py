@@ -15,7 +15,14 @@ from tests.unit.broker.produce.ways import message
     ("flush", "after_s", "durability"),
     [("SYNC_FLUSH", 0.1, "disk"), ("SYNC_FLUSH", 1e-6, "memory"), ("ASYNC_FLUSH", 0.1, "memory")],
 )
-async def test_send_without_a_second_copy(autojump_clock, way, flush, after_s, durability):
+@pytest.mark.parametrize(
+    ("leads", "code"),
+    [(True, ResponseCode.SLAVE_NOT_AVAILABLE), (False, ResponseCode.SYSTEM_ERROR)],
+    ids=["master", "replaced"],
+)
+async def test_send_without_a_second_copy(
+    autojump_clock, way, flush, after_s, durability, leads, code
+):
     async with running(store=replace(SMALL, flush_disk_type=flush)) as broker:
         way.connect(broker)
         role = MasterRole()
@@ -30,8 +37,9 @@ async def test_send_without_a_second_copy(autojump_clock, way, flush, after_s, d
         )
         assert (way.send(message(), 3), way.producer.stats.parked) == (3, 3)
         await trio.sleep(after_s)
+        role.leads = leads
         acks.expire()
         receipts = [(one.code, one.ext["durability"], one.ext["epoch"]) for one in way.responses()]
-        assert receipts == [(ResponseCode.SLAVE_NOT_AVAILABLE, durability, "7")] * 3
+        assert receipts == [(code, durability, "7")] * 3
         assert [one.ext["queueOffset"] for one in way.responses()] == ["0", "1", "2"]
         assert (broker.parts.stats.receipts.no_slave, way.producer.stats.parked) == (3, 0)
