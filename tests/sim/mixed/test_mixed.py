@@ -27,6 +27,9 @@ from broker_trio.cli.sim import command
 from broker_trio.cli.sim.command import sim
 from broker_trio.cli.sim.many import run_once, sums
 from broker_trio.client.admin import dead_letters
+from broker_trio.client.errors import NotDurable
+from broker_trio.client.produce.delivery import Deliveries
+from broker_trio.client.produce.incomplete import IncompleteSends
 from broker_trio.sim.checkers.verdict import Violation, WrongFigure
 from broker_trio.sim.scenarios.mixed import group, model, run
 from broker_trio.sim.scenarios.mixed.draw import FEATURES, StepDrawer, draw_plan
@@ -144,6 +147,16 @@ FLOODING = """
     send 1 tagged red, plain; handlers succeed
     the disk of the master (broker-a) hangs, for 4 s
     a Go client floods the master (broker-a)
+"""
+REPLACED = """
+    broker-a is a pair
+    a member joins billing: pull, filter *
+    send 1 tagged red, plain; handlers succeed
+    wait 3 s
+    cut between the master of broker-a and all nameservers, for 12 s
+    at once, one-way cut from the master of broker-a to the slave, for 5 s
+    at once, wait 3 s
+    at once, send 12 tagged red, plain; handlers succeed
 """
 FILTERING = """
     broker-a is a single broker
@@ -312,6 +325,11 @@ def a_stop_refuses_no_pull(patch):
     patch.setattr(StopRefusals, "begin", lambda _: None)
 
 
+def an_incomplete_send_returns_at_once(patch):
+    patch.setattr(Deliveries, "_may_repeat", lambda _, error: not isinstance(error, NotDurable))
+    patch.setattr(IncompleteSends, "accept", lambda _, error: error.receipts)
+
+
 def no_sender_waits(patch):
     patch.setattr(Congestion, "measure", lambda _: 0.0)
 
@@ -335,6 +353,7 @@ def no_sender_waits(patch):
         (a_reset_does_nothing, SKIPPING, "I53"),
         (a_lite_topic_ignores_its_leases, LITE, "I49"),
         (expired_messages_count_as_done, EXPIRING, "I48"),
+        (an_incomplete_send_returns_at_once, REPLACED, "I46"),
         (no_sender_waits, FLOODING, "I55"),
         (a_stop_refuses_no_pull, STOPPING, "I56"),
     ],
