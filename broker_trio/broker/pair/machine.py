@@ -58,10 +58,13 @@ NEVER: Final = float("-inf")
 PAUSE_S_MAX: Final = 10.0
 SKEW: Final = 1.02  # clocks of two hosts may run 2 % apart
 
-EpochPurpose = Literal["first", "promote", "restart", "degrade", "restore", "handover", "force"]
+EpochPurpose = Literal[
+    "first", "promote", "restart", "degrade", "drop", "restore", "handover", "force"
+]
 """Why a record is made.
 
-`degrade` drops the slave from the members, and `restore` adds it again. `handover` is a switchover.
+`degrade` drops the slave from the members, and `restore` adds one. `drop` is a degrade that still
+needs two copies, and so acknowledges nothing until a restore (rule 17). `handover` is a switchover.
 `force` is a promotion for which an operator accepts the loss of messages.
 """
 
@@ -97,7 +100,16 @@ class EpochMembers(NamedTuple):
 class Machine:
     """Decides for one replica. `state` is the newest state, and `kept` the one on disk."""
 
-    def __init__(self, kept: DurableState, timing: Timing, nameservers: Sequence[str]) -> None:
+    def __init__(
+        self,
+        kept: DurableState,
+        timing: Timing,
+        nameservers: Sequence[str],
+        *,
+        has_learner: bool = False,
+    ) -> None:
+        """`has_learner`: there are more than two replicas, so rules 18 and 19 apply."""
+        self.has_learner = has_learner
         self.kept = kept
         self.state = kept
         self.timing = timing
@@ -403,20 +415,24 @@ class Machine:
         settled = self.state.settled
         if self.state.fenced:
             raise refuse("it is fenced: broker-trio pair rejoin first")
-        if self.is_declared_lost and request.purpose != "force":
+        # Rule 19: a counter that has leapt shows a forced record, even if this store never got it.
+        has_leapt = self.has_learner and pair.is_declared_lost(
+            self.store_id, settled=settled.epoch, newest=Epoch(request.above, "")
+        )
+        if (self.is_declared_lost or has_leapt) and request.purpose != "force":
             raise refuse(pair.DECLARED_LOST)
         match request.purpose:
             case "first" if self.state.promised != NO_EPOCH:
                 raise refuse(f"it is in a pair already, epoch {self.state.promised}")
             case "promote" | "restart" | "handover" if not self.is_member:
                 raise refuse(f"it is not a member of epoch {settled.epoch}, which it settled last")
-            case "degrade" | "restore":
+            case "degrade" | "drop" | "restore":
                 self._check_membership_change(request)
             case "force" if request.risk is None:
                 raise refuse("a forced epoch record must name who accepts the loss, and why")
 
     def _check_membership_change(self, request: EpochRequest) -> None:
-        """Raise `Refused` unless this master may degrade or restore now.
+        """Raise `Refused` unless this master may change its members now.
 
         While a proposal is pending, only a request for the same members and copies is allowed, so
         that a repeated command finishes it.
@@ -447,20 +463,25 @@ class Machine:
                 return EpochMembers((self.store_id,), request.min)
             case "degrade" | "force":
                 return EpochMembers((self.store_id,), min_copies=1)
+            case "drop":
+                return EpochMembers((self.store_id,), self.state.settled.min)
             case "restore":
                 return EpochMembers((self.store_id, request.follower), request.min)
         settled = self.state.settled
         return EpochMembers(settled.members, settled.min)
 
-    def _next_epoch(self, above: int) -> Epoch:
+    def _next_epoch(self, request: EpochRequest) -> Epoch:
         """Return an epoch of this store that is higher than every one it knows of."""
         state = self.state
-        counters = [above, state.promised.counter, state.settled.epoch.counter]
+        counters = [request.above, state.promised.counter, state.settled.epoch.counter]
         # A store that got a new id still has the epochs of its log.
         counters += [entry.epoch.counter for entry in state.epochs[-1:]]
         if state.proposed is not None:
             counters.append(state.proposed.epoch.counter)
-        return Epoch(max(counters) + 1, state.store_id)
+        # Rule 19: two other replicas can put epochs in force that no nameserver has seen. One of
+        # those would supersede a forced record, and with it all that was acknowledged since.
+        leap = pair.EPOCH_LEAP if self.has_learner and request.purpose == "force" else 0
+        return Epoch(max(counters) + leap + 1, state.store_id)
 
     def _must_await_old_lease(self, purpose: EpochPurpose) -> bool:
         """Return whether an earlier master may still acknowledge sends without us (rule 12)."""
@@ -473,10 +494,10 @@ class Machine:
     def _build_record(self, request: EpochRequest, log_end: int) -> EpochRecord:
         purpose = request.purpose
         membership = self._choose_membership(request)
-        epoch = self._next_epoch(request.above)
+        epoch = self._next_epoch(request)
         # The floor is the oldest epoch whose members surely hold every acknowledged message. A
         # replica that has settled nothing since then may lack some.
-        raises_floor = membership.min_copies == 1 or purpose in {"first", "restore", "force"}
+        raises_floor = membership.min_copies == 1 or purpose in {"first", "drop", "restore"}
         return EpochRecord(
             epoch=epoch,
             members=membership.members,
@@ -503,6 +524,17 @@ class Machine:
         if record.handover and self.state.proposed is not None and not self.agreed:
             return False
         return self.may_announce()
+
+    def may_tell_replicas(self) -> bool:
+        """Return whether replicas may get the record: a new member only once it is in force.
+
+        That is rule 18. A learner that settled a proposal would count itself as a member, even if
+        this master abandoned the proposal and acknowledged sends with the third replica.
+        """
+        state = self.state
+        slave = state.current.other(state.store_id)
+        adds_member = bool(slave) and slave not in state.settled.members
+        return self.may_announce() and not (self.has_learner and adds_member)
 
     # -- actions ----------------------------------------------------------------------------------
 
