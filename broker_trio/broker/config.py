@@ -148,8 +148,8 @@ class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     mode: Literal["async", "sync"] = "sync"  # with sync, SEND_OK waits for the slave
     # host:port at which the other replica serves clients; it replicates on the next port
     peer: PeerAddress = ""
-    # host:port of replicas 3, 4, …, which copy the master but never count as in sync (learners);
-    # every replica lists all the others
+    # host:port of further replicas, of which each lists all the others; in mode sync with
+    # automatic failover, a learner takes the place of an in-sync replica that fails
     others: BrokerAddresses = ()
     key_file: str = ""  # file with a secret of at least 16 bytes that only the replicas share
     next_key_file: Since07[str] = ""  # a second key, accepted during a rotation; may be absent
@@ -180,6 +180,10 @@ class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     @property
     def is_on(self) -> bool:
         return bool(self.peer)
+
+    @property
+    def learners_step_in(self) -> bool:
+        return bool(self.others) and self.takeover == "auto" and self.mode == "sync"
 
 
 class ClassicSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

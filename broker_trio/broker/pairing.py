@@ -72,7 +72,7 @@ async def open_replica(
     )
     kept = await open_state(store, disk, entropy, early=pair.mode == "sync" and not store.is_sync)
     timing = Timing(pair.lease_ms / 1_000, pair.heartbeat_ms / 1_000)
-    machine = Machine(kept, timing, settings.nameservers)
+    machine = Machine(kept, timing, settings.nameservers, has_learner=bool(pair.others))
     return PairReplica(machine, clock, disk, store.log, settings, store.retention.describe_disk)
 
 
@@ -87,6 +87,7 @@ def failover_settings(pair: ReplicationSection) -> FailoverSettings:
         may_degrade=pair.alone == "go_on",
         lag_max_messages=pair.takeover_lag_max_messages,
         slave_silent_s=pair.slave_timeout_ms / 1_000 * 2 / 3,
+        learners_step_in=pair.learners_step_in,
     )
 
 
@@ -140,12 +141,13 @@ class Pairing:
             gap_bytes_max=pair.gap_bytes_max,
         )
         who = Who(config.cluster_name, config.broker_name, pair.replica_id, role.store_id)
-        peers = [neighbour(address, HA_OFFSET) for address in (pair.peer, *pair.others)]
+        peers = [neighbour(address, HA_OFFSET) for address in role.settings.peers]
         replication = Replication(
             store, role, tables, schedule, clock, disk, network, entropy, streaming=streaming,
             saver=saver, who=who, keys=keys, peers=peers,
             flush_timeout_s=config.store.flush_timeout_ms / 1_000,
             forwards_sends=pair.takeover == "auto", serve_repair=serve_repair,
+            learners_step_in=pair.learners_step_in,
             listen=pair.listen or neighbour(config.listen, HA_OFFSET),
         )  # fmt: skip
         role.attach(replication)
@@ -201,7 +203,7 @@ class Pairing:
 
     async def ask_other_log(self) -> range | None:
         """Return the other replica's range of commit-log offsets; None if it does not respond."""
-        return await ask_log_range(self.client, self.replica.settings)
+        return await ask_log_range(self.client, self.replica)
 
     def choose_space_policy(self) -> SpacePolicy:
         is_own_epoch = self.replica.epoch.master == self.replica.store_id

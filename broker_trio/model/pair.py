@@ -40,6 +40,7 @@ TEXT_CHARS_MAX: Final = 255  # of names and reasons that an epoch record carries
 EPOCHS_MAX: Final = 1_024  # entries of an epoch list; the oldest are dropped
 # added to the counter after the loss of most hosts, to exceed any epoch that they may have made
 EPOCH_LEAP: Final = 1_000_000
+PAIR_IDS_MAX: Final = 2  # Where learners do not step in, only replicas 1 and 2 become members.
 DECLARED_LOST: Final = (
     "this store was declared lost and may hold messages that the pair lacks; to reuse it as a "
     "slave, stop it and move its data away"
@@ -273,11 +274,11 @@ class ReplicationLag(msgspec.Struct, frozen=True, kw_only=True):
     silent_ms: int = 0
 
 
-AutomaticVerb = Literal["takeover", "degrade", "restore", "handover", "renew"]
+AutomaticVerb = Literal["takeover", "degrade", "restore", "handover", "renew", "replace"]
 Cause = Literal[
     "master_dead", "master_silent", "master_disk", "master_idle", "master_stops", "slave_gone",
     "slave_stalled", "slave_stopped", "slave_in_sync", "unfinished_order", "master_full",
-    "master_unreachable", "master_unheard", "master_cut_off",
+    "master_unreachable", "master_unheard", "master_cut_off", "slave_replaced",
 ]  # fmt: skip
 CAUSES: Final[dict[Cause, tuple[AutomaticVerb, str]]] = {
     "master_dead": ("takeover", "the master's process had died"),
@@ -292,6 +293,7 @@ CAUSES: Final[dict[Cause, tuple[AutomaticVerb, str]]] = {
     "slave_gone": ("degrade", "a send waited for a replica that was down"),
     "slave_stalled": ("degrade", "a send waited for a slave that responded but replicated nothing"),
     "slave_stopped": ("degrade", "a send waited for a slave that had been stopped"),
+    "slave_replaced": ("replace", "the slave had failed or was stopping"),
     "slave_in_sync": ("restore", "the slave had caught up"),
     "unfinished_order": ("renew", "an interrupted failover command kept the peer from replicating"),
 }
@@ -300,6 +302,7 @@ ACTION_TEXTS: Final[dict[str, str]] = {
     "takeover": "took over",
     "handover": "switched over",
     "degrade": "began to run degraded",
+    "replace": "dropped its slave for a learner",
     "restore": "counted its slave as in sync again",
     "renew": "renewed its epoch record",
 }
@@ -521,6 +524,13 @@ class BalancerStatus(msgspec.Struct, frozen=True):
         return self.checking and not self.withheld
 
 
+class ReplicaSet(msgspec.Struct, frozen=True):
+    """What one of three or more replicas knows of the others."""
+
+    ids: dict[str, int]  # by address; 0 for one that has not responded
+    learner_problem: str = ""  # of a master whose learner should be able to step in, but is not
+
+
 class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The response of a replica or a nameserver to PAIR_STATUS: its durable and current state.
 
@@ -539,7 +549,9 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     kept: DurableState | None = None  # what a replica has on disk
     replica_id: int = 0
     address: str = ""  # of this replica
-    peer: str = ""  # the address of the other replica
+    peer: str = ""  # the address of a master's slave, or of another replica's master
+    # A replica of a mere pair leaves this out, and so does a release before 0.13.
+    replica_set: ReplicaSet | msgspec.UnsetType = msgspec.UNSET
     witnesses: tuple[str, ...] = ()  # the nameservers that it asks, host:port
     mode: str = ""  # its setting replication.mode: "sync" or "async"
     state: PairState = PairState.NONE
@@ -569,6 +581,17 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     balancer: BalancerStatus | None = None  # set by a replica with balancer.address
     pending: tuple[PendingCount, ...] = ()  # a replica's messages for later delivery, by kind
     work: tuple[WorkProgress, ...] = ()  # long tasks, such as its recovery or a slave's copy
+
+    @property
+    def peers(self) -> dict[str, int]:
+        """Return the other replicas' ids by address. An id is 0 if this one does not report it."""
+        if self.replica_set is not msgspec.UNSET:
+            return self.replica_set.ids
+        return {self.peer: 0} if self.peer else {}
+
+    @property
+    def learner_problem(self) -> str:
+        return "" if self.replica_set is msgspec.UNSET else self.replica_set.learner_problem
 
     @property
     def pair_address(self) -> str:

@@ -127,7 +127,8 @@ class SimDevice:
 
     def hang(self) -> None:
         """Let calls that wait not return until `resume`; writes and cached reads go on."""
-        self._hung = self._hung or trio.Event()
+        if self._hung is None:
+            self._hung = trio.Event()
 
     @property
     def hangs(self) -> bool:

@@ -1,7 +1,7 @@
 """Fails over without an operator, under `replication.takeover = "auto"`.
 
 Both the master and its slave run this package. The slave replaces a failed master, and the master
-goes on without a failed slave.
+goes on without a failed slave, or lets a learner take its place.
 
 rules.py        decides which action a replica takes by itself, and what keeps it from that
 autopilot.py    collects the facts for these rules, and carries out their actions
@@ -12,5 +12,5 @@ disk_probe.py   notices a disk that hangs
 memory.py       keeps on disk what a restart must not forget
 switchover.py   hands the pair to the slave when the master stops or cannot serve
 
-The rules T1 to T12 are in docs/internals/failover-rules.md.
+The rules T1 to T13 are in docs/internals/failover-rules.md.
 """

@@ -1,10 +1,11 @@
 """Runs automatic failover for one replica: collects facts, asks the rules, and takes the action.
 
-With `replication.takeover = "auto"`, both the master and its slave run an `Autopilot`. Each calls
-the other its *peer*. An action is one that an operator could also take. Its `verb` is one of:
+With `replication.takeover = "auto"`, each replica runs an `Autopilot`. A master's *peer* is its
+slave, and any other replica's is the master. An action is named by its `verb`:
 
     takeover   the slave replaces a failed master
     degrade    the master drops its slave from the in-sync members, and acknowledges without it
+    replace    the master drops its slave, and acknowledges nothing until it has restored a learner
     renew      the master starts a new epoch, to supersede an unfinished one
     handover   the master switches over to its slave, because it stops or cannot serve
 
@@ -20,10 +21,11 @@ wait for a disk that hangs, so everything that other servers ask of this replica
 they ask. In a status, `kept` is the replica's state on disk, and `takeover` that of its autopilot.
 An action is *barred* during the cooldown after the last one of its kind.
 
-T1 to T12 are the rules of automatic failover in docs/internals/failover-rules.md.
+T1 to T13 are the rules of automatic failover in docs/internals/failover-rules.md.
 """
 
 from collections import Counter, deque
+from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol, final
 
 import structlog
@@ -32,12 +34,20 @@ import trio
 from broker_trio.broker.failover import fitness, rules
 from broker_trio.broker.failover.disk_probe import DiskProbe
 from broker_trio.broker.failover.memory import FailoverMemory
-from broker_trio.broker.failover.rules import BEAT_S, LOST_S, FailoverSettings, Intent, Situation
+from broker_trio.broker.failover.rules import (
+    BEAT_S,
+    LOST_S,
+    FailoverSettings,
+    Intent,
+    Learner,
+    Situation,
+)
 from broker_trio.broker.failover.slave_watch import SlaveWatch
 from broker_trio.broker.failover.survey import FRESH_S, URGENT_S, Survey
 from broker_trio.broker.failover.switchover import POLL_S, switch_over
 from broker_trio.broker.pair.machine import NEVER, EpochPurpose, EpochRequest
 from broker_trio.broker.pair.replica import SILENT_BEATS, PairLog, PairReplica
+from broker_trio.broker.pair.stream.followers import Follower
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import (
@@ -46,12 +56,14 @@ from broker_trio.model.pair import (
     CAUSES,
     CUT_OFF,
     NO_EPOCH,
+    PAIR_IDS_MAX,
     AutomaticAction,
     AutomaticVerb,
     Cause,
     Epoch,
     FailoverStatus,
     Fitness,
+    MemberStatus,
     Vitals,
     why_other_should_lead,
 )
@@ -72,6 +84,7 @@ SUCCEEDING_S: Final = 2.0  # how long a slave waits for that proof before a swit
 PURPOSES: Final[dict[AutomaticVerb, EpochPurpose]] = {
     "takeover": "promote",
     "degrade": "degrade",
+    "replace": "drop",
     "renew": "restart",
 }
 
@@ -84,6 +97,15 @@ class ProposedAction(NamedTuple):
     epoch: Epoch
     verb: AutomaticVerb
     cause: Cause | None
+
+
+@dataclass
+class Reported:
+    """Holds what another replica has reported, for the time when it no longer responds."""
+
+    paused_until: float = NEVER
+    stopping_until: float = NEVER
+    left: Cause | None = None  # If set, its master does not wait for the slave's timeout.
 
 
 class ClientForwarding(Protocol):
@@ -135,6 +157,8 @@ class Autopilot:
         self._actions: deque[AutomaticAction] = deque(maxlen=ACTIONS_KEPT)
         self._news = trio.Event()
         self._changed_at = now
+        self._members = replica.members
+        self._stepped_in_at = NEVER
         self._master_seen_at = now
         self._polled_at = now
         self._awake_since = now  # since when this process has run without a stall, and listened
@@ -142,9 +166,7 @@ class Autopilot:
         self._not_ahead_at = now
         self._not_behind_at = now
         self._pause_changed_at = NEVER
-        self._peer_paused_until = NEVER
-        self._peer_stopping_until = NEVER
-        self._peer_left: Cause | None = None
+        self._reported = {address: Reported() for address in replica.settings.peers}
         self._is_withheld = False  # whether the rules have kept a proposal from being sent
         self._last_refusal = ""
         self._logged_network = Fitness.ABLE
@@ -176,7 +198,7 @@ class Autopilot:
                 elif not intent.obstacle:
                     await self._carry_out(intent, situation)
                 # The next send will make this master degrade, and must not wait for a full beat.
-                misses_slave = situation.slave_silent_s > 0 or self._peer_left is not None
+                misses_slave = situation.slave_silent_s > 0 or self._peer.left is not None
                 awaits_send = misses_slave and self._replication.acks.expects_degrade
                 with trio.move_on_after(URGENT_S if awaits_send else BEAT_S):
                     await self._news.wait()
@@ -184,34 +206,70 @@ class Autopilot:
     # -- facts ------------------------------------------------------------------------------------
 
     def _note_survey(self) -> None:
-        """Remember what the other replica reported, for the time when it no longer responds."""
+        """Remember what the other replicas report. What a silent one has reported stays."""
         self._news.set()
-        surveyed = self._survey.peer(self._clock.monotonic())
+        now = self._clock.monotonic()
+        for address in self._reported:
+            surveyed = self._survey.replica(address, now)
+            if surveyed.status is not None:
+                self._note_status(address, surveyed.status, surveyed.sent)
+        surveyed = self._survey.replica(self._replica.peer, now)
         sent = surveyed.sent
         peer = surveyed.status
-        if peer is None:  # The peer has not responded lately, so what is remembered stays.
+        if peer is None:
             return
         theirs = peer.takeover
         self.memory.peer_is_auto = theirs is not None
-        if theirs is None:  # The peer runs with manual failover.
-            return
-        if sent > self._pause_changed_at:  # An older status would bring back a pause that ended.
-            self._peer_paused_until = sent + theirs.paused_ms / 1_000
-        self._peer_stopping_until = sent + STOPPING_S if theirs.stopping else NEVER
-        # With `_peer_left` set, a master degrades without waiting for the slave's timeout. It is
-        # cleared once the peer responds with a working disk, and is not stopping.
-        if theirs.stopping:
-            self._peer_left = "slave_stopped"
-        elif rules.has_working_disk(peer, LOST_S):
-            self._peer_left = None
-        if rules.is_working_master(peer, self._settings):
+        if theirs is not None and rules.is_working_master(peer, self._settings):
             self._master_seen_at = sent
             if not self._machine.leads:  # A slave adopts its master's cooldown after a failover.
                 self.memory.barred_until = sent + min(theirs.barred_ms / 1_000, rules.BARRED_S)
 
+    def _note_status(self, address: str, status: MemberStatus, sent: float) -> None:
+        reported = self._reported[address]
+        self._replica.peers.note(address, status)
+        theirs = status.takeover
+        if theirs is None:  # It runs with manual failover.
+            return
+        if sent > self._pause_changed_at:  # An older status would bring back a pause that ended.
+            reported.paused_until = sent + theirs.paused_ms / 1_000
+        reported.stopping_until = sent + STOPPING_S if theirs.stopping else NEVER
+        if theirs.stopping:
+            reported.left = "slave_stopped"
+        elif rules.has_working_disk(status, LOST_S):
+            reported.left = None
+
+    @property
+    def _peer(self) -> Reported:
+        return self._reported[self._replica.peer]
+
+    def _list_statuses(self, now: float) -> list[MemberStatus]:
+        """Return the fresh statuses of the other replicas."""
+        statuses = (self._survey.replica(address, now).status for address in self._reported)
+        return [one for one in statuses if one is not None]
+
+    def _list_learners(self, now: float) -> tuple[Learner, ...]:
+        """Return the replicas that respond and could step in, were they fit."""
+        if not self._settings.learners_step_in:
+            return ()
+        learners = []
+        for status in self._list_statuses(now):
+            if status.kept is None or status.kept.store_id in self._replica.members:
+                continue
+            follower = self._replication.followers.table.get(status.kept.store_id)
+            keeps_up = follower is not None and self._slave.keeps_up(follower, now)
+            learners.append(Learner(status, keeps_up, self._probation_s(status.replica_id, now)))
+        return tuple(learners)
+
+    def _probation_s(self, replica_id: int, now: float) -> float:
+        return self._slave.probation_s(replica_id, self._replica.settings.restore_after_s, now)
+
     def _note_role_change(self) -> None:
         now = self._clock.monotonic()
         self._changed_at = now
+        if self._settings.learners_step_in and len(self._replica.members) > len(self._members):
+            self._stepped_in_at = now
+        self._members = self._replica.members
         self._slave.begin(now)
         self._replication.followers.begin(now)  # else sends right after a restore are refused
         if not self._machine.leads:
@@ -234,10 +292,10 @@ class Autopilot:
             self._awake_since = now
         self._polled_at = now
         self._slave.poll(now)
-        if self._replication.followers.candidates() and now >= self._peer_stopping_until:
+        if self._replication.followers.candidates() and now >= self._peer.stopping_until:
             # An attached slave is back, even if its status is late. Otherwise it would count as
             # gone when it reconnects for the epoch that restores it.
-            self._peer_left = None
+            self._peer.left = None
         self._retention.check_space()
         self.memory.deleted_ms = self._retention.deleted_ms
         if machine.is_master and self._slave.in_sync_s >= rules.IN_SYNC_S:
@@ -249,7 +307,8 @@ class Autopilot:
         self._log_cut(situation.network)
         may_degrade = situation.leads and not rules.against_degrading(situation)
         self._replication.acks.expects_degrade = may_degrade
-        self._replication.markers.expects_degrade = may_degrade
+        # A change of the tables waits for a learner to step in as long as for a degrade.
+        self._replication.markers.expects_degrade = may_degrade or rules.expects_learner(situation)
         self._replication.markers.may_be_replaced = not situation.is_confirmed
         if self._is_withheld and self.may_announce():  # A proposal that was held back may go out.
             self._replica.wake()
@@ -280,7 +339,9 @@ class Autopilot:
         if situation.state.proposed is not None or self._is_succeeding:
             return True
         if situation.leads:
-            has_left = situation.slave_left is not None and situation.state.settled.min == 2
+            is_replaced = situation.is_slave_stopping and rules.has_learner_ready(situation)
+            is_leaving = is_replaced or situation.slave_left is not None
+            has_left = is_leaving and situation.state.settled.min == 2
             return has_left or self.misses_slave() or situation.outranked_s > 0
         return (
             situation.peer_refuses or situation.master_lost_s > 2 * BEAT_S or situation.ahead_s > 0
@@ -312,9 +373,10 @@ class Autopilot:
         Example: the slave proposed a failover that never got a lease. It has promised that epoch,
         and refuses this master's lower one until the master renews its record above it.
         """
-        peer = self._survey.peer(now).status
         epochs = [self._replica.refused_epoch]
-        if peer is not None and peer.kept is not None and self._is_confirmed(now):
+        for peer in self._list_statuses(now):
+            if peer.kept is None or not self._is_confirmed(now):
+                continue
             is_in_force = not peer.kept.proposed and rules.is_working_master(peer, self._settings)
             if not is_in_force:
                 epochs.append(peer.kept.promised)
@@ -331,7 +393,8 @@ class Autopilot:
     def describe_situation(self, now: float) -> Situation:
         """Return the facts for the rules."""
         machine = self._machine
-        peer = self._survey.peer(now)
+        peer = self._survey.replica(self._replica.peer, now)
+        paused_until = max(one.paused_until for one in self._reported.values())
         is_renewing = machine.must_renew or machine.unsaved is not None
         # A refused connection counts only if it was tried after the master was last seen. An
         # earlier refusal may be from just before the peer became the master.
@@ -349,7 +412,7 @@ class Autopilot:
             is_confirmed=self._is_confirmed(now),
             log_end=self._log.max_offset,
             disk_silent_s=self._disk.silent_s(now),
-            paused_s=max(self.memory.paused_until, self._peer_paused_until, now) - now,
+            paused_s=max(self.memory.paused_until, paused_until, now) - now,
             barred_s=self.memory.barred_until - now,
             outranked_s=self._polled_at - self._not_outranked_at,
             network=self._judge_network(responses, now),
@@ -365,17 +428,22 @@ class Autopilot:
             peer_refuses=peer_refuses,
             master_lost_s=now - self._master_seen_at,
             slave_silent_s=self._measure_slave_silence(now),
-            slave_left=None if self._replication.followers.candidates() else self._peer_left,
+            slave_left=None if self._replication.followers.candidates() else self._peer.left,
             send_waits=self._replication.acks.send_waits
             or self._replication.markers.is_change_waiting(),
             inherited_waits=self._replication.acks.inherited_waits,
+            is_slave_stopping=now < self._peer.stopping_until,
+            learners=self._list_learners(now),
+            epoch_s=now - self._changed_at,
             disk=self._retention.describe_disk(),
             is_slave_in_sync=self._is_slave_in_sync(now),
             switchover_barred_s=self._switchover_barred_until - now,
         )
 
     def _measure_slave_silence(self, now: float) -> float:
-        return max(self._slave.silent_s(now), self._replication.markers.stalled_s(now))
+        silent_s = max(self._slave.silent_s(now), self._replication.markers.stalled_s(now))
+        # A learner that has stepped in is not to blame for how long sends waited before.
+        return min(silent_s, now - self._stepped_in_at)
 
     def _is_slave_in_sync(self, now: float) -> bool:
         """Return whether the slave lacks so little that a switchover would be quick."""
@@ -415,13 +483,15 @@ class Autopilot:
             await trio.sleep(BEAT_S)
             return
         self.note(intent.verb, intent.cause)
+        drops_slave = intent.verb in {"degrade", "replace"} and not situation.is_slave_stopping
+        has_stalled = drops_slave and rules.name_slave_fault(situation) == "slave_stalled"
         # After a takeover the old master counts as gone, so that the new one can degrade at once.
         # One that was only cut off is alive, and may attach over its own connection in a moment.
         is_alive = intent.cause in {"master_unreachable", "master_unheard"}
         if intent.verb == "takeover" and not is_alive:
-            self._peer_left = "slave_gone"
-        elif intent.cause == "slave_stalled":
-            self._slave.note_stall(now)
+            self._peer.left = "slave_gone"
+        elif has_stalled and situation.peer is not None:
+            self._slave.note_stall(situation.peer.replica_id, now)
 
     def _begin_switchover(self, cause: Cause, situation: Situation, nursery: trio.Nursery) -> None:
         """Hand over to the slave, because this master is cut off (T3) or its disk is full (T12).
@@ -477,7 +547,8 @@ class Autopilot:
     async def suspend(self, for_ms: int) -> None:
         """T9: pause automatic actions for `for_ms`; 0 ends a pause. Raises `StoreFailed`."""
         self._pause_changed_at = self._clock.monotonic()
-        self._peer_paused_until = NEVER
+        for reported in self._reported.values():
+            reported.paused_until = NEVER
         await self.memory.pause(for_ms)
 
     async def leave(self) -> None:
@@ -498,9 +569,20 @@ class Autopilot:
                 await self._switch_over("master_stops")
         if not self._machine.leads:
             await trio.sleep(2 * BEAT_S)
+            with trio.move_on_after(SLAVE_READY_S):
+                while self._awaits_replacement():  # noqa: ASYNC110 -- only at a stop
+                    await trio.sleep(URGENT_S)
+
+    def _awaits_replacement(self) -> bool:
+        """Return whether this slave is still a member, and a learner could take its place."""
+        machine = self._machine
+        situation = self.describe_situation(self._clock.monotonic())
+        is_member = machine.is_member and machine.state.promised == machine.state.settled.epoch
+        is_any_fit = bool(rules.list_fit_learners(situation))
+        return is_member and is_any_fit and self._has_partner(situation)
 
     def _has_partner(self, situation: Situation) -> bool:
-        is_there = situation.peer is not None and self._peer_left is None
+        is_there = situation.peer is not None and self._peer.left is None
         return is_there and not rules.against_any_action(situation)
 
     def _awaits_slave(self, now: float) -> bool:
@@ -508,19 +590,17 @@ class Autopilot:
 
         That takes a slave that is an in-sync member and has neither stopped nor died, and automatic
         failover that is on at the peer and not paused. Such a slave may only be late: right after a
-        restore its first ack is missing, and on a busy host its status.
+        restore its first ack is missing, and on a busy host its status. A learner that is about to
+        step in will do as well.
         """
         situation = self.describe_situation(now)
         theirs = None if situation.peer is None else situation.peer.takeover
         is_gone = situation.peer_refuses or (theirs is not None and theirs.stopping)
         is_armed = situation.peer_is_auto and not situation.paused_s
-        if (
-            not situation.leads
-            or len(situation.state.current.members) < 2
-            or is_gone
-            or not is_armed
-        ):
+        if not situation.leads or not is_armed:
             return False
+        if len(situation.state.current.members) < 2 or is_gone:
+            return rules.expects_learner(situation)
         is_in_sync = self._replication.followers.poll(situation.log_end, now)
         return not (is_in_sync and self._has_partner(situation))
 
@@ -537,17 +617,30 @@ class Autopilot:
             self._is_withheld = bool(rules.against_announcing(situation))
         return not self._is_withheld
 
-    def against_restoring(self) -> str:
+    def against_restoring(self, follower: Follower) -> str:
         """Return why a slave that has kept up may not become an in-sync member yet, or ""."""
+        for address, replica_id in self._replica.peers.ids.items():
+            if replica_id == follower.replica_id:
+                return self._against_restoring_at(address)
+        return "" if follower.replica_id <= PAIR_IDS_MAX else "the learner does not respond"
+
+    def _against_restoring_at(self, address: str) -> str:
         now = self._clock.monotonic()
-        peer = self._survey.peer(now).status
-        if now < self._peer_stopping_until:  # it would be dropped again at the next send
+        replica_id = self._replica.peers.ids[address]
+        status = self._survey.replica(address, now).status
+        if now < self._reported[address].stopping_until:  # It would be dropped at the next send.
             return "the slave is stopping"
-        if peer is not None and not rules.has_working_disk(peer, self._settings.slave_silent_s):
-            return "the slave's disk hangs"
-        if peer is not None and peer.disk is not None and peer.disk.is_exhausted:
-            return "the slave's disk is full"
-        if left_s := self._slave.probation_s(self._replica.settings.restore_after_s, now):
+        if status is None and replica_id > PAIR_IDS_MAX:
+            return "the learner does not respond"
+        if status is not None and (
+            obstacle := rules.against_member(status, self._settings, "the slave")
+        ):
+            return obstacle
+        # After a first stall, a degraded master waits for `restore_after_s` anyway.
+        is_waiting = self._replica.min_copies == 1
+        if is_waiting and not self._slave.has_relapsed(replica_id):
+            return ""
+        if left_s := self._probation_s(replica_id, now):
             return f"the slave has stalled repeatedly, and must keep up for {left_s:.0f} s more"
         return ""
 
@@ -591,7 +684,15 @@ class Autopilot:
         leased_at = max(self._changed_at, machine.leased_at(now))
         if machine.leads and now - leased_at < machine.timing.lease_s:
             return ""
-        return rules.find_other_master(self.describe_situation(now), self._replica.settings.peer)
+        # A learner that is cut off cannot guess which of the two others is the master.
+        guess = "" if self._replica.is_spare else self._replica.peer
+        return rules.find_other_master(self.describe_situation(now), guess)
+
+    def describe_learner_problem(self) -> str:
+        """Return why no learner could step in for this master's slave now, or ""."""
+        if not (self._settings.learners_step_in and self._machine.is_master):
+            return ""
+        return rules.against_learners(self.describe_situation(self._clock.monotonic()))
 
     def misses_slave(self) -> bool:
         """Return whether this master may soon want to degrade."""
@@ -610,7 +711,8 @@ class Autopilot:
         if self._machine.is_master and len(situation.state.settled.members) == 1:
             after_s = self._replica.settings.restore_after_s
             verb = "restore"
-            obstacle = self.against_restoring() or f"no slave has kept up for {after_s:g} s"
+            obstacle = self._against_restoring_at(self._replica.peer)
+            obstacle = obstacle or f"no slave has kept up for {after_s:g} s"
         return FailoverStatus(
             would=verb,
             obstacle=obstacle,

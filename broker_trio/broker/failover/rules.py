@@ -5,7 +5,7 @@ Each replica evaluates these rules several times a second, on what it knows at t
     Situation ─▶ choose_action ─▶ Intent         carried out if it names no obstacle
               └▶ against_announcing              checked each time before a proposal is sent
 
-These rules, T1 to T12 of docs/internals/failover-rules.md, only choose the moment. The state
+These rules, T1 to T13 of docs/internals/failover-rules.md, only choose the moment. The state
 machine makes every action harmless to acknowledged messages, so a mistake here costs time or a
 needless change of master. They follow from one question, which fitness.py answers: who can serve?
 
@@ -19,17 +19,19 @@ A replica's *rivals* are the other members of its epoch record. Each `against_�
 the first obstacle in words for the operator, or "" if there is none.
 
 The verb "takeover" is an automatic failover, and "handover" a switchover. "degrade" lets the master
-acknowledge without its slave, and "renew" starts a new epoch with the same master. autopilot.py
-builds the `Situation`, and carries out the `Intent`.
+acknowledge without its slave, "replace" drops the slave for a learner, and "renew" starts a new
+epoch with the same master. autopilot.py builds the `Situation`, and carries out the `Intent`.
 """
 
 from math import inf
 from typing import Final, NamedTuple
 
 from broker_trio.broker.failover.fitness import Rival
+from broker_trio.broker.pair.stream.followers import CAUGHT_UP_BYTES
 from broker_trio.model.pair import (
     CUT_OFF,
     NO_EPOCH_RECORD,
+    PAIR_IDS_MAX,
     RELIEF_RATIO,
     AutomaticVerb,
     Cause,
@@ -54,6 +56,7 @@ IN_SYNC_S: Final = 10.0  # The cooldown ends early once the slave has kept up fo
 BARRED_S: Final = 60.0  # the cooldown after a failover, or after a master's try to hand over
 RESTART_S: Final = 60.0  # A replica that could serve this recently may be only restarting.
 HANDOVER_MARGIN_S: Final = 2.0  # A master that is cut off gets this long to hand over by itself.
+ATTACH_S: Final = 1.5  # A learner that lacks little gets this long to attach in a new epoch.
 
 
 class FailoverSettings(NamedTuple):
@@ -63,6 +66,15 @@ class FailoverSettings(NamedTuple):
     may_degrade: bool = True
     lag_max_messages: int = -1
     slave_silent_s: float = SLAVE_SILENT_S
+    learners_step_in: bool = False
+
+
+class Learner(NamedTuple):
+    """Holds what a master knows of a replica that responds, and is no member."""
+
+    status: MemberStatus
+    keeps_up: bool = False  # it is attached, lacks little, and has just made progress
+    probation_s: float = 0.0  # how much longer it must keep up, because it has stalled before
 
 
 class Situation(NamedTuple):
@@ -96,6 +108,9 @@ class Situation(NamedTuple):
     slave_left: Cause | None = None  # why it is known that waiting for the slave is useless
     send_waits: bool = False  # a send or a change of a table waits for the slave's copy
     inherited_waits: bool = False  # so do the last messages of an earlier epoch
+    is_slave_stopping: bool = False
+    learners: tuple[Learner, ...] = ()  # empty unless learners step in
+    epoch_s: float = inf  # the time since its role or its epoch changed
 
     disk: DiskStatus | None = None
     is_slave_in_sync: bool = False
@@ -123,6 +138,7 @@ def choose_action(situation: Situation) -> Intent:
         a master that is cut off, while its slave can serve          "handover"
         a master below an unfinished higher epoch for `LOST_S`       "renew"
         a replica with a proposal                                    its verb, with an obstacle
+        a master that has lost its slave, and has a learner ready    "replace"
         a master with a disk problem that cannot degrade now         "handover"
         any other master                                             "degrade"
     """
@@ -145,13 +161,20 @@ def choose_action(situation: Situation) -> Intent:
         obstacle = against_announcing(situation) or f"epoch {proposed.epoch} waits for its lease"
         verb: AutomaticVerb = "takeover" if is_failover(state) else "renew"
         return Intent(verb, "unfinished_order", obstacle)
-    obstacle = against_degrading(situation) or _against_dropping_slave(situation)
+    if has_learner_ready(situation) and not _against_replacing(situation):
+        return Intent("replace", "slave_replaced", "")
+    obstacle = (
+        against_degrading(situation)
+        or _against_dropping_slave(situation)
+        or ("a learner is about to step in" if expects_learner(situation) else "")
+    )
     if obstacle and _wants_to_leave(situation):
         return Intent("handover", "master_full", _against_leaving(situation))
-    return Intent("degrade", _name_slave_fault(situation), obstacle)
+    return Intent("degrade", name_slave_fault(situation), obstacle)
 
 
-def _name_slave_fault(situation: Situation) -> Cause:
+def name_slave_fault(situation: Situation) -> Cause:
+    """Return what ails the slave, if its master is to drop it."""
     if situation.slave_left is not None:
         return situation.slave_left
     return "slave_gone" if situation.peer is None else "slave_stalled"
@@ -501,17 +524,25 @@ def against_degrading(situation: Situation) -> str:
 
 
 def _against_dropping_slave(situation: Situation) -> str:
-    if (
-        situation.slave_left is None
-        and situation.slave_silent_s < situation.settings.slave_silent_s
-    ):
+    if not _has_lost_slave(situation):
         return "the slave acknowledges"
-    # A replica that has outwaited a better one may be unreachable for clients too. It bars the
-    # other only for a client's request, which proves that this is of use.
-    is_last_resort = situation.network in CUT_OFF and _rival_able_s(situation) < inf
-    if not situation.send_waits and (is_last_resort or not situation.inherited_waits):
+    if not situation.send_waits and (_is_last_resort(situation) or not situation.inherited_waits):
         return "no send waits"
     return against_harming(situation)
+
+
+def _has_lost_slave(situation: Situation) -> bool:
+    is_silent = situation.slave_silent_s >= situation.settings.slave_silent_s
+    return is_silent or situation.slave_left is not None
+
+
+def _is_last_resort(situation: Situation) -> bool:
+    """Return whether this replica is cut off, and a better one has fallen silent.
+
+    It may be unreachable for clients too. So it bars the other only for a client's request, which
+    proves that this is of use.
+    """
+    return situation.network in CUT_OFF and _rival_able_s(situation) < inf
 
 
 def is_due(situation: Situation) -> bool:
@@ -520,6 +551,75 @@ def is_due(situation: Situation) -> bool:
     A master of a release before 0.13 does not degrade while its slave says so.
     """
     return _has_stayed_ahead(situation) and not against_failover(situation)
+
+
+# -- a learner steps in ---------------------------------------------------------------------------
+
+
+def against_member(status: MemberStatus, settings: FailoverSettings, who: str) -> str:
+    """Return why the replica with this status, called `who`, must not become a member, or ""."""
+    if status.takeover is not None and status.takeover.stopping:
+        return f"{who} is stopping"
+    if not has_working_disk(status, settings.slave_silent_s):
+        return f"{who}'s disk hangs"
+    if status.disk is not None and status.disk.is_exhausted:
+        return f"{who}'s disk is full"
+    # Such a third replica would count as a copy, but would never replace its master.
+    is_passive = status.takeover is None or len(status.peers) == 1
+    if is_passive and status.replica_id > PAIR_IDS_MAX:
+        return f'{who} needs release 0.13, replication.others and takeover = "auto"'
+    return ""
+
+
+def _against_learner(learner: Learner, situation: Situation) -> str:
+    who = f"replica {learner.status.replica_id}"
+    if learner.probation_s > 0:
+        return f"{who} has stalled, and must keep up for {learner.probation_s:.0f} s more"
+    return against_member(learner.status, situation.settings, who)
+
+
+def list_fit_learners(situation: Situation) -> list[Learner]:
+    """T13: return the learners that may become members once they have caught up."""
+    return [one for one in situation.learners if not _against_learner(one, situation)]
+
+
+def against_learners(situation: Situation) -> str:
+    """T13: return why no learner could take the slave's place at once, or ""."""
+    if has_learner_ready(situation):
+        return ""
+    obstacles = (
+        _against_learner(one, situation) or f"replica {one.status.replica_id} has not caught up"
+        for one in situation.learners
+    )
+    return "; ".join(obstacles) or "none responds to the master"
+
+
+def has_learner_ready(situation: Situation) -> bool:
+    """T13: return whether a learner could take the slave's place at once."""
+    return any(one.keeps_up for one in list_fit_learners(situation))
+
+
+def expects_learner(situation: Situation) -> bool:
+    """T13: return whether a learner is ready, or only has to attach in this new epoch."""
+    is_any_near = any(
+        situation.log_end - one.status.durable_end <= CAUGHT_UP_BYTES
+        for one in list_fit_learners(situation)
+    )
+    return has_learner_ready(situation) or (is_any_near and situation.epoch_s < ATTACH_S)
+
+
+def _against_replacing(situation: Situation) -> str:
+    """T13: require what a degrade does, but neither a waiting send nor `alone`."""
+    settled = situation.state.settled
+    if len(settled.members) == 1 or settled.min == 1:
+        return "it has no synchronous slave"
+    if not situation.is_slave_stopping and not _has_lost_slave(situation):
+        return "the slave acknowledges"
+    if not situation.is_confirmed:
+        return "no majority of the nameservers is in contact with it"
+    if _is_last_resort(situation) and not situation.send_waits:
+        return "no send waits"
+    return against_any_action(situation) or against_harming(situation)
 
 
 # -- a full disk ----------------------------------------------------------------------------------

@@ -8,19 +8,34 @@ A slave whose disk hangs again and again would hold up sends for two seconds eac
 relapse doubles the time for which it must keep up before it counts as in sync again.
 """
 
+from dataclasses import dataclass
 from typing import Final, final
 
 from broker_trio.broker.pair.acks import Acks
 from broker_trio.broker.pair.machine import NEVER
-from broker_trio.broker.pair.stream.followers import Followers
+from broker_trio.broker.pair.stream.followers import Follower, Followers
 
 DOUBLINGS_MAX: Final = 5
 FORGIVEN_S: Final = 600.0  # A stall at least this long after the previous one is no relapse.
 
 
+@dataclass
+class Conduct:
+    """Holds since when one replica has kept up, and how often it has stalled."""
+
+    in_sync_since: float
+    in_sync_at: float = NEVER
+    stalled_at: float = NEVER
+    relapses: int = 0
+
+    @property
+    def in_sync_s(self) -> float:
+        return max(0.0, self.in_sync_at - self.in_sync_since)
+
+
 @final
 class SlaveWatch:
-    """Follows the slave across its connections, which end with each epoch."""
+    """Follows each slave across its connections, which end with each epoch."""
 
     def __init__(self, followers: Followers, acks: Acks, silent_s: float, now: float) -> None:
         """`silent_s` is the longest time between two acks of an idle slave."""
@@ -28,10 +43,7 @@ class SlaveWatch:
         self._acks = acks
         self._silent_s = silent_s
         self._acked_at = now
-        self._in_sync_since = now
-        self._in_sync_at = NEVER
-        self._stalled_at = NEVER
-        self._relapses = 0
+        self._conduct: dict[int, Conduct] = {}  # by replica id
         self.end = -1  # how much of the log the in-sync slave held last; -1 if that is unknown
 
     def begin(self, now: float) -> None:
@@ -46,11 +58,18 @@ class SlaveWatch:
             self.end = self._followers.held_by(counted)
             if now - counted.moved_at < self._silent_s:
                 self._acked_at = now
-        if now - self._in_sync_at > self._silent_s:
-            self._in_sync_since = now
-        for one in self._followers.candidates():
-            if one.caught_up_since is not None and now - one.moved_at < self._silent_s:
-                self._in_sync_at = now
+        for replica_id, conduct in list(self._conduct.items()):
+            if now - conduct.in_sync_at > self._silent_s:
+                conduct.in_sync_since = now
+                if now - conduct.stalled_at >= FORGIVEN_S:
+                    del self._conduct[replica_id]
+        for one in self._followers.table.values():
+            if self.keeps_up(one, now):
+                self._conduct.setdefault(one.replica_id, Conduct(now)).in_sync_at = now
+
+    def keeps_up(self, follower: Follower, now: float) -> bool:
+        """Return whether an attached slave lacks little, and has just made progress."""
+        return follower.caught_up_since is not None and now - follower.moved_at < self._silent_s
 
     def silent_s(self, now: float) -> float:
         """Return for how long the slave has been away, or has let a send wait."""
@@ -58,19 +77,25 @@ class SlaveWatch:
 
     @property
     def in_sync_s(self) -> float:
-        """Return for how long a slave has kept up, whether it counts as in sync or not."""
-        return self._in_sync_at - self._in_sync_since
+        """Return for how long a slave has kept up that is a member, or could be restored."""
+        found = (self._conduct.get(one.replica_id) for one in self._followers.candidates())
+        return max((one.in_sync_s for one in found if one is not None), default=0.0)
 
-    def note_stall(self, now: float) -> None:
-        """Note that the master runs degraded although the slave's process responds."""
-        is_relapse = now - self._stalled_at < FORGIVEN_S
-        self._relapses = min(self._relapses + 1, DOUBLINGS_MAX) if is_relapse else 0
-        self._stalled_at = now
-        self._in_sync_at = NEVER
+    def note_stall(self, replica_id: int, now: float) -> None:
+        """Note that the master drops this slave although its process responds."""
+        conduct = self._conduct.setdefault(replica_id, Conduct(now))
+        is_relapse = now - conduct.stalled_at < FORGIVEN_S
+        conduct.relapses = min(conduct.relapses + 1, DOUBLINGS_MAX) if is_relapse else 0
+        conduct.stalled_at = now
+        conduct.in_sync_at = NEVER
 
-    def probation_s(self, restore_after_s: float, now: float) -> float:
-        """Return how much longer a relapsed slave must keep up to count as in sync again."""
-        if not self._relapses or now - self._stalled_at >= FORGIVEN_S:
+    def probation_s(self, replica_id: int, restore_after_s: float, now: float) -> float:
+        """Return how much longer a slave that has stalled must keep up to become a member."""
+        conduct = self._conduct.get(replica_id)
+        if conduct is None or now - conduct.stalled_at >= FORGIVEN_S:
             return 0.0
-        required_s: float = restore_after_s * 2**self._relapses
-        return max(0.0, required_s - max(0.0, self.in_sync_s))
+        required_s: float = restore_after_s * 2**conduct.relapses
+        return max(0.0, required_s - conduct.in_sync_s)
+
+    def has_relapsed(self, replica_id: int) -> bool:
+        return replica_id in self._conduct and self._conduct[replica_id].relapses > 0

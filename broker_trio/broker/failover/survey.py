@@ -1,4 +1,4 @@
-"""Keeps fresh statuses of the other replica and of the nameservers.
+"""Keeps fresh statuses of the other replicas and of the nameservers.
 
 Automatic failover (autopilot.py) decides from these responses to PAIR_STATUS. Each request to a
 nameserver also reports whether this replica can serve, and has its port probed. The nameservers are
@@ -19,7 +19,7 @@ import trio
 from broker_trio.broker.failover.fitness import HEARD_S, AgedStatus
 from broker_trio.broker.failover.rules import BEAT_S
 from broker_trio.broker.pair.machine import NEVER
-from broker_trio.broker.pair.replica import PairSettings
+from broker_trio.broker.pair.replica import PairReplica, PairSettings
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.pair import TEXT_CHARS_MAX, MemberStatus
@@ -63,14 +63,14 @@ class Survey:
         self._on_response = on_response
         self._build_report = build_report
         self._nameservers = tuple(dict.fromkeys(settings.nameservers))
-        self._last = dict.fromkeys((settings.peer, *self._nameservers), Surveyed())
+        self._last = dict.fromkeys((*settings.peers, *self._nameservers), Surveyed())
         self._last_answered = dict.fromkeys(self._last, Surveyed(clock.monotonic()))
         self._needed = trio.Event()
         self._needed_since = NEVER
 
-    def peer(self, now: float) -> Surveyed:
-        """Return the last outcome for the other replica, or an empty one if that is stale."""
-        return self._find_fresh(self._settings.peer, now)
+    def replica(self, address: str, now: float) -> Surveyed:
+        """Return the last outcome for another replica, or an empty one if that is stale."""
+        return self._find_fresh(address, now)
 
     def nameservers(self, now: float) -> tuple[MemberStatus, ...]:
         """Return the fresh statuses of nameservers."""
@@ -115,9 +115,13 @@ class Survey:
         async with trio.open_nursery() as nursery:
             for address in self._nameservers:
                 nursery.start_soon(self._poll_nameserver, client, address)
-            while True:
-                await self._poll(client, self._settings.peer)
-                await trio.sleep(BEAT_S)
+            for address in self._settings.peers:
+                nursery.start_soon(self._poll_replica, client, address)
+
+    async def _poll_replica(self, client: RemotingClient, address: str) -> None:
+        while True:
+            await self._poll(client, address)
+            await trio.sleep(BEAT_S)
 
     async def _poll_nameserver(self, client: RemotingClient, address: str) -> None:
         while True:
@@ -150,15 +154,15 @@ class Survey:
         self._on_response()
 
 
-async def ask_log_range(client: RemotingClient, settings: PairSettings) -> range | None:
-    """Return the commit-log offsets that the other replica has, or None if it reports none.
+async def ask_log_range(client: RemotingClient, replica: PairReplica) -> range | None:
+    """Return the commit-log offsets that the peer has, or None if it reports none.
 
     Retention asks before it deletes segments for space, to log whether another copy of them exists.
     """
-    naming = bodies.Naming(broker_name=settings.broker_name)
+    naming = bodies.Naming(broker_name=replica.settings.broker_name)
     try:
         with trio.fail_after(BEAT_S):  # The disk is filling meanwhile.
-            status = await ask(client, settings.peer, RequestCode.PAIR_STATUS, naming)
+            status = await ask(client, replica.peer, RequestCode.PAIR_STATUS, naming)
     except (Unreachable, Refused, RemoteProtocolError, trio.TooSlowError):
         return None
     return None if status.disk is None else range(status.disk.log_begin, status.log_end)

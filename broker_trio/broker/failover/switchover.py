@@ -35,7 +35,7 @@ async def switch_over(
 ) -> None:
     """Pause writes, and make the slave the master. After a failure, resume writing here."""
     name = replica.settings.broker_name
-    peer = replica.settings.peer
+    peer = replica.peer
     acks = replication.acks
     try:
         with trio.fail_after(SWITCHOVER_S):

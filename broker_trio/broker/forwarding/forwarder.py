@@ -139,8 +139,7 @@ class SendForwarder:
         self._leads = machine.leads
         for lane in self._lanes:
             lane.has_timed_out = False
-            if self._replica.is_master:
-                lane.link.cut_short()
+            lane.link.follow_role()
 
     # -- entering the queue -----------------------------------------------------------------------
 

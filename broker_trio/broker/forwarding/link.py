@@ -15,6 +15,7 @@ from typing import Final, final
 import trio
 
 from broker_trio.broker.forwarding.held import HOLD_S
+from broker_trio.broker.pair.role import PairRole
 from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
@@ -45,12 +46,12 @@ class RoundFailure(Enum):
 
 @final
 class ForwardingLink:
-    """Sends rounds to the other replica. `problem` says why the last one failed, if it did."""
+    """Sends rounds to the peer. `problem` says why the last one failed, if it did."""
 
     def __init__(
         self,
         client: RemotingClient,
-        peer: str,
+        role: PairRole,
         keys: PairKeys,
         broker_name: str,
         code: RequestCode = RequestCode.PAIR_PASS,
@@ -58,7 +59,8 @@ class ForwardingLink:
     ) -> None:
         """`client` must not be shared with the lease, which drops a connection that times out."""
         self.client = client
-        self._peer = peer
+        self._role = role
+        self._peer = role.peer  # of the current or last round
         self._keys = keys
         self._broker_name = broker_name
         self._code = code
@@ -76,12 +78,14 @@ class ForwardingLink:
             return True
         return not isinstance(await self.send_round([]), RoundFailure)
 
-    def cut_short(self) -> None:
-        """End the current round soon, because this replica has become the master."""
-        self._scope.deadline = min(self._scope.deadline, trio.current_time() + self._grace_s)
+    def follow_role(self) -> None:
+        """End the current round soon if this replica or a third one has become the master."""
+        if self._role.is_master or self._role.peer != self._peer:
+            self._scope.deadline = min(self._scope.deadline, trio.current_time() + self._grace_s)
 
     async def send_round(self, frames: list[bytes]) -> list[Command] | RoundFailure:
         """Return the master's response to each frame."""
+        self._peer = self._role.peer
         is_probe = not frames
         within_s = HOLD_S if is_probe else self._round_s
         self._grace_s = 0.0 if is_probe else DEPOSED_S

@@ -64,10 +64,9 @@ class ForwardingParts:
         clock: Clock,
         entropy: Entropy,
     ) -> None:
-        peer = replica.settings.peer
         name = replica.settings.broker_name
         code = RequestCode.PAIR_PASS_CONSUMERS
-        link = ForwardingLink(new_client(), peer, keys, name, code, HOLD_S)
+        link = ForwardingLink(new_client(), replica, keys, name, code, HOLD_S)
         self.consumers = ConsumerForwarder(replica, slave, offsets, locks, link, clock)
         self.sends: SendForwarder | None = None
         self.draining: Draining | None = None
@@ -77,8 +76,8 @@ class ForwardingParts:
                 acks,
                 autopilot.memory,
                 clock,
-                send_link=ForwardingLink(new_client(), peer, keys, name),
-                reading_link=ForwardingLink(new_client(), peer, keys, name),
+                send_link=ForwardingLink(new_client(), replica, keys, name),
+                reading_link=ForwardingLink(new_client(), replica, keys, name),
             )
             self.draining = Draining(self.sends, self.consumers, autopilot, stats, clock)
         router = RoleRouter(role, self.sends, self.consumers)

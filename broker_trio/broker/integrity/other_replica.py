@@ -188,7 +188,7 @@ class OtherReplica:
     async def _ask(self, request: FetchLog | FetchFile) -> AsyncIterator[ReplicationConnection]:
         """Send the request, and turn all that goes wrong into `PeerUnavailableError`."""
         self._was_asked.set()
-        address = self._config.replication.peer
+        address = self._config.replication.peer if self._role is None else self._role.peer
         name = f"the other replica, {address},"
         try:
             with trio.fail_after(CONNECT_S) as limit:

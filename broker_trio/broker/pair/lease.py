@@ -68,10 +68,11 @@ class Lease:
         self._targets = [
             LeaseTarget(address, is_nameserver=True) for address in settings.nameservers
         ]
-        replicas = [settings.peer, *settings.others] if settings.peer else []
+        replicas = settings.peers if settings.peer else ()
         self._targets += [LeaseTarget(address, is_nameserver=False) for address in replicas]
         self._beat_s = replica.machine.timing.heartbeat_s
-        self._attached_at = clock.monotonic()  # when it last led, followed, or asked its peer
+        # When this replica last led, followed, or asked the replica at an address.
+        self._attached_at = dict.fromkeys(replicas, clock.monotonic())
         self._rejected_epoch = NO_EPOCH  # our epoch, if a nameserver can never accept it
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -130,8 +131,6 @@ class Lease:
     async def _restore_slave(self, follower: StoreId) -> None:
         replica = self._replica
         automation = replica.automation
-        if automation is not None and automation.against_restoring():
-            return
         is_first = replica.machine.state.settled.prev == NO_EPOCH
         log.info("pair.restore", follower=follower)
         await replica.propose(
@@ -234,7 +233,7 @@ class Lease:
                 must_repeat = await self._request_confirmation(target)
                 if not must_repeat:
                     break
-            if target.address == self._replica.settings.peer:
+            if not target.is_nameserver:
                 await self._ask_whether_declared_lost(target)
             with trio.move_on_after(every_s):
                 await wakes.wait()
@@ -248,10 +247,10 @@ class Lease:
         now = self._clock.monotonic()
         # A replica that leads, or that follows a master, is not detached.
         if self._may_contact(peer) or replica.machine.following is not None:
-            self._attached_at = now
-        if now - self._attached_at < DETACHED_S or replica.machine.is_declared_lost:
+            self._attached_at[peer.address] = now
+        if now - self._attached_at[peer.address] < DETACHED_S or replica.machine.is_declared_lost:
             return
-        self._attached_at = now
+        self._attached_at[peer.address] = now
         naming = bodies.Naming(broker_name=replica.settings.broker_name)
         status = await self._call(peer, RequestCode.PAIR_STATUS, naming, MemberStatus)
         if status is None or status.kept is None:  # No response came, or none with a pair's state.
@@ -264,7 +263,9 @@ class Lease:
         machine = self._replica.machine
         if machine.state.proposed is not None and not self._replica.announces_proposal:
             return False
-        return machine.may_tell_nameservers() if target.is_nameserver else machine.may_announce()
+        if target.is_nameserver:
+            return machine.may_tell_nameservers()
+        return machine.may_tell_replicas()
 
     async def _request_confirmation(self, target: LeaseTarget) -> bool:
         """Ask for a confirmation, and send the record if needed. Return whether to ask again."""
@@ -306,7 +307,7 @@ class Lease:
             return None
         return bodies.ProbeRequest(
             address=replica.settings.address,
-            peer=replica.settings.peer,
+            peer=replica.peer,
             misses_slave=replica.automation is not None and replica.automation.misses_slave(),
             is_backlogged=replica.listener.is_backlogged(),
         )

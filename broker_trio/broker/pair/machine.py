@@ -204,7 +204,7 @@ class Machine:
         if record.handover and member and record.start != log_end:
             return f"the switchover begins at {record.start}, but this log ends at {log_end}"
         self._change_state(promised=record.epoch, proposed=None)
-        self.has_switched_over = record.handover
+        self.has_switched_over = record.handover and (member or not self.has_learner)
         self._reset_epoch_state()
         return ""
 

@@ -72,7 +72,8 @@ class PairRegistration:
         automation = self._replica.automation
         found = "" if automation is None else automation.find_other_master()
         source = self._slave.source
-        if not found and not is_master and source is not None:
+        # A learner may still follow a master that has been replaced.
+        if not found and not is_master and source is not None and not self._replica.is_spare:
             found = self._master or neighbour(source.address, -HA_OFFSET)
         if found:
             self._master = found

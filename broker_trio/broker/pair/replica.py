@@ -29,14 +29,16 @@ import structlog
 import trio
 
 from broker_trio.broker.pair.machine import NEVER, EpochRequest, Machine, refuse
+from broker_trio.broker.pair.peers import Peers
 from broker_trio.broker.pair.role import Claim
 from broker_trio.broker.pair.state_file import STATE_PATH, save_state
-from broker_trio.broker.pair.stream.followers import Followers
+from broker_trio.broker.pair.stream.followers import Follower, Followers
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError, StoreFailed
 from broker_trio.model.pair import (
     DECLARED_LOST,
     NO_EPOCH,
+    PAIR_IDS_MAX,
     TEXT_CHARS_MAX,
     AutomaticVerb,
     BalancerStatus,
@@ -49,6 +51,7 @@ from broker_trio.model.pair import (
     FailoverStatus,
     FloatingStatus,
     MemberStatus,
+    ReplicaSet,
     ReplicationLag,
     StoreId,
     Vitals,
@@ -79,7 +82,12 @@ class PairSettings(NamedTuple):
     first_role: str = "slave"  # "master" counts for the very first start of the name only
     mode: str = "sync"  # or "async"
     restore_after_s: float = 10.0
-    others: tuple[str, ...] = ()  # further replicas: learners, whose copies never count
+    others: tuple[str, ...] = ()  # further replicas, so that one of all is a learner
+
+    @property
+    def peers(self) -> tuple[str, ...]:
+        """Return the addresses of all other replicas."""
+        return (self.peer, *self.others)
 
     @property
     def copies(self) -> int:
@@ -150,9 +158,11 @@ class Automation(Protocol):
 
     def status(self) -> FailoverStatus: ...
 
+    def describe_learner_problem(self) -> str: ...
+
     def may_announce(self) -> bool: ...
 
-    def against_restoring(self) -> str: ...
+    def against_restoring(self, follower: Follower) -> str: ...
 
     def note(self, verb: AutomaticVerb, cause: Cause) -> None: ...
 
@@ -177,6 +187,7 @@ class PairReplica:
     ) -> None:
         self.machine = machine
         self.settings = settings
+        self.peers = Peers(settings.peers)
         self._clock = clock
         self._disk = disk
         self._log = commit_log
@@ -247,6 +258,22 @@ class PairReplica:
         return self.machine.state.settled.members
 
     @property
+    def peer(self) -> str:
+        return self.peers.find_peer(self.machine.state)
+
+    @property
+    def is_spare(self) -> bool:
+        """Return whether it knows that it is the learner of three, under automatic failover."""
+        machine = self.machine
+        record = machine.following or machine.state.settled
+        is_outside = self.store_id not in record.members
+        return is_outside and machine.has_learner and self.automation is not None
+
+    @property
+    def master_address(self) -> str:
+        return self.peers.find_address(self.epoch.master)
+
+    @property
     def min_copies(self) -> int:
         return self.machine.state.settled.min
 
@@ -283,6 +310,8 @@ class PairReplica:
         """Return why this store may not attach now, or ""."""
         if not self.leads:
             return f"this replica is {state_name(self.machine.state_now(self._clock.monotonic()))}"
+        if not self.machine.may_tell_replicas():
+            return f"epoch {self.epoch.counter} adds a member, and is not in force yet"
         if claim.store_id == self.store_id:
             return (
                 "it has this store's own id: a copied data directory? "
@@ -335,16 +364,20 @@ class PairReplica:
             return ""  # Writes are paused for a switchover, which a new epoch would end.
         if machine.nameservers_until <= now:
             return ""
-        # A master that needs two copies but is the only member, as in a new pair, confirms no send.
-        # So it restores a slave as soon as that has caught up.
-        after_s = 0.0 if record.min == 2 else self.settings.restore_after_s
         silent_s = SILENT_BEATS * machine.timing.heartbeat_s
         for follower in self.followers.candidates():
             if not machine.may_restore(follower.store_id, copies=self.settings.copies):
                 continue
             if now - follower.seen_at > silent_s:
                 continue
-            if follower.caught_up_since is not None and now - follower.caught_up_since >= after_s:
+            # A master that needs two copies but is the only member confirms no send. So it restores
+            # a slave as soon as that has caught up, but a new pair prefers replicas 1 and 2.
+            is_second_choice = record.prev == NO_EPOCH and follower.replica_id > PAIR_IDS_MAX
+            is_urgent = record.min == 2 and not is_second_choice
+            after_s = 0.0 if is_urgent else self.settings.restore_after_s
+            if follower.caught_up_since is None or now - follower.caught_up_since < after_s:
+                continue
+            if self.automation is None or not self.automation.against_restoring(follower):
                 return follower.store_id
         return ""
 
@@ -542,7 +575,8 @@ class PairReplica:
             kept=msgspec.structs.replace(machine.kept, epochs=machine.kept.epochs[-EPOCHS_SHOWN:]),
             replica_id=settings.replica_id,
             address=settings.address,
-            peer=settings.peer,
+            peer=self.peer,
+            replica_set=self._describe_set() if settings.others else msgspec.UNSET,
             witnesses=machine.nameservers,
             mode=settings.mode,
             state=machine.state_now(now),
@@ -564,6 +598,10 @@ class PairReplica:
             balancer=self.balancer,
             takeover=None if self.automation is None else self.automation.status(),
         )
+
+    def _describe_set(self) -> ReplicaSet:
+        problem = "" if self.automation is None else self.automation.describe_learner_problem()
+        return ReplicaSet(dict(self.peers.ids), problem)
 
     @property
     def known_record(self) -> EpochRecord | None:

@@ -60,6 +60,21 @@ class PairRole(Protocol):
     def settled(self) -> Epoch: ...
 
     @property
+    def members(self) -> tuple[StoreId, ...]:
+        """Return the members of the settled record."""
+        ...
+
+    @property
+    def peer(self) -> str:
+        """Return the client address of a master's slave, or of another replica's master."""
+        ...
+
+    @property
+    def master_address(self) -> str:
+        """Return the client address of the promised epoch's master, or "" if that is unknown."""
+        ...
+
+    @property
     def min_copies(self) -> int:
         """Return the settled record's `min`: 2 needs the other member's ack, 1 needs a lease."""
         ...

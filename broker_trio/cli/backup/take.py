@@ -104,9 +104,11 @@ def take(
 
 
 def report_scheduled(target: ClusterTarget, config: BrokerConfig, end: int) -> None:
-    """Report the backup's end offset to both replicas, since either may be master later."""
+    """Report the backup's end offset to all replicas, since each may be master later."""
     progress = BackupProgress(kind="directory", end=end)
-    for address in filter(None, (find_address(config), config.replication.peer)):
+    for address in filter(
+        None, (find_address(config), config.replication.peer, *config.replication.others)
+    ):
         try:
             run(target, partial(report_progress, address=address, progress=progress))
         except Failure as failure:

@@ -27,7 +27,9 @@ def set_pause(
         if not view.replicas:
             text = f"no replica of the pair {name} responds"
             raise NobodyReached(text, f"broker-trio pair status {shlex.quote(name)}{option}")
-        silent = sorted({one.peer for one in view.replicas.values()} & view.silent.keys())
+        silent = sorted(
+            {peer for one in view.replicas.values() for peer in one.peers} & view.silent.keys()
+        )
         return await cluster.admin.pairs.pause(view, seconds), silent
 
     reached, silent = run(target, work, changes=True)

@@ -46,6 +46,7 @@ DEEDS: Final = {
     "takeover": "take over",
     "handover": "hand over to its slave",
     "degrade": "run degraded",
+    "replace": "replace its slave with a learner",
     "restore": "count its slave as in sync again",
     "renew": "renew its epoch record",
 }

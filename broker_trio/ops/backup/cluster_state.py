@@ -81,7 +81,8 @@ async def ask_source(cluster: Cluster, config: BrokerConfig) -> SourceState:
     own = await ask(address)
     if not isinstance(own, MemberStatus):  # It is the reason why there is no status.
         raise NobodyReached(f"{address} gave no status of its pair: {own}", advice)
-    peer = await ask(config.replication.peer)
+    # With a learner, only the replica knows which of the others is its master or its slave.
+    peer = await ask(own.peer if config.replication.others else config.replication.peer)
     view = PairView.of(config.broker_name, [own, peer] if isinstance(peer, MemberStatus) else [own])
     master = view.owner
     if master is None:

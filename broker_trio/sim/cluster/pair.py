@@ -31,7 +31,7 @@ import trio
 from broker_trio.broker.app import BrokerApp
 from broker_trio.broker.config import BrokerConfig, ReplicationSection
 from broker_trio.broker.pair.replica import PairReplica
-from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT
+from broker_trio.model.addresses import BROKER_PORT, NAMESERVER_PORT, host_of
 from broker_trio.model.errors import StoreFailed
 from broker_trio.model.pair import DurableState
 from broker_trio.namesrv.config import NameserverConfig, WitnessSection
@@ -43,6 +43,7 @@ from broker_trio.store.store import Store
 
 NAME: Final = "pair"
 BROKERS: Final = ("b0", "b1")
+LEARNER: Final = "b2"  # the host of a third replica, in runs that have one
 HEALTHY_S: Final = 60.0
 RESTORE_MS: Final = 2_000  # a slave that caught up soon counts as in sync, to keep runs short
 CHUNK_BYTES: Final = 2_000  # small, so that some acks end in the middle of a burst of sends
@@ -122,10 +123,12 @@ class Pair(SimCluster):
         plant: Plant = sound,
         store: StoreConfig | None = None,
         cold: float = 0.0,
+        replicas: int = 2,
     ) -> None:
         """`store` replaces the mode's store settings, and must have the same flush mode."""
         self.mode = mode
-        self.settings: dict[str, dict[str, object]] = {name: {} for name in BROKERS}
+        hosts = (*BROKERS, LEARNER)[:replicas]
+        self.settings: dict[str, dict[str, object]] = {name: {} for name in hosts}
         """Further keys of `[replication]` by host, which apply from its next start."""
 
         def watched(app: BrokerApp) -> None:
@@ -136,7 +139,7 @@ class Pair(SimCluster):
 
         super().__init__(
             world,
-            brokers=2,
+            brokers=replicas,
             nameservers=3,
             store=store or mode.store,
             cold=cold,
@@ -150,13 +153,15 @@ class Pair(SimCluster):
         return with_witness_section(super().nameserver_config(node), node, self.nameserver_names)
 
     def broker_config(self, node: Node) -> BrokerConfig:
-        """Configure a replica. The two differ only in id, first role and peer."""
-        number = BROKERS.index(node.name)
+        """Configure a replica. They differ only in id, first role and the others' addresses."""
+        number = self.broker_names.index(node.name)
+        peer, *others = (f"{name}:{BROKER_PORT}" for name in self.list_others(node.name))
         replication = ReplicationSection(
             replica_id=number + 1,
             role="slave" if number else "master",
             mode="sync" if self.mode.copies == 2 else "async",
-            peer=f"{BROKERS[1 - number]}:{BROKER_PORT}",
+            peer=peer,
+            others=tuple(others),
             key_file="pair.key",
             restore_after_ms=RESTORE_MS,
             chunk_bytes=CHUNK_BYTES,
@@ -211,8 +216,12 @@ class Pair(SimCluster):
         return ""
 
     def other(self, name: str) -> str:
-        """Return the host name of the other replica."""
-        return BROKERS[1 - BROKERS.index(name)]
+        """Return the host of this replica's peer: its slave or its master."""
+        replica = self.replica(name)
+        return self.list_others(name)[0] if replica is None else host_of(replica.peer)
+
+    def list_others(self, name: str) -> list[str]:
+        return [one for one in self.broker_names if one != name]
 
     def partner(self, name: str) -> str:
         return self.other(name)
@@ -236,12 +245,22 @@ class Pair(SimCluster):
         replica = self.replica(name)
         return replica is not None and replica.machine.following is not None
 
-    def is_healthy(self) -> bool:
-        """Return whether one replica may write, and the other follows as a settled member."""
+    def list_in_sync(self) -> list[str]:
+        """Return the host that may write, and then the one that follows as a settled member."""
         name = self.master_name()
-        replica = self.replica(name)
-        partner = self.replica(self.other(name)) if name else None
-        return replica is not None and partner is not None and is_in_sync(replica, partner)
+        master = self.replica(name)
+        if master is None:
+            return []
+        others = {one: self.replica(one) for one in self.list_others(name)}
+        return [
+            name,
+            *(one for one, slave in others.items() if slave and is_in_sync(master, slave)),
+        ]
+
+    def is_healthy(self) -> bool:
+        """Return whether a master may write, its slave is in sync, and a learner follows too."""
+        in_sync = self.list_in_sync()
+        return len(in_sync) == 2 and all(map(self.follows, self.list_others(in_sync[0])))
 
     async def wait_healthy(self, within_s: float = HEALTHY_S) -> None:
         """Start all stopped hosts and wait until the pair is healthy. Raises `TooSlowError`."""

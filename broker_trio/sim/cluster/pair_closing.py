@@ -118,8 +118,13 @@ async def until_healthy(pair: Pair, operator: Operator) -> None:
 
 
 async def _compare(pair: Pair, copies: CopiesAreOne) -> None:
-    """Compare both logs byte for byte, once the slave has caught up."""
-    one, two = (pair.parts(name).store for name in pair.broker_names)
+    """Compare all logs byte for byte, once the others have caught up."""
+    first, *others = (pair.parts(name).store for name in pair.broker_names)
+    for other in others:
+        await _compare_logs(first, other, copies)
+
+
+async def _compare_logs(one: Store, two: Store, copies: CopiesAreOne) -> None:
     await until(lambda: one.log.flushed_offset == two.log.flushed_offset, 10.0)
     begin = max(one.log.min_offset, two.log.min_offset)
     end = min(one.log.max_offset, two.log.max_offset)

@@ -139,6 +139,8 @@ class Operator:
         instruction = found.instruction
         self.instructions.append(instruction.verb)
         self.pair.world.log("instruction", instruction.verb, instruction.command)
+        if len(self.pair.broker_names) > 2:
+            await self._empty_lost_stores()
         words = instruction.command.split()  # the program, the command, the replica, and flags
         if "--accept-loss" in words:
             if self.may_force:
@@ -146,6 +148,15 @@ class Operator:
         elif instruction.verb in {"promote", "finish", "degrade"} or words[1:2] == ["undegrade"]:
             await self._run(view, words[1], words[2], one_copy="--one-copy" in words)
         return found
+
+    async def _empty_lost_stores(self) -> None:
+        """Move the data of replicas away that an accepted loss has declared lost (rule 19)."""
+        for name in self.pair.broker_names:
+            replica = self.pair.replica(name)
+            if replica is not None and replica.machine.is_declared_lost:
+                await self.pair.end(name)
+                self.pair.node(name).disk.put_in(None)
+                await self.pair.up(name)
 
     async def _run(self, view: PairView, verb: str, label: str, *, one_copy: bool) -> None:
         target = self._find(view, label)

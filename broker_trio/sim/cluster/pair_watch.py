@@ -78,6 +78,7 @@ class PairWatch:
         self._apps = apps
         self._peek = peek
         self._two_disks = two_disks  # an acknowledgement means an fsync on both replicas (mode D)
+        self._hosts: set[str] = set()  # all that have run a replica
         self._reign: Reign | None = None
         self._stood: dict[OffsetKey, int] = {}  # each group offset as the last poll saw it
         # The epoch and the confirm offset when a non-member replaced the member.
@@ -102,6 +103,7 @@ class PairWatch:
             if app._listeners_closed.is_set():
                 closed.add(name)
         now = trio.current_time()
+        self._hosts.update(one.name for one in seen)
         for one in seen:
             self._write_down(one.replica, now)
         self._check_one_copy_acks(seen, now)
@@ -171,7 +173,7 @@ class PairWatch:
     def _check_non_members(self, master: _Seen, seen: list[_Seen]) -> None:
         """Check that the copy of a store that is no member confirms nothing (rule 6).
 
-        This applies while the master needs two copies, and the other host runs another store than
+        This applies while the master needs two copies, and each other host runs another store than
         the member, as after its disk was emptied. The confirm offset must then stay where it was
         when that store was first seen (`_shown`), for as long as the epoch lasts.
         """
@@ -179,7 +181,7 @@ class PairWatch:
         confirm = master.parts.store.confirm_offset
         member = settled.other(master.replica.store_id)
         others = {one.replica.store_id for one in seen if one is not master}
-        if settled.min == 1 or not others or member in others:
+        if settled.min == 1 or not others or len(seen) < len(self._hosts) or member in others:
             self._shown = None
             return
         first = self._shown = self._shown or (settled.epoch, confirm)

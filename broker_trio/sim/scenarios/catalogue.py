@@ -33,6 +33,7 @@ from broker_trio.sim.scenarios.failover import (
     cuts,
     faults,
     space,
+    three,
     unreachable,
     variants,
     walks,
@@ -48,7 +49,7 @@ from broker_trio.sim.scenarios.features import (
     traces,
     transactions,
 )
-from broker_trio.sim.scenarios.mixed.run import mixed
+from broker_trio.sim.scenarios.mixed.run import mixed, three_mixed
 from broker_trio.sim.scenarios.pair import actions, disks, promises, rules
 from broker_trio.sim.scenarios.pair import crashes as pair_crashes
 from broker_trio.sim.scenarios.pair import network as pair_network
@@ -116,6 +117,10 @@ SCENARIOS: Final[dict[str, Scenario]] = {
     "pair_auto_unreachable": unreachable.pair_auto_unreachable,
     "pair_auto_cuts": cuts.pair_auto_cuts,
     "pair_auto_walks": walks.pair_auto_walks,
+    "three_faults": three.three_faults,
+    "three_walks": three.three_walks,
+    "three_cuts": cuts.three_cuts,
+    "three_mixed": three_mixed,
     "damage_pair": damage_pair,
     "damage_single": damage_single,
     "mixed": mixed,

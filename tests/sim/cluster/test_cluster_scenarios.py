@@ -62,6 +62,10 @@ SEEDS = {
     "pair_auto_unreachable": 26,
     "pair_auto_cuts": 60,
     "pair_auto_walks": 1,
+    "three_faults": 18,
+    "three_walks": 2,
+    "three_cuts": 20,
+    "three_mixed": 2,
     "damage_pair": 3,
     "damage_single": 4,
     "mixed": 2,
@@ -79,6 +83,7 @@ MAY_LOSE = {
     "pair_rules",
     "pair_promises",
     "mixed",
+    "three_mixed",
 }
 
 

@@ -15,11 +15,11 @@ import trio
 from broker_trio.broker.admin.retention.losses import DeletionLosses
 from broker_trio.broker.balance.unread import UnreadFinder
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.pair.stream.followers import PAIR_IDS_MAX
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.backup_ends import BackupEnds
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model import names
+from broker_trio.model.pair import PAIR_IDS_MAX
 from broker_trio.model.settings.placement import retention_hours_of, retention_text
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.retention import HOUR_MS
@@ -85,7 +85,8 @@ class RetentionHolds:
     def _list_slaves(self) -> Iterator[RetentionHold]:
         log = self._store.log
         lags = self._role.list_lags(self._clock.monotonic())
-        if self._has_slave and not any(lag.replica_id <= PAIR_IDS_MAX for lag in lags):
+        is_reported = any(lag.in_sync or lag.replica_id <= PAIR_IDS_MAX for lag in lags)
+        if self._has_slave and not is_reported:
             text = "the slave does not report what it has, so this may be the only copy"
             yield RetentionHold(HoldCause.SLAVE, log.min_offset, text)
         for lag in lags:

@@ -22,14 +22,13 @@ from typing import Final, final
 
 from broker_trio.broker.pair.chunk_window import ChunkWindow
 from broker_trio.broker.pair.role import PairRole
-from broker_trio.model.pair import Epoch, StoreId
+from broker_trio.model.pair import PAIR_IDS_MAX, Epoch, StoreId
 from broker_trio.wire.replication import Ack
 
 FOLLOWERS_MAX: Final = 8
 CAUGHT_UP_BYTES: Final = 8 << 20  # a slave that lacks less has caught up, and may take over
 SLAVE_TIMEOUT_S: Final = 3.0
 GAP_BYTES_MAX: Final = 256 << 20
-PAIR_IDS_MAX: Final = 2  # Replicas 1 and 2 are the pair, and further ones are learners.
 FRESH_S: Final = 0.01
 NEVER: Final = float("-inf")
 
@@ -109,9 +108,11 @@ class Followers:
         fsynced: bool,
         slave_timeout_s: float = SLAVE_TIMEOUT_S,
         gap_bytes_max: int = GAP_BYTES_MAX,
+        learners_step_in: bool = False,
     ) -> None:
         """With `fsynced`, an ack counts only for the bytes that are on the slave's disk."""
         self._role = role
+        self._learners_step_in = learners_step_in
         self.fsynced = fsynced
         self._timeout_s = slave_timeout_s
         self._gap_bytes_max = gap_bytes_max
@@ -122,8 +123,16 @@ class Followers:
         return len(self.table)
 
     def candidates(self) -> list[Follower]:
-        """Return the slaves that are or could be members: replicas 1 and 2, once they acked."""
-        return [one for one in self.table.values() if one.acks and one.replica_id <= PAIR_IDS_MAX]
+        """Return the slaves that are members or could be restored, once they have acked."""
+        acked = [one for one in self.table.values() if one.acks]
+        if not self._learners_step_in:
+            return [
+                one
+                for one in acked
+                if one.replica_id <= PAIR_IDS_MAX or self._role.counted(one.store_id)
+            ]
+        members = self._role.members
+        return [one for one in acked if one.store_id in members or len(members) == 1]
 
     def restart_caught_up_times(self) -> None:
         """Restart the time for which each slave has kept up, because the epoch record changed."""

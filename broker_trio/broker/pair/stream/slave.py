@@ -41,6 +41,7 @@ from broker_trio.broker.pair.stream.limits import Shared, first_of
 from broker_trio.broker.pair.stream.refusals import RefusedPeerError
 from broker_trio.broker.pair.stream.slave_attach import ATTACH_S, SlaveAttachment
 from broker_trio.broker.pair.stream.table_sync import TableInbox, Tables, contribution
+from broker_trio.model.addresses import HA_OFFSET, neighbour
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.pair import Epoch, EpochStart
 from broker_trio.runtime.addresses.lookups import explain_timeout
@@ -110,6 +111,8 @@ class Slave:
         self._saver = shared.saver
         self._unflushed_bytes_max = UNDISPATCHED_BYTES_MAX if store.is_sync else UNFLUSHED_BYTES_MAX
         self._peers = tuple(peers)
+        self._turn = 0  # of the peers to try; 0 is that of the likely master
+        self._tried_peer = ""
         self._attachment = SlaveAttachment(
             store, replica_log, role, tables, confirmed, shared.stats
         )
@@ -133,14 +136,28 @@ class Slave:
             self._ack_stream.send_progress()
 
     def role_changed(self) -> None:
-        """Start to follow, or end a connection of another epoch."""
+        """Start to follow, or end a connection of another epoch or to another replica."""
+        self._turn = 0
         self._wake_run()
         if self._ack_stream is not None:
             self._ack_stream.wake()
         epoch = self._connection_epoch
         is_other_epoch = epoch is not None and epoch != self._role.epoch
-        if self._connection_scope is not None and (self._role.leads or is_other_epoch):
+        # A dead host would keep this replica from its new master until the attempt times out.
+        is_other_peer = self._find_master() not in {"", self._tried_peer}
+        must_end = self._role.leads or is_other_epoch or is_other_peer
+        if self._connection_scope is not None and must_end:
             self._connection_scope.cancel()
+
+    def _find_master(self) -> str:
+        """Return the master's replication address if there is a choice and it is known, or ""."""
+        address = self._role.master_address if len(self._peers) > 1 else ""
+        return neighbour(address, HA_OFFSET) if address else ""
+
+    def _list_peers(self) -> list[str]:
+        """Return the other replicas, beginning with the master if that is known."""
+        master = self._find_master()
+        return sorted(self._peers, key=lambda peer: peer != master)
 
     def hurry(self) -> None:
         """Reconnect quickly for a moment, because sends wait for this slave.
@@ -185,17 +202,20 @@ class Slave:
                 held_s = self._hold_until - self._clock.monotonic()
                 await self._pause(held_s if held_s > 0 else FOR_EVER)
                 continue
-            for peer in self._peers:
-                if not self._may_follow():
-                    break
-                has_followed = await self._try_peer(peer)
-                failures = 0 if has_followed else failures + 1
-                failed_rounds = failures // len(self._peers)
-                pause_s = RETRY_S[min(failed_rounds, len(RETRY_S) - 1)]
-                if self._is_hurried():
-                    failures = 0
-                    pause_s = HURRIED_RETRY_S
-                await self._pause(pause_s * self._entropy.uniform(0.8, 1.2))
+            self._tried_peer = self._list_peers()[self._turn % len(self._peers)]
+            self._turn += 1
+            has_followed = await self._try_peer(self._tried_peer)
+            failures = 0 if has_followed else failures + 1
+            if has_followed and self._find_master():
+                self.hurry()  # The master probably begins a new epoch, so no other is tried yet.
+            failed_rounds = failures // len(self._peers)
+            pause_s = RETRY_S[min(failed_rounds, len(RETRY_S) - 1)]
+            if self._is_hurried():
+                failures = 0
+                pause_s = HURRIED_RETRY_S
+                if self._find_master():
+                    self._turn = 0
+            await self._pause(pause_s * self._entropy.uniform(0.8, 1.2))
 
     async def _pause(self, seconds: float) -> None:
         """Sleep, but only until the role changes or a hold ends."""
@@ -250,7 +270,7 @@ class Slave:
         """Return why this replica does not follow its peer, or "" if it does or need not."""
         if self.source is not None or not self._may_follow():
             return ""
-        peer = self._peers[0]
+        peer = self._list_peers()[0]
         return f"{peer}: {self.problems[peer]}" if peer in self.problems else ""
 
     def _report_problem(self, peer: str, problem: str) -> None:

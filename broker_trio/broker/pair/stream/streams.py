@@ -75,6 +75,7 @@ class Replication:
         listen: str,
         flush_timeout_s: float,
         forwards_sends: bool = False,
+        learners_step_in: bool = False,
         serve_repair: ServeRepair | None = None,
     ) -> None:
         """`peers` are the replication addresses of the other replicas, `listen` is this one's."""
@@ -92,6 +93,7 @@ class Replication:
             fsynced=store.is_sync,
             slave_timeout_s=streaming.slave_timeout_s,
             gap_bytes_max=streaming.gap_bytes_max,
+            learners_step_in=learners_step_in,
         )
         self.acks = Acks(
             store,

@@ -236,6 +236,11 @@ def plan_force(
     else:
         checks.append(nameservers_reached(view))
         notes.append("the first write comes one lease after a majority of the nameservers agreed")
+    if len(target.peers) > 1:
+        notes.append(
+            "each other replica that was ever in sync is declared lost, and keeps its log; to "
+            "reuse it, stop it and move its data away"
+        )
     text = f"{label(target)} creates a forced epoch record with one copy"
     action = PairAction(
         broker_name=view.broker_name, verb="force", above=view.above, risk=risk,

@@ -127,7 +127,7 @@ async def ask_pair(
 
     for _ in range(ROUNDS_MAX):
         found |= await ask(sorted(wanted - found.keys() - silent.keys()))
-        wanted |= {status.peer for status in found.values() if status.peer}
+        wanted |= {address for status in found.values() for address in status.peers}
     # Only a replica of a pair reports `kept`, its state on disk. A slave of an Apache master
     # reports `classic` instead.
     members = {a: s for a, s in sorted(found.items()) if s.kept is not None}

@@ -349,6 +349,8 @@ def _judge_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instr
     problem = "it is paused for a switchover" if master.state == PairState.PAUSED else ""
     if slave is None:
         problem = "its slave is unreachable from here"
+    if not problem and master.learner_problem:
+        problem = f"no learner could step in: {master.learner_problem}"
     return problem, Instruction("ok", f"{text}; {problem}" if problem else text)
 
 
@@ -386,6 +388,8 @@ def _advise_on_missing_slave(view: PairView, master: MemberStatus) -> Instructio
 def _explain_missing_slave(view: PairView, master: MemberStatus) -> str:
     """Say who cannot reach whom. A replica that is silent may well be running."""
     others = [one for one in view.replicas.values() if one is not master]
+    if len(master.peers) > 1:
+        others = [one for one in others if label(one) == label_of_peer(master)]
     slave = min(others, key=lambda one: one.replica_id, default=None)
     if slave is None:
         peer = view.locate(label_of_peer(master))
@@ -435,9 +439,11 @@ def _advise_on_full_master(view: PairView, master: MemberStatus) -> Instruction:
 
 
 def _find_exhausted(view: PairView) -> MemberStatus | None:
-    """Return a replica of the pair itself whose disk takes no more writes."""
+    """Return the master or its slave, if its disk takes no more writes."""
+    master = view.owner
+    names = set() if master is None else {label(master), label_of_peer(master)}
     for one in view.replicas.values():
-        if one.replica_id in {1, 2} and one.disk is not None and one.disk.is_exhausted:
+        if label(one) in names and one.disk is not None and one.disk.is_exhausted:
             return one
     return None
 

@@ -18,6 +18,7 @@ nameservers apply docs/internals/failover-rules.md even if every safety check is
 """
 
 from collections.abc import Iterable, Mapping
+from itertools import count
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
@@ -158,8 +159,10 @@ def label(status: MemberStatus) -> str:
 
 
 def label_of_peer(status: MemberStatus) -> str:
-    """Return the NAME/ID of the other replica of the pair. A third replica follows the first."""
-    return replica_name(status.broker_name, 2 if status.replica_id == 1 else 1)
+    """Return the NAME/ID of a replica's peer. If it names none, take the lowest that is free."""
+    taken = {status.replica_id, *status.peers.values()}
+    free = next(number for number in count(1) if number not in taken)
+    return replica_name(status.broker_name, status.peers.get(status.peer) or free)
 
 
 def role_text(status: MemberStatus) -> str:

@@ -8,12 +8,12 @@ are 14 directions, and 3,264 cuts that differ in more than the order of the name
 one link with every variation. cuts.py runs the cases.
 """
 
-from itertools import combinations, combinations_with_replacement, product
+from itertools import combinations, combinations_with_replacement, permutations, product
 from random import Random
 from typing import Final, Literal, NamedTuple
 
 from broker_trio.runtime.seams import Entropy
-from broker_trio.sim.cluster.pair import BROKERS
+from broker_trio.sim.cluster.pair import BROKERS, LEARNER
 from broker_trio.sim.network import Blocking
 from broker_trio.sim.scenarios.failover.run import MASTER, NAMESERVERS, SLAVE
 
@@ -112,6 +112,25 @@ def list_simple_cuts() -> list[Cut]:
         outgoing, incoming = _between(host, others)
         cuts += [outgoing, incoming, outgoing + incoming]
     return cuts
+
+
+def draw_case_of_three(rng: Entropy) -> Case:
+    """Draw one of the 2²⁴ cuts of three replicas. Half are splits of all hosts into two sides."""
+    replicas = (*BROKERS, LEARNER)
+    directions = [
+        Direction(*ends)
+        for ends in permutations((*replicas, *NAMESERVERS), 2)
+        if set(ends) & set(replicas)
+    ]
+    if rng.random() < 0.5:
+        side = rng.sample((*replicas, *NAMESERVERS), rng.randint(1, 3))
+        cut = [one for one in directions if (one.source in side) != (one.target in side)]
+    else:
+        cut = rng.sample(directions, rng.randint(1, len(directions) // 2))
+    variation = rng.choice(VARIATIONS)
+    if variation.outage is not None:
+        variation = variation._replace(outage=variation.outage._replace(host=rng.choice(replicas)))
+    return Case(tuple(cut), variation)
 
 
 def _list_cases() -> list[Case]:

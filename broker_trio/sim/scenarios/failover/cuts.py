@@ -21,9 +21,15 @@ from broker_trio.remoting.client import RemotingClient
 from broker_trio.sim.checkers.verdict import PassedRun, judge
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.cluster.direct_sender import RESPONSE_S, RoutedSender
-from broker_trio.sim.cluster.pair import BROKERS, mode_of
+from broker_trio.sim.cluster.pair import mode_of
 from broker_trio.sim.scenarios.failover.cut_advice import check_advice, check_not_ok
-from broker_trio.sim.scenarios.failover.cut_cases import CASES, Cut, ReplicaOutage, Variation
+from broker_trio.sim.scenarios.failover.cut_cases import (
+    CASES,
+    Cut,
+    ReplicaOutage,
+    Variation,
+    draw_case_of_three,
+)
 from broker_trio.sim.scenarios.failover.run import NAMESERVERS, WARM_S, Unattended
 from broker_trio.sim.scenarios.pair.run import TOPIC
 from broker_trio.sim.world import World
@@ -52,11 +58,23 @@ async def pair_auto_cuts(world: World, *, plant: Plant = sound) -> PassedRun:
     return await hold(world, case.cut, case.vary(world.rng("variation")), plant)
 
 
+async def three_cuts(world: World, *, plant: Plant = sound) -> PassedRun:
+    """Connections of three replicas are blocked for good: sends succeed, with two copies."""
+    case = draw_case_of_three(world.rng("cut"))
+    return await hold(world, case.cut, case.vary(world.rng("variation")), plant, replicas=3)
+
+
 async def hold(
-    world: World, cut: Cut, variation: Variation, plant: Plant = sound, *, held_s: float = 0.0
+    world: World,
+    cut: Cut,
+    variation: Variation,
+    plant: Plant = sound,
+    *,
+    held_s: float = 0.0,
+    replicas: int = 2,
 ) -> PassedRun:
     """Run one case and judge it. The seed draws `held_s` if it is 0. Raises `Violation`."""
-    run = Unattended(world, mode_of(world, "DC"), plant)
+    run = Unattended(world, mode_of(world, "DC"), plant, replicas)
     pair = run.pair
     world.log("case", *map(str, cut), variation.outage, variation.has_sends, variation.blocking)
     for keys in pair.settings.values():
@@ -82,6 +100,7 @@ class HeldCut:
     ) -> None:
         self._run = run
         self._sender = sender
+        self._hosts = run.pair.broker_names
         self._cut = cut
         self._variation = variation
         self._may_check_advice = False  # once in each wait, while sends fail
@@ -106,11 +125,13 @@ class HeldCut:
             nursery.cancel_scope.cancel()
         run.claim(run.changes <= CHANGES_MAX, f"the master changed {run.changes} times", "I22")
         epochs = self._find_highest_counter() - first_counter
-        run.claim(epochs <= EPOCHS_MAX, f"the replicas made {epochs} epochs", "I22")
-        await check_advice(run, self._sender, self._cut)
+        epochs_max = EPOCHS_MAX * (len(self._hosts) - 1)  # A replacement takes two.
+        run.claim(epochs <= epochs_max, f"the replicas made {epochs} epochs", "I22")
+        if len(self._hosts) == 2:  # Its expectations of tickets and commands are those of a pair.
+            await check_advice(run, self._sender, self._cut)
 
     def _find_highest_counter(self) -> int:
-        states = map(self._run.pair.kept, BROKERS)
+        states = map(self._run.pair.kept, self._hosts)
         return max(state.promised.counter for state in states if state is not None)
 
     # ---- faults
@@ -145,13 +166,15 @@ class HeldCut:
         Where the nameservers hear both replicas and reach neither, that is no evidence.
         """
         watch = self._run.watch
-        running = [name for name in BROKERS if watch.is_running(name)]
-        is_promised = any(map(watch.can_serve, BROKERS)) or (
-            running == list(BROKERS) and all(map(watch.is_heard, BROKERS))
+        running = [name for name in self._hosts if watch.is_running(name)]
+        is_promised = any(map(watch.can_serve, self._hosts)) or (
+            running == self._hosts and all(map(watch.is_heard, self._hosts))
         )
         if not is_promised:
             return []
-        return [one for one in NAMESERVERS if any(watch.hears(one, name) for name in running)]
+        replicas = {name: self._run.pair.replica(name) for name in running}
+        naming = [name for name, one in replicas.items() if one is None or not one.is_spare]
+        return [one for one in NAMESERVERS if any(watch.hears(one, name) for name in naming)]
 
     async def _wait(self, seconds: float) -> None:
         """Let time pass after a fault. If that is the promised time, check the promise."""
@@ -190,13 +213,13 @@ class HeldCut:
             for nameserver in self._list_promised_nameservers():
                 problem = await self._sender.send_through(nameserver)
                 run.claim(not problem, f"sends via {nameserver} fail again: {problem}")
-        if any(map(run.watch.can_serve, BROKERS)):
+        if any(map(run.watch.can_serve, self._hosts)):
             run.claim(run.changes == changes, "the master changed after the promised time", "I22")
 
     def _check_master(self) -> None:
         """Check that a master which cannot serve has handed over to a replica that can."""
         run = self._run
-        able = [name for name in BROKERS if run.watch.can_serve(name)]
+        able = [name for name in self._hosts if run.watch.can_serve(name)]
         master = run.pair.master_name()
         run.claim(not able or master in able, f"{able} can serve, but the master is {master!r}")
 
@@ -205,7 +228,7 @@ async def _judge_messages(run: Unattended) -> PassedRun:
     """Check that the last master has each acknowledged message where its receipt says."""
     pair = run.pair
     last = max(pair.watch.records)
-    replicas = {name: pair.replica(name) for name in BROKERS}
+    replicas = {name: pair.replica(name) for name in pair.broker_names}
     (master,) = (name for name, one in replicas.items() if one and one.store_id == last.master)
     store = pair.parts(master).store
     acked = run.acked(since=0.0)

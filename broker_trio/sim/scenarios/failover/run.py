@@ -35,6 +35,7 @@ from broker_trio.remoting.client import RemotingClient
 from broker_trio.sim.checkers.verdict import PassedRun, Violation
 from broker_trio.sim.cluster.address_watch import AddressWatch
 from broker_trio.sim.cluster.cluster import Plant
+from broker_trio.sim.cluster.copies_watch import CopiesWatch
 from broker_trio.sim.cluster.direct_sender import RESPONSE_S, DirectSender
 from broker_trio.sim.cluster.failover_watch import AVAILABLE_S, FailoverWatch
 from broker_trio.sim.cluster.history import AttemptOutcome, SendAttempt
@@ -61,16 +62,18 @@ class Unattended:
     One producer uses the real client and its routes. Each replica also gets direct sends.
     """
 
-    def __init__(self, world: World, mode: Mode, plant: Plant) -> None:
-        self.base = base = PairRun(world, mode, plant, None, light=True)
+    def __init__(self, world: World, mode: Mode, plant: Plant, replicas: int = 2) -> None:
+        self.base = base = PairRun(world, mode, plant, None, light=True, replicas=replicas)
         self.pair = base.pair
         self.rng = base.rng
         self.network = world.network
         self.producer = base.producers[world.rng("producer").choice((0, 1))]
         self.producer.send_timeout_s = RESPONSE_S
         base.producers = [self.producer]
-        self.senders = [DirectSender(self.pair, name, TOPIC) for name in BROKERS]
+        self.senders = [DirectSender(self.pair, name, TOPIC) for name in self.pair.broker_names]
         self.watch = FailoverWatch(self.pair)
+        if replicas > 2:
+            self.pair.watch.on_poll.append(CopiesWatch(self.pair, self.pair.broker_names).poll)
 
     # ---- load
 
@@ -163,7 +166,7 @@ class Unattended:
 
     def isolate(self, name: str) -> None:
         """Cut a replica off from all servers. Clients still reach it."""
-        self.cut(name, self.pair.other(name), *NAMESERVERS)
+        self.cut(name, *self.pair.list_others(name), *NAMESERVERS)
 
     def block(self, name: str, how: Blocking = "drop", sources: Sequence[str] = ()) -> None:
         """Put a firewall in front of a replica's ports, against some hosts or all."""
@@ -191,8 +194,9 @@ class Unattended:
         for other in others:
             self.network.heal(name, other)
 
-    async def pause(self, seconds: float, names: Sequence[str] = BROKERS) -> None:
-        """Pause automatic actions, as `pair pause` does."""
+    async def pause(self, seconds: float, names: Sequence[str] = ()) -> None:
+        """Pause automatic actions at these replicas, or at all, as `pair pause` does."""
+        names = names or self.pair.broker_names
         self.fault("pause", *names)
         for name in names:
             if self.pair.node(name).alive and self.pair.node(name).disk.is_well:
@@ -223,7 +227,7 @@ class Unattended:
         """Bring an epoch record to one host, as the last message of its master that got through."""
         body = bodies.encode(bodies.Telling(broker_name=NAME, record=record))
         command = Command(RequestCode.PAIR_RECORD, body=body, serialize=Serialize.CBOR)
-        port = BROKER_PORT if name in BROKERS else NAMESERVER_PORT
+        port = BROKER_PORT if name in self.pair.broker_names else NAMESERVER_PORT
         async with RemotingClient(through(self.network.host(HOST))) as client:
             response = await client.call(f"{name}:{port}", command)
         verdict = bodies.decode(response.body, bodies.EpochRecordResponse)
@@ -295,7 +299,7 @@ class Unattended:
         await self.pair.start()
         self.send()
         await trio.sleep(0.5)  # what the faults held back arrives
-        if self.watch.expects_acks and any(map(self.watch.may_own, BROKERS)):
+        if self.watch.expects_acks and any(map(self.watch.may_own, self.pair.broker_names)):
             await self.wait_healthy()
 
 
@@ -308,13 +312,15 @@ class Play(NamedTuple):
     changes_max: int | None = None  # how often the master may change until the pair is healthy
 
 
-async def perform(world: World, plant: Plant, plays: Sequence[Play]) -> PassedRun:
+async def perform(
+    world: World, plant: Plant, plays: Sequence[Play], *, replicas: int = 2
+) -> PassedRun:
     """Run the seed's play and judge it. Raises `Violation`.
 
     Consecutive seeds go through all plays, and then through all again in the next mode.
     """
     play = plays[world.seed % len(plays)]
-    run = Unattended(world, mode_of(world, play.letters, len(plays)), plant)
+    run = Unattended(world, mode_of(world, play.letters, len(plays)), plant, replicas)
     pair = run.pair
     world.log("play", play.script.__name__, pair.mode.letter)
     for keys in pair.settings.values():
@@ -325,7 +331,7 @@ async def perform(world: World, plant: Plant, plays: Sequence[Play]) -> PassedRu
         nursery.start_soon(pair.watch.run)
         run.base.consumers[0].go()
         async with trio.open_nursery() as tasks:
-            for name, sender in zip(BROKERS, run.senders, strict=True):
+            for name, sender in zip(pair.broker_names, run.senders, strict=True):
                 tasks.start_soon(sender.run)
                 tasks.start_soon(AddressWatch(pair, name).run)
             run.send()

@@ -17,7 +17,6 @@ import trio
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.cluster.failover_watch import AVAILABLE_S
-from broker_trio.sim.cluster.pair import BROKERS
 from broker_trio.sim.scenarios.failover.run import NAMESERVERS, Play, Unattended, perform
 from broker_trio.sim.time import until
 from broker_trio.sim.world import World
@@ -40,17 +39,20 @@ async def walk(run: Unattended) -> None:
     if rng.random() < 0.3:
         await run.idle()
     for _ in range(rng.randint(2, 6)):
-        struck.append(await rng.choice(FAULTS)(run, rng.choice((*BROKERS, run.base.master()))))
+        struck.append(
+            await rng.choice(FAULTS)(run, rng.choice((*run.pair.broker_names, run.base.master())))
+        )
         await _gap(run)
         if rng.random() < 0.6:
             name = struck.pop(rng.randint(0, len(struck) - 1))
-            run.heal(name, *BROKERS, *NAMESERVERS)
+            run.heal(name, *run.pair.broker_names, *NAMESERVERS)
             await run.up(name)
             await _gap(run)
     run.send()
     since = trio.current_time()
     await until(
-        lambda: run.acked(since) or not any(map(run.watch.may_own, BROKERS)), AVAILABLE_S + 0.5
+        lambda: run.acked(since) or not any(map(run.watch.may_own, run.pair.broker_names)),
+        AVAILABLE_S + 0.5,
     )
 
 
@@ -62,7 +64,9 @@ async def _gap(run: Unattended) -> None:
     """
 
     def poll() -> None:
-        if is_cut_short and any(kept and kept.proposed for kept in map(run.pair.kept, BROKERS)):
+        if is_cut_short and any(
+            kept and kept.proposed for kept in map(run.pair.kept, run.pair.broker_names)
+        ):
             scope.cancel()
 
     is_cut_short = run.rng.random() < 0.5
@@ -92,8 +96,8 @@ async def _disk(run: Unattended, name: str) -> str:
 
 async def _line(run: Unattended, name: str) -> str:
     """Break some network links: silently (a cut), by refusing connections, or by a reset."""
-    other = run.pair.other(name)
-    ends = run.rng.sample((name, run.rng.choice((other, other, *NAMESERVERS))), 2)
+    others = run.pair.list_others(name)
+    ends = run.rng.sample((name, run.rng.choice((*others, *others, *NAMESERVERS))), 2)
     match run.rng.choice(("cut", "one way", "isolate", "nameservers", "reject", "drop")):
         case "isolate":
             run.isolate(name)

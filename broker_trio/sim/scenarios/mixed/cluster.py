@@ -7,6 +7,7 @@ is its name. `plant` is called with each broker process, so that a test can put 
 """
 
 from functools import partial
+from itertools import combinations
 from typing import ClassVar, Final, final
 
 import msgspec
@@ -15,7 +16,7 @@ import trio
 from broker_trio.broker.app import BrokerApp
 from broker_trio.broker.config import BrokerConfig, PullSection, ReplicationSection, TopicsSection
 from broker_trio.broker.pair.replica import PairReplica
-from broker_trio.model.addresses import BROKER_PORT
+from broker_trio.model.addresses import BROKER_PORT, host_of
 from broker_trio.model.errors import StoreFailed
 from broker_trio.model.message import MessageExt
 from broker_trio.namesrv.config import NameserverConfig
@@ -65,8 +66,10 @@ class MixedCluster(SimCluster):
         *,
         mode: BrokerMode,
         tolerates: tuple[type[Exception], ...] = (StoreFailed,),
+        has_learners: bool = False,
     ) -> None:
         self.mode = mode
+        self.has_learners = has_learners
         self.has_pairs = mode.has_pairs
         self.in_service: list[str] = []  # the brokers that were added and not removed
         super().__init__(
@@ -82,7 +85,8 @@ class MixedCluster(SimCluster):
         world.broker_settings.update(transactions=PATIENT, pull=PULL, topics=TOPICS)
 
     def hosts_of(self, broker: str) -> list[str]:
-        return [f"{broker}0", f"{broker}1"] if self.has_pairs else [f"{broker}0"]
+        count = 1 + self.has_pairs + self.has_learners
+        return [f"{broker}{number}" for number in range(count)]
 
     def nameserver_config(self, node: Node) -> NameserverConfig:
         config = super().nameserver_config(node)
@@ -96,10 +100,14 @@ class MixedCluster(SimCluster):
         if not self.has_pairs:
             return config
         number = int(node.name[-1])
+        peer, *others = (
+            f"{host}:{BROKER_PORT}" for host in self.hosts_of(broker) if host != node.name
+        )
         replication = ReplicationSection(
             replica_id=number + 1,
             role="slave" if number else "master",
-            peer=f"{broker}{1 - number}:{BROKER_PORT}",
+            peer=peer,
+            others=tuple(others),
             key_file="pair.key",
             restore_after_ms=RESTORE_MS,
             takeover="manual" if self.mode is BrokerMode.MANUAL_PAIR else "auto",
@@ -118,8 +126,8 @@ class MixedCluster(SimCluster):
 
     async def separate_zones(self, broker: str) -> None:
         """Add latency between the replicas, so that several chunks are in flight at once."""
-        hosts = self.hosts_of(broker)
-        self.world.network.set_delay(hosts[0], hosts[-1], BETWEEN_ZONES_S)
+        for one, other in combinations(self.hosts_of(broker), 2):
+            self.world.network.set_delay(one, other, BETWEEN_ZONES_S)
         await trio.lowlevel.checkpoint()
 
     def _find_replica(self, host: str) -> PairReplica | None:
@@ -134,8 +142,11 @@ class MixedCluster(SimCluster):
         return replica is not None and replica.machine.may_write(trio.current_time()) is None
 
     def order_hosts(self, broker: str) -> list[str]:
-        """The broker's hosts, its master first if it has one."""
-        return sorted(self.hosts_of(broker), key=self.may_write, reverse=True)
+        """The broker's hosts, its master first if it has one, and a learner last."""
+        hosts = sorted(self.hosts_of(broker), key=self.may_write, reverse=True)
+        master = self._find_replica(hosts[0])
+        slave = "" if master is None else host_of(master.peer)
+        return [hosts[0], *sorted(hosts[1:], key=lambda host: host != slave)]
 
     def is_healthy(self) -> bool:
         """Whether all brokers run, and each pair has a master and a slave in sync."""
@@ -145,7 +156,9 @@ class MixedCluster(SimCluster):
         hosts = self.order_hosts(broker)
         if not self.has_pairs:
             return self.node(hosts[0]).alive
-        master, slave = map(self._find_replica, hosts)
+        master, slave, *learners = map(self._find_replica, hosts)
+        if not all(one is not None and one.machine.following is not None for one in learners):
+            return False
         return master is not None and slave is not None and is_in_sync(master, slave)
 
     async def read_host(self, host: str, topic: str) -> list[StoredCopy]:

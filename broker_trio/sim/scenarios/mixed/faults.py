@@ -195,7 +195,7 @@ class MixedFaults:
 
     async def _damage_pair(self, step: MixedStep, send: Callable[[], Awaitable[None]]) -> None:
         cluster = self._cluster
-        hosts = cluster.order_hosts(step.broker)
+        hosts = cluster.order_hosts(step.broker)[:2]
         if step.target is StepTarget.SLAVE:
             hosts.reverse()
         self._excuse_groups(step)
@@ -203,7 +203,7 @@ class MixedFaults:
         with trio.move_on_after(HEALTHY_S):
             while not await until(cluster.is_healthy, FAILOVER_S, POLL_S):
                 await send()  # an idle master does not give up a slave that has lost its store id
-        self._struck_hosts.difference_update(hosts)
+        self._struck_hosts.difference_update(cluster.hosts_of(step.broker))
         self._excuse_groups(step)
         self._end_fault()
 
@@ -211,7 +211,7 @@ class MixedFaults:
     async def without_master(self, broker: str) -> AsyncIterator[None]:
         """Kill the master of a pair. The block runs while the slave has taken its place."""
         step = MixedStep(StepVerb.KILL, broker=broker)
-        master, slave = self._cluster.order_hosts(broker)
+        master, slave, *_ = self._cluster.order_hosts(broker)
         self.count += 1
         self._begin_fault()
         self._excuse_groups(step)
@@ -239,6 +239,8 @@ class MixedFaults:
     def _list_hosts(self, step: MixedStep) -> list[str]:
         cluster = self._cluster
         replicas = cluster.order_hosts(step.broker)
+        if cluster.has_learners and self.count % 3:  # Every third fault strikes the learner too.
+            replicas.pop()
         hosts = {
             StepTarget.MASTER: replicas[:1],
             StepTarget.SLAVE: replicas[1:],

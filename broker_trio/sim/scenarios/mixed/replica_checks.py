@@ -17,7 +17,14 @@ async def find_replica_difference(cluster: MixedCluster, broker: str, topics: li
 
     Each replica deletes old segments by itself, so only the part that both still have is compared.
     """
-    master, slave = map(cluster.parts, cluster.order_hosts(broker))
+    master, *slaves = map(cluster.parts, cluster.order_hosts(broker))
+    for slave in slaves:
+        if difference := await _find_difference(master, slave, topics):
+            return difference
+    return ""
+
+
+async def _find_difference(master: BrokerParts, slave: BrokerParts, topics: list[str]) -> str:
     begin = max(master.store.log.min_offset, slave.store.log.min_offset)
     at_master = await _describe_replica(master, topics, begin)
     at_slave = await _describe_replica(slave, topics, begin)

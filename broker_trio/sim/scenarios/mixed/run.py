@@ -22,6 +22,7 @@ import trio
 from broker_trio.client.connect import Client
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
+from broker_trio.sim.cluster.copies_watch import CopiesWatch
 from broker_trio.sim.cluster.damage import SCRUB_S
 from broker_trio.sim.scenarios.features.run import client_on
 from broker_trio.sim.scenarios.mixed import producer
@@ -67,12 +68,20 @@ async def mixed(world: World, *, plant: Plant = sound) -> PassedRun:
     return await run_plan(draw_plan(world.seed), world, plant=plant)
 
 
-async def run_plan(plan: MixedPlan, world: World, *, plant: Plant = sound) -> PassedRun:
+async def three_mixed(world: World, *, plant: Plant = sound) -> PassedRun:
+    """The steps of `mixed` on brokers with three replicas: two copies wherever possible."""
+    plan = draw_plan(world.seed)._replace(mode=BrokerMode.PAIR)
+    return await run_plan(plan, world, plant=plant, has_learners=True)
+
+
+async def run_plan(
+    plan: MixedPlan, world: World, *, plant: Plant = sound, has_learners: bool = False
+) -> PassedRun:
     """Run the steps of a plan, and check the outcome.
 
     Raises `Violation`, which is a `WrongFigure` only if all else was right.
     """
-    cluster = MixedCluster(world, plant, mode=plan.mode)
+    cluster = MixedCluster(world, plant, mode=plan.mode, has_learners=has_learners)
     if any(step.verb in (StepVerb.RETENTION, StepVerb.ABSENCE) for step in plan.steps):
         cluster.store = msgspec.structs.replace(cluster.store, retention_interval_ms=RETENTION_MS)
     if any(step.verb in DAMAGES for step in plan.steps):
@@ -92,6 +101,9 @@ async def run_plan(plan: MixedPlan, world: World, *, plant: Plant = sound) -> Pa
     )
     async with sender, client_on(cluster, "operator") as operator, trio.open_nursery() as tasks:
         run = MixedRun(cluster, sender, operator, tasks, has_lite_topics=plan.has_lite_topics)
+        if has_learners:
+            for broker in BROKERS:
+                tasks.start_soon(CopiesWatch(cluster, cluster.hosts_of(broker)).run)
         passed = await run.take_all(plan)
         tasks.cancel_scope.cancel()
     return passed

@@ -62,11 +62,12 @@ class PairRun:
         store: StoreConfig | None,
         *,
         light: bool = False,
+        replicas: int = 2,
     ) -> None:
         self.world = world
         self.rng = world.rng("faults")
         self.mode = mode
-        self.pair = Pair(world, mode, plant=plant, store=store)
+        self.pair = Pair(world, mode, plant=plant, store=store, replicas=replicas)
         self.operator = Operator(self.pair, may_force=True)
         self.delays = True  # check that no delayed message is early; off where clocks step
         self.producers = [

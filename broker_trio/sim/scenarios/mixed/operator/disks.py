@@ -62,13 +62,17 @@ class DiskOperator:
         if not cluster.has_pairs or broker not in cluster.in_service:
             return
         await self._desk.wait_for_broker(broker)
-        master, slave = cluster.order_hosts(broker)
+        master, slave, *_ = cluster.order_hosts(broker)
         with self._desk.faults.disturbing():
             await self._empty_disk(slave)
             await cluster.up(slave)
             # A master does this by itself only while a send waits.
-            await self._pairs.try_command(master, plan_degrade)
+            await self._degrade(master)
         await self._desk.faults.wait_for_repairs()
+
+    async def _degrade(self, master: str) -> None:
+        if not self._cluster.has_learners:  # A learner steps in by itself.
+            await self._pairs.try_command(master, plan_degrade)
 
     async def _empty_disk(self, host: str) -> None:
         await self._cluster.end(host, power=True)
@@ -122,10 +126,10 @@ class DiskOperator:
             return
         await self._desk.wait_for_broker(broker)
         await self._desk.producer.finish()
-        master, slave = cluster.order_hosts(broker)
+        master, slave, *_ = cluster.order_hosts(broker)
         with self._desk.faults.disturbing():
             await cluster.stop(slave)
-            await self._pairs.try_command(master, plan_degrade)
+            await self._degrade(master)
             await self._desk.producer.fill_segments([broker])
             await self.delete_segments(master, self._age_segments)
             await cluster.up(slave)

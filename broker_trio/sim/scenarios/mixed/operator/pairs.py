@@ -79,7 +79,10 @@ class PairOperator:
             replicas = sorted(view.replicas.values(), key=lambda one: one.replica_id != master_id)
             if not replicas:
                 raise NoRoute(TOPIC, f"no replica of {broker} responds")
-            return plan_switchover(view, replicas[0], replicas[-1])
+            slaves = (
+                one for one in replicas if one.kept and one.kept.store_id == replicas[0].follower
+            )
+            return plan_switchover(view, replicas[0], next(slaves, replicas[-1]))
 
         planned = await self._desk.admin.pairs.plan(broker, plan)
         if planned.steps:
