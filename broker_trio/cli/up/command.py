@@ -35,7 +35,14 @@ from broker_trio.cli.up import ports
 from broker_trio.cli.up.hosts import LOOPBACK, read_hosts
 from broker_trio.cli.up.monitoring import PORT_OFFSETS, UpMonitoring
 from broker_trio.cli.up.pid_one import leave_pid_one
-from broker_trio.cli.up.plan import NAMESERVERS_MAX, PAIRS_MAX, UpPlan, make_plan
+from broker_trio.cli.up.plan import (
+    NAMESERVERS_MAX,
+    PAIRS_MAX,
+    REPLICAS,
+    REPLICAS_MAX,
+    UpPlan,
+    make_plan,
+)
 from broker_trio.cli.up.run import run
 from broker_trio.cli.up.secure import SecureFiles
 from broker_trio.cli.up.view import JsonView, UpScreen, option_of
@@ -76,6 +83,13 @@ def with_variables(command: click.Command) -> click.Command:
     default=1,
     show_default=True,
     help="Number of masters, each with a slave.",
+)
+@click.option(
+    "--replicas",
+    type=click.IntRange(REPLICAS, REPLICAS_MAX),
+    default=REPLICAS,
+    show_default=True,
+    help="Replicas of each pair; a third takes the place of one that fails.",
 )
 @click.option("--single", is_flag=True, help="Masters only: no slaves, one copy of each message.")
 @click.option(
@@ -149,6 +163,7 @@ def up(
     folder: Path | None,
     ephemeral: bool,
     pairs: int,
+    replicas: int,
     single: bool,
     nameservers: int,
     nameserver_port: int,
@@ -174,6 +189,8 @@ def up(
     leave_pid_one()
     if ephemeral and folder is not None:
         raise click.UsageError("--dir and --ephemeral exclude each other")
+    if single and replicas != REPLICAS:
+        raise click.UsageError("--single and --replicas exclude each other")
     hosts = read_hosts(listen, advertise)
     hosts.check()
     if hosts.is_exposed and not (secure or allow_insecure_listen):
@@ -184,6 +201,8 @@ def up(
     with chosen_directory(folder, ephemeral=ephemeral) as home, locked(home):
         if single:
             check_no_pair(home)
+        elif replicas == REPLICAS:
+            check_no_third_replica(home)
         plan = make_plan(
             home,
             pairs=pairs,
@@ -196,6 +215,7 @@ def up(
                 offsets, taken, random.SystemRandom(), hosts.listen
             ),
             single=single,
+            replicas=replicas,
             hosts=hosts,
         )
         check_ports(plan)
@@ -223,6 +243,16 @@ def check_no_pair(home: Path) -> None:
         raise SafetyRefusal(
             f"{home} holds replicas of pairs: {', '.join(known)}",
             f"broker-trio up --dir {shlex.quote(str(home))}, or --single with another directory",
+        )
+
+
+def check_no_third_replica(home: Path) -> None:
+    """Raise `SafetyRefusal` if a third replica would be left out, which may be in sync."""
+    known = sorted(path.parts[-4] for path in home.glob("broker-*-3/store/broker_trio/pair.cbor"))
+    if known:
+        raise SafetyRefusal(
+            f"{home} holds third replicas: {', '.join(known)}",
+            f"broker-trio up --dir {shlex.quote(str(home))} --replicas 3",
         )
 
 

@@ -34,6 +34,7 @@ NAMESERVER_OFFSETS: Final = (0, 2)
 BROKER_OFFSETS: Final = (-2, 0, 1, 2)  # VIP, remoting, replication, HTTP
 CONSOLE_OFFSET: Final = CONSOLE_PORT - NAMESERVER_PORT
 REPLICAS: Final = 2
+REPLICAS_MAX: Final = 3
 PORT_NAMES: Final = {-2: "the VIP channel", 0: "remoting", 1: "replication", 2: "HTTP"}
 SETTING: Final = "BROKER_TRIO__"
 NAMESERVER_SETTING: Final = "BROKER_TRIO_NAMESERVER__"
@@ -53,6 +54,7 @@ class Process:
     directory: Path
     peer: str = ""  # the other replica's address; empty where there is none
     hosts: UpHosts = ON_LOOPBACK
+    others: tuple[str, ...] = ()  # the addresses of further replicas
 
     @property
     def label(self) -> str:
@@ -160,6 +162,7 @@ def make_plan(
     free_block: FreeBlock,
     proxy_port: int = 0,
     single: bool = False,
+    replicas: int = REPLICAS,
     hosts: UpHosts = ON_LOOPBACK,
 ) -> UpPlan:
     """The processes of a cluster. For a port of 0 it calls `free_block(offsets, taken)`.
@@ -187,16 +190,19 @@ def make_plan(
         )
         for index in range(nameservers)
     )
-    count = 1 if single else REPLICAS
+    count = 1 if single else replicas
     ports = [port_of(broker_port, index, BROKER_OFFSETS) for index in range(pairs * count)]
     found_brokers = []
     for index, port in enumerate(ports):
         name = f"broker-{chr(ord('a') + index // count)}"
         replica_id = index % count + 1
         instance = f"{name}-{replica_id}"
-        peer = "" if single else f"{hosts.advertised}:{ports[index ^ 1]}"
+        first = index - index % count
+        peers = [f"{hosts.advertised}:{one}" for one in ports[first : first + count] if one != port]
+        peer, *others = peers or [""]
+        folder = directory / instance
         found_brokers.append(
-            Process("broker", instance, name, replica_id, port, directory / instance, peer, hosts)
+            Process("broker", instance, name, replica_id, port, folder, peer, hosts, tuple(others))
         )
     # The console and the proxy get 0, which means any free port, if a server has their usual one.
     # So does the console if the nameservers' ports are free ones too.
@@ -275,6 +281,7 @@ def _replication(process: Process) -> list[str]:
         f"replica_id = {process.replica_id}",
         f"role = {json.dumps('master' if process.replica_id == 1 else 'slave')}",
         f"peer = {json.dumps(process.peer)}",
+        *([f"others = {json.dumps(process.others)}"] if process.others else []),
         f"key_file = {json.dumps(str(process.key_link.absolute()))}",
         "",
     ]

@@ -53,6 +53,23 @@ def test_single_masters_have_no_peers(tmp_path: Path) -> None:
     assert "[replication]" not in toml_of(plan.brokers[0], plan.nameservers)
 
 
+def test_each_of_three_replicas_names_the_two_others_of_its_broker(tmp_path: Path) -> None:
+    plan = plan_of(tmp_path, pairs=2, replicas=3)
+    for process in plan.brokers:
+        section = tomllib.loads(toml_of(process, plan.nameservers))["replication"]
+        same_name = {one.address for one in plan.brokers if one.broker_name == process.broker_name}
+        assert sorted([process.address, section["peer"], *section["others"]]) == sorted(same_name)
+    assert [one.replica_id for one in plan.brokers] == [1, 2, 3, 1, 2, 3]
+
+
+def test_a_third_replica_is_not_left_out_at_the_next_start(tmp_path: Path) -> None:
+    directory = tmp_path / "broker-a-3" / "store" / "broker_trio"
+    directory.mkdir(parents=True)
+    (directory / "pair.cbor").touch()
+    assert "--replicas 3" in invoke("up", "--dir", str(tmp_path), code=3).stderr
+    invoke("up", "--dir", str(tmp_path), "--single", "--replicas", "3", code=2)
+
+
 def test_a_replica_does_not_degrade(tmp_path: Path) -> None:
     """`--single` in a directory with pairs would serve an old copy: exit code 3, both named."""
     for name in ("broker-a-1", "broker-a-2"):

@@ -250,3 +250,21 @@ def test_console_starts_at_a_visit_and_its_death_stops_nothing(tmp_path: Path) -
         up.process.send_signal(signal.SIGINT)
         assert up.process.wait(DEADLINE_S) == 0
     assert not alive(again)
+
+
+def test_three_replicas_keep_two_copies_after_the_master_is_killed(tmp_path: Path) -> None:
+    with running(tmp_path, "--replicas", "3", "--restart-after", "1000") as up:
+        ready = up.line()
+        assert [broker["id"] for broker in ready["brokers"]] == [0, 2, 3]
+        option = ("-n", ready["nameservers"][0])
+        assert "replicated" in up.run("produce", "hello", *option, stdin="one\n").stdout
+        os.kill(ready["brokers"][0]["pid"], signal.SIGKILL)
+
+        def has_stepped_in() -> bool:
+            status = invoke("pair", "status", "broker-a", *option, code=None).stdout
+            return "no learner could step in: none responds" in status
+
+        wait_for(has_stepped_in, "a slave in sync without a learner", DEADLINE_S, pause_s=0.5)
+        assert "replicated" in up.run("produce", "hello", *option, stdin="two\n").stdout
+        got = up.run("consume", "hello", *option, "--from-first")
+        assert sorted(got.stdout.split()) == ["one", "two"], got.stderr
