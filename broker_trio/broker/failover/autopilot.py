@@ -64,6 +64,7 @@ from broker_trio.model.pair import (
     FailoverStatus,
     Fitness,
     MemberStatus,
+    StoreId,
     Vitals,
     why_other_should_lead,
 )
@@ -693,6 +694,20 @@ class Autopilot:
         if not (self._settings.learners_step_in and self._machine.is_master):
             return ""
         return rules.against_learners(self.describe_situation(self._clock.monotonic()))
+
+    def against_stepping_in(self, store_id: StoreId) -> str:
+        """Return why an operator may not let this learner take the slave's place, or ""."""
+        if not self._settings.learners_step_in:
+            return 'learners step in only with replication.others and mode = "sync"'
+        situation = self.describe_situation(self._clock.monotonic())
+        if not situation.is_confirmed:
+            return "it is not a master in contact with a majority of the nameservers"
+        address = self._replica.peers.find_address(store_id)
+        replica_id = self._replica.peers.ids.get(address)
+        chosen = tuple(one for one in situation.learners if one.status.replica_id == replica_id)
+        if not chosen:
+            return f"store {store_id[:8]} is not a learner that responds"
+        return rules.against_learners(situation._replace(learners=chosen))
 
     def misses_slave(self) -> bool:
         """Return whether this master may soon want to degrade."""

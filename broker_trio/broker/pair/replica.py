@@ -160,6 +160,8 @@ class Automation(Protocol):
 
     def describe_learner_problem(self) -> str: ...
 
+    def against_stepping_in(self, store_id: StoreId) -> str: ...
+
     def may_announce(self) -> bool: ...
 
     def against_restoring(self, follower: Follower) -> str: ...
@@ -207,6 +209,7 @@ class PairReplica:
         self.unanswered: dict[str, str] = {}  # the lease's last problem with each address
         self.refused_epoch = NO_EPOCH  # the highest epoch that this replica had to refuse
         self.requested_epoch = NO_EPOCH  # the epoch that the last PAIR_ORDER created
+        self.chosen_learner: StoreId = ""  # While it is set, no other store is restored.
         self.automation: Automation | None = None
         self.listener: Listener | None = None  # of the client port, once that is open
         self.floating: FloatingStatus | None = None  # of an IP address that moves with the master
@@ -368,7 +371,8 @@ class PairReplica:
         for follower in self.followers.candidates():
             if not machine.may_restore(follower.store_id, copies=self.settings.copies):
                 continue
-            if now - follower.seen_at > silent_s:
+            is_passed_over = self.chosen_learner not in {"", follower.store_id}
+            if is_passed_over or now - follower.seen_at > silent_s:
                 continue
             # A master that needs two copies but is the only member confirms no send. So it restores
             # a slave as soon as that has caught up, but a new pair prefers replicas 1 and 2.

@@ -13,6 +13,7 @@ right to write. The `verb` of a PAIR_ORDER names its action:
     pause, resume   stop a master's writes for a switchover, or let them go on
     fence, rejoin   forbid this replica to be the master, or allow it again
     suspend         pause automatic failover
+    replace         let a learner take the slave's place, before a switchover to it
     the others      make a new epoch record: `promote`, `force` (a promotion that may lose
                     messages), `handover` (a switchover), `degrade` (go on without the slave) and
                     `restore` (count the slave as in sync again)
@@ -33,7 +34,7 @@ from broker_trio.broker.pair.replica import PairLog, PairReplica
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.message import PendingCount
-from broker_trio.model.pair import LEADING, Cause, state_name
+from broker_trio.model.pair import LEADING, Cause, StoreId, state_name
 from broker_trio.model.progress import WorkProgress
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
 from broker_trio.runtime.seams import Clock
@@ -43,6 +44,8 @@ from broker_trio.wire.bodies import pair as bodies
 log = structlog.get_logger()
 
 CATCH_UP_S: Final = 10.0  # how long a switchover waits for the paused master's last bytes
+STEP_IN_S: Final = 2.0  # how long sends wait for a chosen learner, before any other is restored
+POLL_S: Final = 0.01
 # A status fills a whole packet, so that a replica whose large packets get lost cannot look healthy.
 STATUS_BYTES_MIN: Final = 1_500
 ACTIONS: Final = {
@@ -50,6 +53,7 @@ ACTIONS: Final = {
     "pause": "pause sends for a switchover of",
     "resume": "resume sends of",
     "restore": "undegrade",
+    "replace": "replace the slave of",
     "force": "forced promotion of",
 }
 
@@ -194,8 +198,39 @@ class PairRequests:
                 if replica.automation is None:
                     raise refuse('it has no automatic failover (replication.takeover = "manual")')
                 await replica.automation.suspend(action.for_ms)
+            case "replace":
+                await self._replace_slave(action.follower, action.above)
             case verb:
                 await self._propose(verb, action)
+
+    async def _replace_slave(self, learner: StoreId, above: int) -> None:
+        """Return when this learner is in sync instead of the slave (rule 17). Raises `Refused`."""
+        replica = self._replica
+        if replica.automation is None:
+            raise refuse('learners step in only with replication.takeover = "auto"')
+        if obstacle := replica.automation.against_stepping_in(learner):
+            raise refuse(obstacle)
+
+        def is_in_sync() -> bool:
+            slave = replica.followers.counted()
+            return slave is not None and slave.store_id == learner
+
+        replica.chosen_learner = learner
+        try:
+            record = await replica.propose(EpochRequest("drop", above))
+            replica.requested_epoch = record.epoch
+            with trio.move_on_after(STEP_IN_S):
+                while not is_in_sync():  # noqa: ASYNC110 -- it takes a few polls
+                    await trio.sleep(POLL_S)
+                return
+        finally:
+            replica.chosen_learner = ""
+            replica.wake()
+        raise Refused(
+            ResponseCode.SERVICE_NOT_AVAILABLE,
+            f"the slave was dropped, but the learner was not in sync within {STEP_IN_S:g} s; "
+            "whichever replica keeps up is restored now",
+        )
 
     async def _propose(self, purpose: EpochPurpose, action: bodies.PairAction) -> None:
         """Make a new epoch record in which this replica is the master. Raises `Refused`."""

@@ -52,7 +52,7 @@ T = TypeVar("T", bound=msgspec.Struct)
 
 Verb = Literal[
     "promote", "degrade", "restore", "pause", "resume", "handover", "force", "fence", "rejoin",
-    "suspend",
+    "suspend", "replace",
 ]  # fmt: skip
 
 
@@ -147,6 +147,7 @@ class PairAction(msgspec.Struct, frozen=True, kw_only=True):
         force      become the master with one copy, even if acknowledged messages are lost
         degrade    as the master, go on without the slave
         restore    as the master, count the slave as in sync again
+        replace    as the master, let the learner `follower` take the slave's place
         pause      as the master, stop writing for at most 10 s: the first step of a switchover
         handover   as the slave, replace the paused master: the second step
         resume     as the master, end the pause early
@@ -154,7 +155,7 @@ class PairAction(msgspec.Struct, frozen=True, kw_only=True):
         rejoin     lift the fence
         suspend    do no automatic failover for `for_ms`; 0 ends such a suspension
 
-    The first four and "handover" make a new epoch record.
+    The first five and "handover" make a new epoch record.
     """
 
     broker_name: str

@@ -5,7 +5,7 @@ import trio
 
 from broker_trio.broker.failover import rules
 from broker_trio.broker.failover.slave_watch import SlaveWatch
-from broker_trio.client.admin.pairs.plans import plan_force
+from broker_trio.client.admin.pairs.plans import plan_force, plan_switchover
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.model.pair import PairState
 from broker_trio.sim.checkers.verdict import Violation
@@ -15,6 +15,7 @@ from broker_trio.sim.cluster.pair_operator import RISK
 from broker_trio.sim.scenarios.catalogue import silence
 from broker_trio.sim.scenarios.failover import cuts, three
 from broker_trio.sim.scenarios.failover.cut_cases import Direction, ReplicaOutage, Variation
+from broker_trio.sim.scenarios.failover.faults import no_send_fails
 from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE, Play, perform
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.time import until
@@ -73,6 +74,37 @@ def test_a_learner_that_stepped_in_can_take_over_by_a_switchover():
             since = trio.current_time()
             for sender in run.senders:  # The slave and the learner forward to the new master.
                 assert await until(lambda name=sender.name: run.acked(since, name), 5.0)
+
+    play(script)
+
+
+def test_a_switchover_to_the_learner_keeps_two_copies_and_fails_no_send():
+    async def script(run):
+        run.watch.has_operator = True
+        operator = run.base.operator
+        view = await operator.poll()
+        plan = plan_switchover(view, view.find("pair/1"), view.find("pair/3"))
+        with three.two_copies(run), no_send_fails(run):
+            assert await operator.carry_out(view, plan)
+            await three.members_are(run, LEARNER, MASTER)
+        await run.wait_healthy()
+
+    play(script)
+
+
+def test_a_switchover_to_an_unfit_learner_is_refused_and_changes_nothing():
+    async def script(run):
+        operator = run.base.operator
+        run.hang(LEARNER)
+        await trio.sleep(5.0)
+        view = await operator.poll()
+        plan = plan_switchover(view, view.find("pair/1"), view.find("pair/3"))
+        assert "replica 3's disk hangs" in plan.refusal
+        with three.no_epoch(run):
+            for name, why in ((LEARNER, "disk hangs"), (SLAVE, "not a learner")):
+                store_id = run.pair.replica(name).store_id
+                assert why in await operator.send_action(MASTER, "replace", follower=store_id)
+            assert "not a master" in await operator.send_action(SLAVE, "replace")
 
     play(script)
 

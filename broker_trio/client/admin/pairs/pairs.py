@@ -153,7 +153,7 @@ class Pairs:
                 if paused is not None:
                     resume = msgspec.structs.replace(paused.order, verb="resume")
                     await send_action(self._calls, paused.address, resume)
-                done = plan.steps[:number] if paused is None else []
+                done = [one for one in plan.steps[:number] if one is not paused]
                 raise _refuse_after(done, f"{step.address} refused: {error.remark}") from error
             paused = step if asked.verb == "pause" else None
             status = await self._wait_until_in_force(plan, step, status, wait_s)

@@ -374,6 +374,9 @@ def _proposes(kept: DurableState, *, members: int) -> tuple[PairState, ...]:
 def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) -> PairPlan:
     """Plan that a healthy master pauses, and its slave takes over exactly at its log end."""
     to = kept_of(target)
+    may_step_in = len(source.peers) > 1 and source.mode == "sync" and source.takeover is not None
+    if may_step_in and target.state is PairState.LEARNER:
+        return _plan_switchover_to_learner(view, source, target)
     # `unfinished` is the record that the slave made in an interrupted switchover. That switchover
     # `resumes` if the master has written nothing since. Otherwise the record is outdated, and the
     # advice is to cancel it by promoting the master again.
@@ -394,12 +397,7 @@ def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) 
         _slave_is_in_sync(source, target, resumes=resumes),
     ]
     already = target.state in LEADING and to.settled.master == to.store_id
-    pause = f"{label(source)} refuses writes for at most 10 s"
-    take = f"{label(target)} takes over at the end of {label(source)}, which then follows it"
-    steps = [
-        PairOrder(pause, source.address, PairAction(broker_name=view.broker_name, verb="pause")),
-        _step(view, target, "handover", take, PairState.MASTER),
-    ]
+    steps = _list_switchover_steps(view, source, target)
     next_ = f"broker-trio pair status {quote(view.broker_name)}"
     if unfinished is not None and not resumes:
         next_ = f"broker-trio promote {quote(label(source))}, then switchover again"
@@ -407,6 +405,39 @@ def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) 
         next_ = verdict(view).instruction.command or next_
     plan = _plan("switchover", view, target, checks, steps, already=already, next_=next_)
     return _add_wait(plan, ACK_S) if awaits_slave else plan
+
+
+def _plan_switchover_to_learner(
+    view: PairView, source: MemberStatus, target: MemberStatus
+) -> PairPlan:
+    """Plan that the learner first takes the slave's place, and then takes over."""
+    problem = source.learner_problem
+    fact = f"no learner is ready: {problem}" if problem else f"{label(target)} keeps up"
+    checks = [
+        not_fenced(target),
+        _master_may_write(source),
+        nameservers_reached(view),
+        *_check_room(view, source, target),
+        PairSafetyCheck("the learner can step in", not problem, fact),
+    ]
+    learner = kept_of(target).store_id
+    action = PairAction(
+        broker_name=view.broker_name, verb="replace", above=view.above, follower=learner
+    )
+    text = f"{label(target)} takes the place of the slave, which becomes the learner"
+    steps = [PairOrder(text, source.address, action), *_list_switchover_steps(view, source, target)]
+    return _plan("switchover", view, target, checks, steps)
+
+
+def _list_switchover_steps(
+    view: PairView, source: MemberStatus, target: MemberStatus
+) -> list[PairOrder]:
+    pause = f"{label(source)} refuses writes for at most 10 s"
+    take = f"{label(target)} takes over at the end of {label(source)}, which then follows it"
+    return [
+        PairOrder(pause, source.address, PairAction(broker_name=view.broker_name, verb="pause")),
+        _step(view, target, "handover", take, PairState.MASTER),
+    ]
 
 
 def _add_wait(plan: PairPlan, seconds: float) -> PairPlan:
