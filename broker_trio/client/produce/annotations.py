@@ -9,14 +9,55 @@ pydantic is optional and slow to import, so its types are recognised by their at
 
 import dataclasses
 from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
+from functools import lru_cache, wraps
 from types import UnionType
-from typing import Annotated, Any, ClassVar, Final, Union, get_args, get_origin, get_type_hints
+from typing import (
+    Annotated,
+    Any,
+    ClassVar,
+    Final,
+    TypeVar,
+    Union,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
 
 import msgspec
 
+T = TypeVar("T")
+
+ANNOTATIONS_CACHED_MAX: Final = 1_024
 BINARY: Final = (bytes, bytearray)
 """In JSON, msgspec writes them as Base64, which pydantic would take for the bytes themselves."""
 _PYDANTIC_PACKAGES: Final = ("pydantic", "annotated_types")
+_MARKS_OF_RECORDS: Final = (
+    "__dataclass_fields__",
+    "__struct_fields__",
+    "__attrs_attrs__",
+    "__required_keys__",  # a typed dict
+    "_fields",  # a named tuple
+)
+
+
+def cache_by_annotation(make: Callable[[Any], T]) -> Callable[[Any], T]:
+    """Remember the results of `make`: programs write `Json(Order)` anew for each message."""
+
+    @lru_cache(ANNOTATIONS_CACHED_MAX)
+    def make_once(kind: Any, _text: str) -> T:
+        return make(kind)
+
+    @wraps(make)
+    def find(kind: Any) -> T:
+        try:
+            hash(kind)
+        except TypeError:  # of some metadata
+            return make(kind)
+        # `A | B` equals `B | A`, but pydantic heeds the order.
+        return make_once(kind, "" if isinstance(kind, type) else repr(kind))
+
+    return find
 
 
 def is_model(kind: object) -> bool:
@@ -109,6 +150,11 @@ def list_members(kind: Any) -> list[Any]:
     return members if len(members) > 1 else [kind]
 
 
+def join_members(members: list[Any]) -> Any:
+    """The union of these types, in this order."""
+    return Union[tuple(members)]  # noqa: UP007 -- `|` needs at least two
+
+
 def name_annotation(kind: Any) -> str:
     """A short name for errors, such as `Placed | list[Paid]`."""
     origin, arguments = get_origin(kind), get_args(kind)
@@ -137,16 +183,12 @@ def read_pydantic_fields(kind: Any) -> dict[str, Any]:
 
 
 def read_fields(kind: Any) -> dict[str, Any]:
-    """The annotation of each field of a class; empty for anything else."""
-    if is_model(kind):
-        return {name: field.annotation for name, field in read_pydantic_fields(kind).items()}
-    if not isinstance(kind, type):
-        return {}
-    try:
-        hints = get_type_hints(kind, include_extras=True)
-    except NameError:  # pydantic may know the name; else the library that reads it reports it
-        return {name: field.annotation for name, field in read_pydantic_fields(kind).items()}
-    return {name: hint for name, hint in hints.items() if get_origin(hint) is not ClassVar}
+    """The annotation of each field of a class that a library reads by fields; else empty."""
+    if isinstance(kind, type) and any(hasattr(kind, name) for name in _MARKS_OF_RECORDS):
+        with suppress(NameError):  # pydantic may know the name; else the library reports it
+            hints = get_type_hints(kind, include_extras=True)
+            return {name: hint for name, hint in hints.items() if get_origin(hint) is not ClassVar}
+    return {name: field.annotation for name, field in read_pydantic_fields(kind).items()}
 
 
 def walk_annotation(kind: Any, is_leaf: Callable[[Any], bool] | None = None) -> Iterator[Any]:

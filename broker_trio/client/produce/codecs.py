@@ -12,7 +12,7 @@ import json
 import warnings
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import Field, is_dataclass
-from functools import lru_cache, partial
+from functools import partial
 from types import UnionType
 from typing import (
     Annotated,
@@ -23,7 +23,6 @@ from typing import (
     Protocol,
     Self,
     TypeVar,
-    Union,
     final,
     get_args,
     get_origin,
@@ -36,18 +35,18 @@ from broker_trio.client.errors import BodyUnreadable, MessageIllegal
 from broker_trio.client.produce.annotations import (
     BINARY,
     belongs_to_pydantic,
+    cache_by_annotation,
     can_msgspec_read,
     is_model,
     is_pydantic_dataclass,
     is_pydantic_part,
+    join_members,
     list_members,
     name_annotation,
     walk_annotation,
 )
 from broker_trio.client.produce.pydantic_types import (
-    CLASSES_CACHED_MAX,
-    PydanticJson,
-    json_of_class,
+    json_of,
     validate_dataclasses,
 )
 from broker_trio.client.produce.unions import BestFit
@@ -97,7 +96,7 @@ def _pydantic_to_json(value: Any, *, prefers_aliases: bool = False) -> msgspec.R
     kind: type = type(value)
     if not (is_model(kind) or is_pydantic_part(kind)):
         raise TypeError(f"objects of type {kind.__name__} cannot be encoded")
-    return msgspec.Raw(json_of_class(kind).encode(value, prefers_aliases=prefers_aliases))
+    return msgspec.Raw(json_of(kind).encode(value, prefers_aliases=prefers_aliases))
 
 
 def _pydantic_to_builtins(value: Any) -> object:
@@ -109,7 +108,7 @@ def _pydantic_from_builtins(kind: Any, value: object) -> object:
     if not (is_model(kind) or is_pydantic_part(kind)):
         return value  # msgspec reports that its type is wrong
     try:
-        return json_of_class(kind).decode(msgspec.json.encode(value))
+        return json_of(kind).decode(msgspec.json.encode(value))
     except ValueError as error:
         raise ValueError(f"not a {kind.__name__}: {describe_error(error)}") from error
 
@@ -147,6 +146,7 @@ def _make_msgspec_decoder(kind: Any, make: Callable[..., Any], format_name: str)
     return decode
 
 
+@cache_by_annotation
 def _make_json_decoder(kind: Any) -> Decode:
     if decode := _make_pydantic_decoder(kind):
         return decode
@@ -156,8 +156,9 @@ def _make_json_decoder(kind: Any) -> Decode:
         if len(members := list_members(kind)) < 2:
             raise
     # pydantic chooses among its own members, and only its choice competes with the others.
-    if own := tuple(member for member in members if _make_pydantic_decoder(member)):
-        members = [Union[own], *(one for one in members if one not in own)]  # noqa: UP007
+    own = [member for member in members if _make_pydantic_decoder(member)]
+    if own and _make_pydantic_decoder(joined := join_members(own)):
+        members = [joined, *(member for member in members if member not in own)]
     decoders = [(name_annotation(member), Json(member).decode) for member in members]
     return BestFit(decoders, (JSON.encode, encode_typed)).decode  # by names, and by aliases
 
@@ -201,11 +202,7 @@ class Msgpack(Generic[T]):
 
     def __init__(self, kind: type[T] | UnionType) -> None:
         self._encoder = msgspec.msgpack.Encoder(enc_hook=_pydantic_to_builtins)
-        self._decode: Decode
-        if decode_json := _make_pydantic_decoder(kind, _BEYOND_JSON):
-            self._decode = lambda body: decode_json(_msgpack_to_json(body))
-        else:
-            self._decode = _make_msgspec_decoder(kind, msgspec.msgpack.Decoder, "MessagePack")
+        self._decode = _make_msgpack_decoder(kind)
 
     def encode(self, value: T, /) -> bytes:
         try:
@@ -220,6 +217,13 @@ class Msgpack(Generic[T]):
             why = describe_decode_error(error)
             raise BodyUnreadable(f"not the MessagePack that is expected: {why}") from error
         return value
+
+
+@cache_by_annotation
+def _make_msgpack_decoder(kind: Any) -> Decode:
+    if decode_json := _make_pydantic_decoder(kind, _BEYOND_JSON):
+        return lambda body: decode_json(_msgpack_to_json(body))
+    return _make_msgspec_decoder(kind, msgspec.msgpack.Decoder, "MessagePack")
 
 
 def _msgpack_to_json(body: bytes) -> bytes:
@@ -238,11 +242,11 @@ class Pydantic(Generic[T]):
     def __init__(self, model: type[T] | UnionType) -> None:
         self._name = name_annotation(model)
         self._is_model = is_model(model)
-        self._json = PydanticJson(model)
+        self._json = json_of(model)
 
     def encode(self, value: T, /) -> bytes:
         kind: type = type(value)  # a subclass of the model may have aliases of its own
-        writer = json_of_class(kind) if self._is_model else self._json
+        writer = json_of(kind) if self._is_model else self._json
         return writer.encode(value, prefers_aliases=False)
 
     def decode(self, body: bytes, /) -> T:
@@ -284,13 +288,13 @@ def encode_typed(body: object) -> bytes:
     kind: type = type(body)
     try:
         if _is_dataclass_for_pydantic(kind):
-            return json_of_class(kind).encode(body, prefers_aliases=True)
+            return json_of(kind).encode(body, prefers_aliases=True)
         return _TYPED.encode(body)
     except (TypeError, ValueError, RuntimeError) as error:  # pydantic's is one of the last two
         raise MessageIllegal(f"no JSON for this {kind.__name__}: {error}") from error
 
 
-@lru_cache(CLASSES_CACHED_MAX)
+@cache_by_annotation
 def _is_dataclass_for_pydantic(kind: type) -> bool:
     """msgspec would write it as any dataclass, without its aliases and serializers."""
     return is_pydantic_dataclass(kind) and belongs_to_pydantic(kind)

@@ -11,22 +11,24 @@ import dataclasses
 import importlib
 import inspect
 import json
+import warnings
 from collections.abc import Callable, Iterable
-from functools import cached_property, lru_cache
-from typing import Any, Final, Union, final
+from functools import cached_property
+from typing import Any, final
 
 import msgspec
 
 from broker_trio.client.produce.aliases import AliasRules, find_alias_rules, merge_keys
 from broker_trio.client.produce.annotations import (
+    cache_by_annotation,
     is_model,
     is_pydantic_dataclass,
+    join_members,
     list_members,
+    name_annotation,
     read_fields,
     walk_annotation,
 )
-
-CLASSES_CACHED_MAX: Final = 1_024
 
 
 @final
@@ -52,13 +54,22 @@ class PydanticJson:
 
     @cached_property
     def _unread_keys(self) -> list[bytes]:
-        if "by_name" not in inspect.signature(self._validate).parameters:  # before pydantic 2.11
-            return []
         return [msgspec.json.encode(name) for name in self._rules.unread_names]
+
+    @cached_property
+    def _can_read_names(self) -> bool:
+        if "by_name" in inspect.signature(self._validate).parameters:
+            return True
+        warnings.warn(
+            f"a body for {name_annotation(self._kind)} has a field's name in place of its alias, "
+            "which pydantic ignores before 2.11: pip install --upgrade pydantic",
+            stacklevel=2,
+        )
+        return False
 
     def decode(self, body: bytes) -> Any:
         """The validated value. Raises pydantic's `ValidationError`."""
-        if not any(key in body for key in self._unread_keys):
+        if not (any(key in body for key in self._unread_keys) and self._can_read_names):
             return self._validate(body)
         try:
             value = self._validate(body)
@@ -72,7 +83,8 @@ class PydanticJson:
         return max(value, by_name, key=self._count_given_fields)
 
     def _count_given_fields(self, value: Any) -> int:
-        return _count_keys(json.loads(self._dump(value, exclude_defaults=True, warnings=False)))
+        given = self._dump(value, exclude_defaults=True, warnings=False, fallback=repr)
+        return _count_keys(json.loads(given))
 
     def encode(self, value: Any, *, prefers_aliases: bool) -> bytes:
         """The value's JSON. If pydantic reads both names and aliases, `prefers_aliases` decides."""
@@ -87,8 +99,8 @@ class PydanticJson:
         return json.dumps(merged, ensure_ascii=False, separators=(",", ":")).encode()
 
 
-@lru_cache(CLASSES_CACHED_MAX)
-def json_of_class(kind: type) -> PydanticJson:
+@cache_by_annotation
+def json_of(kind: Any) -> PydanticJson:
     return PydanticJson(kind)
 
 
@@ -120,7 +132,7 @@ def _put_narrow_members_first(kind: Any) -> Any:
     for member in members:
         wider = (at for at, earlier in enumerate(ordered) if _is_narrower(member, earlier))
         ordered.insert(next(wider, len(ordered)), member)
-    return kind if ordered == members else Union[tuple(ordered)]  # noqa: UP007 -- not an annotation
+    return kind if ordered == members else join_members(ordered)
 
 
 def _is_narrower(kind: Any, other: Any) -> bool:
@@ -154,7 +166,7 @@ def validate_dataclasses(value: Any) -> None:
             object.__setattr__(value, field.name, getattr(valid, field.name))
 
 
-@lru_cache(CLASSES_CACHED_MAX)
+@cache_by_annotation
 def _find_python_validator(kind: type) -> Callable[[dict[str, Any]], Any]:
     validate = _make_adapter(kind).validate_python
     options = {"by_name": True} if "by_name" in inspect.signature(validate).parameters else {}

@@ -74,6 +74,8 @@ def test_a_discriminator_that_a_member_lacks_is_ignored_with_a_warning():
     kind = Annotated[Card | Deleted, Field(discriminator="type")]
     with pytest.warns(UserWarning, match=r"is ignored: .*'Deleted' needs a discriminator field"):
         assert decode_as_handler(kind, b'{"id":1}') == Deleted(id=1)
+    with pytest.warns(UserWarning, match="is ignored"):
+        assert decode_as_handler(kind | Sepa, b'{"id":1}') == Deleted(id=1)
 
 
 class Unknown:
@@ -289,6 +291,74 @@ def test_a_models_own_methods_are_called():
 
     assert encode_typed(Short()) == b"{}"
     assert decode_as_handler(Short, b"v1:{}") == Short()
+
+
+def test_a_class_that_pydantic_treats_as_opaque_is_not_examined():
+    class Opaque:
+        handle: "sys.missing"
+
+    class Job(BaseModel):
+        model_config = ConfigDict(arbitrary_types_allowed=True)
+        opaque: Opaque | None = None
+
+    assert decode_as_handler(Job, encode_typed(Job())) == Job()
+
+
+class Outer(BaseModel):
+    inner: "Inner"
+
+
+BEFORE_INNER = Json(Outer), Json(list[Outer])
+
+
+class Inner(BaseModel):
+    order_id: str = Field(alias="orderId")
+
+
+def test_a_codec_may_precede_a_class_that_its_model_refers_to():
+    outer = Outer(inner=Inner(orderId="a"))
+    assert BEFORE_INNER[0].decode(b'{"inner":{"order_id":"a"}}') == outer
+    assert BEFORE_INNER[1].decode(b'[{"inner":{"order_id":"a"}}]') == [outer]
+
+
+@pytest.mark.parametrize("codec", [Json, Msgpack, Pydantic])
+def test_a_codec_for_each_message_builds_no_new_validator(codec, monkeypatch):
+    body = codec(list[Card]).encode([CARD])
+    monkeypatch.delattr(pydantic.TypeAdapter, "__init__")
+    assert codec(list[Card]).decode(body) == [CARD]
+
+
+def test_unions_of_equal_members_in_another_order_are_not_confused():
+    class Twin(BaseModel):
+        id: int
+
+    assert type(Json(Deleted | Twin).decode(b'{"id":1}')) is Deleted
+    assert type(Json(Twin | Deleted).decode(b'{"id":1}')) is Twin
+
+
+def test_metadata_need_not_be_hashable():
+    assert Json(Annotated[Deleted, ["note"]]).decode(b'{"id":1}') == Deleted(id=1)
+
+
+def test_a_pydantic_that_cannot_read_names_gets_a_warning():
+    class Before211(BaseModel):
+        order_id: str = Field("none", alias="orderId")
+
+        @classmethod
+        def model_validate_json(cls, json_data):
+            return super().model_validate_json(json_data)
+
+    assert Json(Before211).decode(b'{"orderId":"a"}').order_id == "a"
+    with pytest.warns(UserWarning, match="Before211 has a field's name .* before 2.11"):
+        assert Json(Before211).decode(b'{"order_id":"a"}').order_id == "none"
+
+
+def test_a_name_is_read_beside_a_field_that_cannot_be_written():
+    class Job(BaseModel):
+        order_id: str = Field("none", alias="orderId")
+        lock: Annotated[Any, pydantic.AfterValidator(lambda _: Unknown())]
+
+    assert Json(Job).decode(b'{"order_id":"a","lock":1}').order_id == "a"
 
 
 @pytest.mark.medium
