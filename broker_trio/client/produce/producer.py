@@ -10,6 +10,7 @@ attempt, and `marks` and `carried` are properties that the client adds to the us
 timer's delay or the trace context.
 """
 
+import warnings
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from datetime import datetime
@@ -290,6 +291,8 @@ class Producer:
         is_one_message = isinstance(messages, str | bytes | bytearray | memoryview | Message)
         if is_one_message or is_typed(messages) or not isinstance(messages, Iterable):
             raise wrong("messages", messages, "a list of messages, or use send()")
+        if isinstance(messages, dict):  # Earlier releases have accepted it.
+            warnings.warn("messages is a dict, so only its keys are sent: use send()", stacklevel=3)
         given = [
             message if isinstance(message, Message) else Message(message) for message in messages
         ]

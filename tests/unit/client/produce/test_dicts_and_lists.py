@@ -103,3 +103,10 @@ async def test_a_handler_gets_the_dict_or_list_that_was_sent(rocketmq_simulated)
     assert [
         one.decode(Json(dict | list)) for one in rocketmq_simulated.messages("orders")
     ] == bodies
+
+
+async def test_a_dict_in_place_of_a_batch_warns_that_only_its_keys_are_sent(rocketmq_simulated):
+    async with rocketmq_simulated.connect() as mq:
+        with pytest.warns(UserWarning, match=r"only its keys are sent: use send\(\)"):
+            await mq.send_batch("orders", {"id": 1})
+    assert [message.body for message in rocketmq_simulated.messages("orders")] == [b"id"]
