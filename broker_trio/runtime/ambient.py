@@ -9,6 +9,7 @@ import random
 import socket
 import threading
 import time
+from typing import Final
 
 
 def wall_ms() -> int:
@@ -16,9 +17,8 @@ def wall_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-def process_id() -> int:
-    """The id of this process, by which a fork is noticed: no loop or thread survives one."""
-    return os.getpid()
+process_id: Final = os.getpid
+"""The id of this process, by which every request notices a fork: no loop or thread survives one."""
 
 
 def thread_id() -> int:

@@ -281,6 +281,8 @@ class Deliveries:
             chosen = queue_of_key(queues, target.ordering_key)
         else:
             turn = next(self._turns.get(target.topic) or self._start_turns(target.topic))
+            if not faults and not tried:  # All queues rank equally.
+                return queues[turn % len(queues)]
             chosen = next_queue(queues, turn, self.windows, tried, now)
         # If this broker's time of avoidance is over, this send tests it while others stay away.
         if faults:

@@ -47,6 +47,7 @@ if TYPE_CHECKING:
 
 BROKER_ADDS: Final = 512
 """Bytes of properties that are left for those that brokers add: the limit of 32,767 is for all."""
+_PROPERTIES_MAX: Final = PROPERTIES_SIZE_MAX - BROKER_ADDS
 RESERVED: Final = frozenset(
     value for name, value in vars(names).items() if name.startswith("PROPERTY_")
 )
@@ -224,10 +225,8 @@ def checked_properties(
         text += _encode_properties({PROPERTY_KEYS: _join_keys(keys)})
     if ordering_key is not None:
         text += _encode_properties({PROPERTY_SHARDING_KEY: read_text("ordering_key", ordering_key)})
-    size = len(text.encode())
-    size_max = PROPERTIES_SIZE_MAX - BROKER_ADDS
-    if size > size_max:
-        raise MessageIllegal(f"{size} bytes of properties, tag and keys; limit {size_max}")
+    if (size := len(text.encode())) > _PROPERTIES_MAX:
+        raise MessageIllegal(f"{size} bytes of properties, tag and keys; limit {_PROPERTIES_MAX}")
     return text
 
 

@@ -351,7 +351,8 @@ class Producer:
         async def carry(
             address: str, queue: MessageQueue, within_s: float, attempt: int
         ) -> list[Receipt]:
-            header = self._make_header(queue, "", 0, batch=True)
+            header = self._make_header(queue, "", 0) | {"m": True}
+            del header["i"]  # Each message has its properties in the body.
             response = await self._session.calls.ask(
                 address,
                 RequestCode.SEND_BATCH_MESSAGE,
@@ -464,11 +465,9 @@ class Producer:
         self._session.heartbeat.add_producer(options.group)
         return OutgoingMessage(topic, message_id, raw, text, sys_flag)
 
-    def _make_header(
-        self, queue: MessageQueue, properties: str, sys_flag: int, *, batch: bool = False
-    ) -> Ext:
+    def _make_header(self, queue: MessageQueue, properties: str, sys_flag: int) -> Ext:
         """The fields of a `SendMessageV2RequestHeader`, without the cost of converting one."""
-        header: Ext = {
+        return {
             "a": self._options.group,  # the producer group
             "b": queue.topic,
             "c": TBW102,  # the template of a topic that the send creates
@@ -479,12 +478,9 @@ class Producer:
             "h": 0,  # flag
             "i": properties,
             "k": False,  # unit mode
-            "m": batch,
+            "m": False,  # whether it is a batch
             "n": queue.broker_name,
         }
-        if not properties:
-            del header["i"]
-        return header
 
     def _choose_timeout_s(self, timeout_s: float | None) -> float:
         return timeout_of(timeout_s, self._options.send_timeout_s)

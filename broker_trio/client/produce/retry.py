@@ -92,22 +92,6 @@ def next_queue(
 
     `tried` has the brokers that have failed in this send. `queues` is not empty.
     """
-    if not windows.faults and not tried:
-        return queues[turn % len(queues)]
-    return _choose_best_queue(queues, turn, windows, tried, now)
-
-
-def _choose_best_queue(
-    queues: Sequence[MessageQueue],
-    turn: int,
-    windows: FaultWindows,
-    tried: Collection[str],
-    now: float,
-) -> MessageQueue:
-    """Rank the queues, and return the best one for the next attempt.
-
-    This is a function of its own, because the closure would slow down the caller's early return.
-    """
     count = len(queues)
 
     def rank(step: int) -> tuple[bool, float, int]:

@@ -43,6 +43,7 @@ OF_NAMESERVERS: Final = (
 )
 """Requests that every nameserver serves, and no broker."""
 NO_NAMESERVER: Final = f"is a broker, not a nameserver, whose usual port is {NAMESERVER_PORT}"
+_WARNING_FIELDS: Final = frozenset(CHANGE_WARNINGS)
 _CBOR: Final = Serialize.CBOR  # looking up a member of an enum is slow
 
 BodyOf = Callable[[Serialize], bytes]
@@ -137,16 +138,20 @@ class Calls:
             self._client.drop_silent(address, began)
             raise NoAnswer(address, f"no answer within {within_s + longer_s:.3g} s") from None
         if response.code not in accept:
-            response.code = read_code(response)  # a replaced master hides a stored send in an error
-            if response.code not in accept:
-                raise self._describe_refusal(address, code, response)
-        _report_warnings(address, response)
+            self._raise_if_refused(address, code, response, accept)
+        if not _WARNING_FIELDS.isdisjoint(response.ext):
+            _report_warnings(address, response)
         return response
 
-    def _describe_refusal(self, address: str, code: RequestCode, response: Command) -> Exception:
+    def _raise_if_refused(
+        self, address: str, code: RequestCode, response: Command, accept: Collection[int]
+    ) -> None:
+        response.code = read_code(response)  # a replaced master hides a stored send in an error
+        if response.code in accept:
+            return
         if response.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED and code in OF_NAMESERVERS:
-            return Unreachable(address, NO_NAMESERVER, sent=False)
-        return refusal_of(address, response, str(self.credentials or ""))
+            raise Unreachable(address, NO_NAMESERVER, sent=False)
+        raise refusal_of(address, response, str(self.credentials or ""))
 
     async def tell(
         self,
