@@ -267,7 +267,10 @@ async def running(*services: str, disk: SimDisk | None = None, store=None, acces
     broker = Broker(disk, clock, settings)
     async with trio.open_nursery() as nursery:
         await broker.start(nursery, *services, access=access)
-        yield broker
+        try:
+            yield broker
+        finally:
+            disk.resume()  # A task that waits for a hanging disk could not be cancelled.
         nursery.cancel_scope.cancel()
     disk.crash(power=False)  # the process has exited: its lock goes, its files stay
     disk.restart()
