@@ -5,9 +5,12 @@ import itertools
 import trio
 
 from broker_trio.model.codes import RequestCode
+from broker_trio.model.names import TIMER_TOPIC
+from broker_trio.sim.clock import START_MS
 from broker_trio.wire.records.properties import format_properties
 
 DAY_MS = 86_400_000
+START_S = START_MS // 1_000
 _keys = itertools.count()
 
 
@@ -28,6 +31,12 @@ def timer(broker, seconds, body=b"x", **properties):
     return send(broker, body, TIMER_DELAY_SEC=seconds, **properties).ext["recallHandle"]
 
 
+def stored(broker, body, second, **properties):
+    """Store a record as Apache's broker does."""
+    properties = {"UNIQ_KEY": body.decode(), "REAL_TOPIC": "T", "REAL_QID": "0", **properties}
+    broker.put(TIMER_TOPIC, 0, body, TIMER_OUT_MS=str((START_S + second) * 1_000), **properties)
+
+
 async def recall(broker, handle, topic="T"):
     header = {"topic": topic, "recallHandle": handle}
     return await broker.ask_later(RequestCode.RECALL_MESSAGE, header)
@@ -39,6 +48,11 @@ def bodies(broker):
 
 def pending(broker):
     return broker.parts.timers.tracker.pending.messages
+
+
+def set_clock_to_the_start(broker):
+    """Take back the milliseconds that the broker's start has taken."""
+    broker.clock.step(START_MS - broker.clock.wall_ms())
 
 
 async def step(broker, milliseconds):

@@ -8,14 +8,22 @@ from broker_trio.broker.timers import apache_files, moving
 from broker_trio.broker.timers.progress import DoneBefore, TimerProgress
 from broker_trio.broker.timers.records import progress_record
 from broker_trio.model.names import TIMER_TOPIC
-from broker_trio.sim.clock import START_MS
 from tests.unit.broker.fakes import SMALL, running
-from tests.unit.broker.timers.rig import DAY_MS, bodies, pending, recall, send, step, timer
+from tests.unit.broker.timers.rig import (
+    DAY_MS,
+    START_S,
+    bodies,
+    pending,
+    recall,
+    send,
+    step,
+    stored,
+    timer,
+)
 
 SEGMENT = 16 << 10
 SHORT = replace(SMALL, commit_log_segment_bytes=SEGMENT, reserve_bytes=1 << 10)
 SERVICES = ("persister", "timers")
-START_S = START_MS // 1_000
 
 
 @pytest.mark.parametrize("rebuilt", [False, True])
@@ -136,12 +144,6 @@ async def test_a_cut_of_the_log_takes_deliveries_and_recalls_back(autojump_clock
         timers.role.is_master = lambda: True
         await trio.sleep(2)
         assert bodies(broker) == [b"a", b"b"]
-
-
-def stored(broker, body, second, **properties):
-    """Store a record as Apache's broker does."""
-    properties = {"UNIQ_KEY": body.decode(), "REAL_TOPIC": "T", "REAL_QID": "0", **properties}
-    broker.put(TIMER_TOPIC, 0, body, TIMER_OUT_MS=str((START_S + second) * 1_000), **properties)
 
 
 async def test_records_that_make_no_sense_block_nothing(autojump_clock):
