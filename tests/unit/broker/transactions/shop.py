@@ -1,12 +1,17 @@
 """Sends half messages to a broker, and decides them."""
 
+from contextlib import asynccontextmanager
+
+from broker_trio.broker.config import TransactionsSection
 from broker_trio.remoting.dispatch import Request, Response
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.records.properties import format_properties
-from tests.unit.broker.fakes import FakeSession, send_fields
+from tests.unit.broker.fakes import FakeSession, running, send_fields
 from tests.waiting import until
 
 COMMIT, ROLLBACK = 8, 12
+QUICK = TransactionsSection(timeout_ms=500, check_interval_ms=2_000, checks_max=2)
+HALF = "UNIQ_KEY\x01{key}\x02TRAN_MSG\x01true\x02PGROUP\x01P\x02"
 
 
 class Shop:
@@ -71,3 +76,13 @@ class Shop:
 
 def ending(half, decision):
     return {**half, "producerGroup": "P", "commitOrRollback": decision}
+
+
+@asynccontextmanager
+async def opened(disk=None, transactions=QUICK, **config):
+    """The broker is killed at the end of the block."""
+    async with running("transactions", disk=disk, transactions=transactions, **config) as broker:
+        broker.parts.topics.create_for_send("T", "TBW102", 4)
+        if not broker.store.log.max_offset:
+            await broker.parts.persister.persist_all()
+        yield Shop(broker)

@@ -1,7 +1,6 @@
 """A half message is delivered once if its first decision is a commit, and else never."""
 
 import random
-from contextlib import asynccontextmanager
 
 import pytest
 import trio
@@ -22,23 +21,10 @@ from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.headers.transaction import UndecidedTransactions
 from broker_trio.wire.records.properties import format_properties
 from broker_trio.wire.records.record import decode_record, encode_record
-from tests.unit.broker.fakes import SMALL, FakeSession, Producer, running, send_fields
+from tests.unit.broker.fakes import SMALL, FakeSession, Producer, send_fields
 from tests.unit.broker.produce.bursts import frame
-from tests.unit.broker.transactions.shop import COMMIT, ROLLBACK, Shop, ending
+from tests.unit.broker.transactions.shop import COMMIT, HALF, QUICK, ROLLBACK, ending, opened
 from tests.unit.store.restoring import restore
-
-QUICK = TransactionsSection(timeout_ms=500, check_interval_ms=2_000, checks_max=2)
-HALF = "UNIQ_KEY\x01{key}\x02TRAN_MSG\x01true\x02PGROUP\x01P\x02"
-
-
-@asynccontextmanager
-async def opened(disk=None, transactions=QUICK, **config):
-    """The broker is killed at the end of the block."""
-    async with running("transactions", disk=disk, transactions=transactions, **config) as broker:
-        broker.parts.topics.create_for_send("T", "TBW102", 4)
-        if not broker.store.log.max_offset:
-            await broker.parts.persister.persist_all()
-        yield Shop(broker)
 
 
 @pytest.fixture
