@@ -15,6 +15,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
+from types import CoroutineType
 from typing import Final, Generic, TypeVar, final
 
 import anyio
@@ -138,10 +139,11 @@ class HandlerWorkers(Generic[Handled]):
                 async for handled in self._source:
                     if isinstance(handled, Delivered):
                         worker.messages = (handled,)
+                        handled.on_overdue = give_up
                     else:
                         worker.messages = handled
-                    for message in worker.messages:
-                        message.on_overdue = give_up
+                        for message in handled:
+                            message.on_overdue = give_up
                     await runner.run(self._handle(handled))
                     worker.messages = ()
                     if worker.overdue:
@@ -159,19 +161,25 @@ class HandlerWorkers(Generic[Handled]):
             self._notify()
 
     async def _handle(self, handled: Handled) -> None:
-        async with handled:
+        """Call the handler as in `async with handled`, which would cost two more coroutines."""
+        handled.enter()
+        try:
             if self._blocks:
                 result = await call_in_thread(self._handler, handled)
             else:
                 result = self._handler(handled)
             # The result corrects the first guess of `seems_async`.
-            if inspect.isawaitable(result):
+            if type(result) is CoroutineType or inspect.isawaitable(result):
                 self._blocks = False
                 await result
-                return
-            self._blocks = True
-            if inspect.isgenerator(result) or inspect.isasyncgen(result):
-                raise TypeError("the handler is a generator function, so its body has not run")
+            else:
+                self._blocks = True
+                _check_has_run(result)
+        except BaseException as error:
+            if not handled.settle(handled.leave(error)):
+                raise
+        else:
+            handled.settle(handled.leave(None))
 
     def _give_up(self, worker: _Worker) -> None:
         """Count an overdue worker as stuck, so that it is replaced, and cancel its handler.
@@ -190,6 +198,11 @@ class HandlerWorkers(Generic[Handled]):
     def _notify(self) -> None:
         self._changed.set()
         self._changed = anyio.Event()
+
+
+def _check_has_run(result: object) -> None:
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError("the handler is a generator function, so its body has not run")
 
 
 def seems_async(handler: Callable[..., object]) -> bool:

@@ -123,7 +123,8 @@ class Delivered(Received, HandledInBlock[Outcome]):
         thread: int | None = None,
     ) -> None:
         """`thread` is the id of the event loop's thread, the only one that may call `settle`."""
-        super().__init__(held.message, source.queue.broker_name, failed=held.failed)
+        # Naming the class is faster than `super()`, which counts once for every message.
+        Received.__init__(self, held.message, source.queue.broker_name, failed=held.failed)
         self.source = source
         self.held = held
         self._settle = settle

@@ -44,7 +44,7 @@ from broker_trio.client.produce.tracing import tracing_of
 from broker_trio.model.message import DELAY_LEVELS_S
 from broker_trio.model.route import MessageQueue
 from broker_trio.runtime.ambient import thread_id
-from broker_trio.runtime.root_task import is_failure
+from broker_trio.runtime.root_task import find_loop_clock, is_failure
 
 if TYPE_CHECKING:
     from broker_trio.wire.records.traces import TraceStep
@@ -100,6 +100,7 @@ class InFlightMessages:
         self.paused = False
         self.driven = False  # whether the program may hold messages outside `async with message`
         self._thread = thread_id()
+        self._now = find_loop_clock()
 
     # ---- handing out
 
@@ -119,7 +120,7 @@ class InFlightMessages:
             if len(self._handed_out) + self._guard.waiting >= limit:
                 await self._wait_for_free_handler()
                 continue
-            taken = self._inbox.take(anyio.current_time())
+            taken = self._inbox.take(self._now())
             if taken is not None:
                 # A *repeat* was delivered before and never settled, so it may have killed a
                 # process. While the gate has a `holder`, such a message runs alone and all others
