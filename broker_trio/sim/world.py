@@ -175,6 +175,7 @@ class Node:
         self.entropy: Entropy = world.rng(f"entropy/{name}")
         self.stopping = trio.Event()  # asks the process to exit cleanly
         self.crash: BaseException | None = None  # the tolerated exception that ended it
+        self.server: object | None = None  # its broker, nameserver or proxy; None for a client
         self._main = main
         self._tolerates = tolerates
         self._stopped = trio.Event()

@@ -4,6 +4,7 @@ The steps, in order:
 
     healed ─▶ servers that are down start ─▶ proof: sends to every topic succeed
        ─▶ consumers reach the end of every queue ─▶ a pause, in which ASYNC_FLUSH flushes
+       ─▶ the servers count no work in flight
        ─▶ power loss, kill or clean stop of all brokers ─▶ start ─▶ read all queues, find keys
        ─▶ stop or kill ─▶ the files open, and derived ones can be rebuilt ─▶ checkers
 
@@ -22,6 +23,7 @@ from typing import Final
 import trio
 
 from broker_trio.sim.checkers.consumers import LIVE_S
+from broker_trio.sim.checkers.in_flight import check_nothing_in_flight
 from broker_trio.sim.checkers.store_files import check_store_files
 from broker_trio.sim.checkers.verdict import Checker, PassedRun, Violation, judge
 from broker_trio.sim.cluster.cluster import SimCluster
@@ -59,6 +61,7 @@ async def conclude(
     for consumer in consumers:
         consumer.node.kill()
         await consumer.node.stopped()
+    await check_nothing_in_flight(cluster.world.nodes.values())
     await _start_over(cluster, rng.choice(("power", "kill", "stop")))
     await drain(cluster, topics)
     await check_keys(cluster)

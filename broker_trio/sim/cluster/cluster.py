@@ -133,6 +133,7 @@ class SimCluster:
         await self._serve(node, app)
 
     async def _serve(self, node: Node, app: BrokerApp | NameserverApp) -> None:
+        node.server = app
         if isinstance(app, NameserverApp):
             app.lag.interval_s = LAG_S
         async with trio.open_nursery() as nursery:

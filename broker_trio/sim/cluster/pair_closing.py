@@ -5,6 +5,7 @@ takes these steps:
 
     healed ─▶ all that is down starts ─▶ a careful operator follows the instructions until the
     slave is in sync ─▶ proof: sends succeed ─▶ consumers reach the end ─▶ both logs are compared
+       ─▶ the servers count no work in flight
        ─▶ both brokers end (power, kill or stop, at once) ─▶ start ─▶ healthy again ─▶ drain
        ─▶ stop or kill ─▶ the files of both open, and consume queues can be rebuilt ─▶ checkers
 
@@ -24,6 +25,7 @@ import trio
 
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.sim.checkers.consumers import LIVE_S
+from broker_trio.sim.checkers.in_flight import check_nothing_in_flight
 from broker_trio.sim.checkers.pair import CopiesAreOne
 from broker_trio.sim.checkers.store_files import check_store_files
 from broker_trio.sim.checkers.verdict import Checker, PassedRun, Violation, judge
@@ -65,6 +67,7 @@ async def conclude_pair(
     for consumer in consumers:
         consumer.node.kill()
         await consumer.node.stopped()
+    await check_nothing_in_flight(pair.world.nodes.values())
     power = ("power",) if pair.mode.letter != "C" else ()  # C does not survive two power losses
     await _end_both(pair, rng.choice((*power, "kill", "stop")))
     await pair.start()

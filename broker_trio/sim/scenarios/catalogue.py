@@ -21,6 +21,7 @@ from typing import Final, Protocol
 import structlog
 
 from broker_trio.proxy import has_packages
+from broker_trio.sim.checkers.in_flight import drain_world
 from broker_trio.sim.checkers.store_files import check_no_false_findings
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
@@ -136,6 +137,7 @@ def run(name: str, seed: int, *, plant: Plant = sound, logs: bool = False) -> Si
     async def main(world: World) -> PassedRun:
         passed = await scenario(world, plant=plant)
         check_no_false_findings(world)
+        await drain_world(world)
         return passed
 
     try:

@@ -18,6 +18,7 @@ from broker_trio.proxy.app import ProxyApp
 from broker_trio.proxy.config import ProxyConfig, ProxyHttp
 from broker_trio.proxy.grpc.schema import Proto
 from broker_trio.proxy.status import StatusCode
+from broker_trio.sim.checkers.in_flight import check_nothing_in_flight
 from broker_trio.sim.cluster.cluster import LAG_S, SimCluster
 from broker_trio.sim.scenarios.features.run import RECEIVER, SENDER
 from broker_trio.sim.scenarios.proxy.channel import PEER_LEFT, CallBroken, GrpcChannel
@@ -46,7 +47,7 @@ class SimProxies:
             allow_insecure_listen=True,
             http=ProxyHttp(address=""),
         )
-        app = ProxyApp(node.clock, node.network, config)
+        app = node.server = ProxyApp(node.clock, node.network, config)
         app.lag.interval_s = LAG_S
         await app.run(node.stopping)
 
@@ -57,6 +58,8 @@ class SimProxies:
                 node.start()
 
     async def end(self) -> None:
+        """Stop both, once their clients are gone. Raises `Violation`."""
+        await check_nothing_in_flight(self._nodes)
         for node in self._nodes:
             await node.stop()
 
