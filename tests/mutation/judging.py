@@ -98,6 +98,8 @@ class Judge:
                     self._reaching[module, line].add(test)
 
     def judge(self, mutant: Mutant) -> Verdict:
+        if not mutant.is_python:
+            return Verdict(Outcome.INVALID)
         reaching = self._list_reaching(mutant)
         if not reaching:
             return Verdict(Outcome.UNREACHED)

@@ -1,5 +1,6 @@
 """Lists the mutants of a module. They exist only in memory: no source file is ever written."""
 
+import ast
 import difflib
 import re
 from collections import Counter
@@ -42,6 +43,15 @@ class Mutant:
         lines[excerpt] = [mutated.removeprefix(header)]
         # That name is undefined here, so the handler would fail for every other exception too.
         return "".join(lines).replace("CosmicRayTestingException", "FloatingPointError")
+
+    @property
+    def is_python(self) -> bool:
+        """Not every mutant is, such as `if not found := find():`."""
+        try:
+            ast.parse(self.source)
+        except SyntaxError:
+            return False
+        return True
 
     def describe(self) -> list[str]:
         """The lines that it removes and adds, as in a diff."""

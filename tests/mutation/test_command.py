@@ -117,6 +117,11 @@ def test_each_kind_of_mutant_gets_its_outcome_and_the_source_stays(project):
     assert (project.root / MODULE).stat().st_mtime_ns == written_ns
 
 
+def test_mutant_that_is_no_python_is_invalid(project):
+    project.write(MODULE, SOURCE.replace("while items:", "while left := items:"))
+    assert (17, "invalid") in project.list_outcomes(MODULE, code=1)
+
+
 def test_second_sample_leaves_out_the_first_although_lines_have_moved(project):
     project.write("first.json", first := project.run(MODULE, "--sample=7", "--json", code=1))
     project.write(MODULE, "# A comment.\n" + SOURCE)
