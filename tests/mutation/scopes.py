@@ -106,6 +106,7 @@ DELIVERY_TESTS = (
     *_tests("unit/broker/timers", "*"),
     *_tests("unit/broker/transactions", "*"),
     *_tests("unit/cli", "pending timer transaction"),
+    *_tests("unit/client/consume/lite", "lite"),
     *_tests("unit/client/consume/pop", "*"),
     *_tests("unit/client/produce", "timers transaction"),
     *_tests("unit/namesrv/pairs", "*"),

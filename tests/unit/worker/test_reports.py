@@ -91,3 +91,10 @@ async def test_taken_port_is_named():
         with pytest.raises(ConfigError, match=f"--http 127.0.0.1:{address[1]}: Address already"):
             async with WorkerProbes(pytest.fail, list).serving(address):
                 pass
+
+
+async def test_port_that_the_system_chose_is_logged(caplog):
+    caplog.set_level("INFO", "broker_trio.worker")
+    async with WorkerProbes(pytest.fail, list).serving(("127.0.0.1", 0)):
+        port = int(caplog.messages[-1].rpartition(":")[2])
+        await (await trio.open_tcp_stream("127.0.0.1", port)).aclose()

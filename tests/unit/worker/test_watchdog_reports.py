@@ -86,7 +86,9 @@ async def test_thread_pulses_and_checks_at_each_tick(system, monkeypatch):
 def test_loop_that_a_task_blocks_gets_one_warning_and_then_ends_the_process(
     system, caplog, count, limit_s, named
 ):
-    dog = Watchdog([make_group("idle", 0, 30), make_group("busy", count, 12)], pytest.fail, None)
+    idle = make_group("idle", 0, 30)
+    idle.workers = None  # It has not joined its group yet.
+    dog = Watchdog([idle, make_group("busy", count, 12)], pytest.fail, None)
     logged = []
     for tick in range(int(limit_s / TICK_S) + 1):
         assert not system.exit.mock_calls

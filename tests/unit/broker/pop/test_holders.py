@@ -182,3 +182,33 @@ async def test_new_master_cuts_a_holders_leases_unless_its_start_was_planned(
         role.changed(leads=True)
         await trio.sleep(0.01)
         assert list_seconds_left(rig) == [seconds, seconds, 500]
+
+
+@pytest.mark.parametrize("loses_the_role", [False, True])
+async def test_only_the_first_term_after_a_clean_stop_keeps_a_holders_leases(
+    autojump_clock, loses_the_role
+):
+    disk = SimDisk(random.Random(1))
+    async with opened(disk) as rig:
+        await hold_for_hours(rig, is_ordered=False)
+    async with opened(disk, services=()) as rig:
+        rig.broker.store.recovered = SimpleNamespace(clean=True)
+        await rig.broker.nursery.start(rig.parts.pop.run)
+        if loses_the_role:  # Its table no longer matches the log, and is read again.
+            rig.state.journal._follower.restart()
+            rig.state.journal.check_soon()
+        await trio.sleep(0.01)
+        assert list_seconds_left(rig)[0] == (60 if loses_the_role else 3 * 3_600 - 36)
+
+
+async def test_second_failover_trusts_the_grants_of_the_term_between(autojump_clock):
+    async with opened() as rig:
+        config, role = rig.broker.config, rig.parts.role
+        rig.state._config = replace(config, replication=replace(config.replication, mode="sync"))
+        for is_master in (False, True, False, True):
+            role.is_master = lambda is_master=is_master: is_master
+            role.changed(leads=is_master)
+            await trio.sleep(0.01)
+            if is_master and not rig.state.table.count:
+                await hold_for_hours(rig, is_ordered=True)
+        assert list_seconds_left(rig)[0] == 60

@@ -1,23 +1,27 @@
 """Leases reach the log in time, and nothing succeeds or is committed before they have."""
 
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
+from broker_trio.broker.config import PullSection
 from broker_trio.broker.pair.acks import AckOutcome
-from broker_trio.broker.pop import journal, records
+from broker_trio.broker.pop import follower, journal, records
 from broker_trio.broker.pop.journal import SNAPSHOT_S
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import PAUSED_SINCE, SubscriptionGroupConfig
 from broker_trio.model.names import LEASES_TOPIC
 from broker_trio.store.replica import NO_BOUND
+from broker_trio.wire.access.rights import SUB, on_group, on_topic
+from broker_trio.wire.bodies.coding.codec import encode_body
+from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.pop.bodies import BatchAck, BatchAckRequest
 from broker_trio.wire.pop.headers import FROM_LAST
-from tests.unit.broker.fakes import SMALL
+from tests.unit.broker.fakes import SMALL, request
 from tests.unit.broker.pop.rig import opened, seen
 
 FULL = Refused(ResponseCode.SERVICE_NOT_AVAILABLE, "full")
@@ -360,3 +364,82 @@ async def test_notification_uses_up_no_turn_of_a_queue(autojump_clock, queues):
             await rig.call(RequestCode.NOTIFICATION, NOTIFY | {"queueId": -1, "initMode": 0})
             firsts.append((await rig.pop(1))[0].handle.queue_id)
         assert firsts == [turn % queues for turn in range(1, queues + 2)]
+
+
+async def test_slave_keeps_its_leases_until_its_masters_record_drops_them(autojump_clock):
+    async with opened() as rig:
+        rig.put()
+        await rig.pop()
+        await trio.sleep(1)
+        await change_role(rig, is_master=False)
+        rig.parts.offsets.popped.drop("T@G", None)
+        assert rig.state.table.count == 1
+
+
+async def test_slave_applies_no_record_that_is_not_confirmed(autojump_clock, monkeypatch):
+    monkeypatch.setattr(follower, "READ_AT_ONCE", 2)
+    async with opened() as rig:
+        rig.put(5)
+        for count in range(5):
+            if count == 3:
+                rig.broker.store.bound = rig.broker.store.log.max_offset
+            await rig.pop(1)
+            await trio.sleep(0.2)
+        await change_role(rig, is_master=False)
+        assert rig.state.table.count == 3
+        rig.broker.store.raise_bound(1 << 60)
+        await trio.sleep(0.05)
+        assert rig.state.table.count == 5
+
+
+async def test_group_without_members_loses_its_deleted_leases_within_seconds(autojump_clock):
+    async with opened() as rig:
+        rig.put(3)
+        await rig.pop(2, invisible=500)
+        await trio.sleep(journal.DELETED_S + 2)
+        queues = rig.broker.store.queues
+        first = queues.min_offset
+        queues.min_offset = lambda topic, queue_id: 3 if topic == "T" else first(topic, queue_id)
+        await trio.sleep(journal.DELETED_S / 2)
+        assert rig.state.table.count == 2
+        await trio.sleep(journal.DELETED_S / 2)
+        table = rig.state.table
+        assert (table.count, table.events["deleted"], table.find("T@G", 0).cursor) == (0, 2, 3)
+
+
+@pytest.mark.parametrize(("younger_by", "first"), [(0, 0), (1, 2)])
+async def test_queue_is_young_by_the_distance_of_its_first_message_from_the_logs_end(
+    autojump_clock, younger_by, first
+):
+    async with opened() as rig:
+        rig.put()
+        size = rig.broker.store.log.max_offset
+    async with opened(pull=PullSection(young_queue_bytes=2 * size - younger_by)) as rig:
+        rig.put(9, topic="U")
+        rig.put(2)
+        await rig.pop(init_mode=FROM_LAST)
+        assert rig.committed() == first
+
+
+async def test_blocked_ordered_queue_does_not_hide_the_next_from_a_notification(autojump_clock):
+    async with opened(queues=2) as rig:
+        for blocked in (0, 1):
+            rig.put(2, blocked)
+            popped = await rig.pop(1, order=True, queue_id=blocked)
+            fields = NOTIFY | {"queueId": -1, "order": "true"}
+            assert (await rig.call(RequestCode.NOTIFICATION, fields)).ext["hasMsg"] == "false"
+            rig.put(1, 1 - blocked)
+            assert (await rig.call(RequestCode.NOTIFICATION, fields)).ext["hasMsg"] == "true"
+            await rig.ack(*popped)
+            await rig.ack(*await rig.pop(order=True))
+
+
+async def test_batch_ack_needs_the_rights_on_each_of_its_topics_and_groups(autojump_clock):
+    async with opened() as rig:
+        acks = [BatchAck("G", "T", 0, 0), BatchAck("H", "%RETRY%H+U", 0, 0)]
+        asked = request(0, body=encode_body(BatchAckRequest("b", acks), Serialize.JSON))
+        asked.caller = Mock()
+        rig.parts.pop.acks.ack_batch(asked, None)
+        assert [one.args for one in asked.caller.require.call_args_list] == [
+            (on_topic(SUB, topic), on_group(SUB, group)) for group, topic in ("GT", "HU")
+        ]

@@ -228,18 +228,15 @@ async def test_lapsed_messages_are_named_and_outlast_their_attempts(autojump_clo
         assert (response.ext.get("lapsed"), response.ext["attempts"]) == expected
 
 
-async def test_lapsed_message_becomes_a_dead_letter_after_its_extra_attempts(
-    autojump_clock, monkeypatch
-):
-    monkeypatch.setattr(taking, "CRASH_ATTEMPTS", 2)
+async def test_lapsed_message_becomes_a_dead_letter_after_its_extra_attempts(autojump_clock):
     async with opened() as rig:
         rig.broker.put(add_retry_topic(rig), times=1)
         attempts = []
         while popped := await rig.pop(invisible=1, poll=2, max_attempts=2, finds_crashes=True):
             attempts.append(popped[0].attempt)
         (dead,) = rig.broker.messages("%DLQ%G")
-        assert (attempts, dead.first_topic, dead.reconsume_times) == ([2, 3, 4], "T", 4)
-        assert dead.properties[OUR_DLQ_CAUSE] == "not acknowledged in 3 attempts"
+        assert (attempts, dead.first_topic, dead.reconsume_times) == (list(range(2, 43)), "T", 42)
+        assert dead.properties[OUR_DLQ_CAUSE] == "not acknowledged in 41 attempts"
 
 
 async def test_retry_topic_is_not_filtered(autojump_clock):

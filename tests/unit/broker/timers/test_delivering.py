@@ -431,3 +431,46 @@ async def test_follower_keeps_apaches_newest_progress_over_a_restart(autojump_cl
     async with running("persister", "timers", disk=disk) as broker:
         await trio.sleep(3)
         assert bodies(broker) == [b"b"]
+
+
+async def test_apache_gets_segments_of_its_own_size(autojump_clock, disk):
+    async with running("timers", disk=disk) as broker:
+        timer(broker, 50)
+        await trio.sleep(1)
+        await broker.parts.timers.stop(5)
+        assert disk.open(f"timerlog/{0:020d}").size() == 100 * 1_024 * 1_024
+
+
+async def test_timers_are_read_for_a_move_in_batches_but_only_one_to_decide(
+    autojump_clock, monkeypatch
+):
+    async with running("timers") as broker:
+        counts, read = [], tracker.TimerTracker.read
+
+        async def count_reads(self, offsets):
+            if isinstance(offsets, list) and offsets:  # Following the log reads a range.
+                counts.append(len(offsets))
+            return await read(self, offsets)
+
+        for _ in range(5):
+            timer(broker, 9 * 86_400)
+        await trio.sleep(3)
+        monkeypatch.setattr(tracker.TimerTracker, "read", count_reads)
+        await trio.sleep(3)
+        assert counts == []
+        await step(broker, 2 * DAY_MS)
+        assert counts[0] == 5
+
+
+async def test_delivery_of_the_only_timer_releases_the_log_and_keeps_few_floors(autojump_clock):
+    async with running("timers") as broker:
+        timers = broker.parts.timers
+        for _ in range(6):
+            timer(broker, 1)
+            await trio.sleep(4)
+        assert len(timers.tracker._floors) <= 2
+        timer(broker, 1)
+        await trio.sleep(0.1)
+        broker.store.bound = broker.store.log.max_offset
+        timer(broker, 50)
+        assert await timers.needed_from() >= broker.messages(TIMER_TOPIC)[5].physical_offset

@@ -1,12 +1,14 @@
 """A broker checks, counts and loads its transactions rightly, also when its disk fails or fills."""
 
-from unittest.mock import Mock
+from contextlib import suppress
+from unittest.mock import Mock, patch
 
 import pytest
 import trio
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
+from broker_trio.broker.pair.acks import MustForward
 from broker_trio.broker.transactions import history, listing, records, requests, writer
 from broker_trio.broker.transactions.checks import RENEW_ROUNDS
 from broker_trio.broker.transactions.loader import TransactionLoader
@@ -15,12 +17,19 @@ from broker_trio.broker.transactions.service import CHECKS_GROUP
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.message import OUR_SENDER
+from broker_trio.remoting.dispatch import Response
 from broker_trio.store.replica import NO_BOUND
+from broker_trio.wire.access.rights import PUB, on_topic
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.frames.command import Serialize
-from broker_trio.wire.headers.transaction import UndecidedTransaction, UndecidedTransactions
+from broker_trio.wire.headers.base import from_ext
+from broker_trio.wire.headers.transaction import (
+    EndTransactionRequestHeader,
+    UndecidedTransaction,
+    UndecidedTransactions,
+)
 from broker_trio.wire.records.record import decode_record
-from tests.unit.broker.fakes import SMALL, FakeSession, Producer
+from tests.unit.broker.fakes import SMALL, FakeSession, Producer, request
 from tests.unit.broker.produce.bursts import frame
 from tests.unit.broker.transactions.shop import COMMIT, HALF, QUICK, ROLLBACK, ending, opened
 
@@ -58,7 +67,7 @@ async def list_undecided(shop, **fields):
     return response.code or decode_body(response.body, Serialize.JSON, UndecidedTransactions)
 
 
-def fail_reads(patch, name, times=10**6):
+def fail_reads(monkeypatch, name, times=10**6):
     """Let a method of the history fail so many times."""
     method, failures = getattr(history.TransactionHistory, name), iter(range(times))
 
@@ -67,7 +76,7 @@ def fail_reads(patch, name, times=10**6):
             raise OSError(5, "broken")
         return await method(*arguments)
 
-    patch.setattr(history.TransactionHistory, name, fail)
+    monkeypatch.setattr(history.TransactionHistory, name, fail)
 
 
 # -- checks ----------------------------------------------------------------------------------------
@@ -500,3 +509,74 @@ async def test_pass_reads_only_new_records_unless_the_log_was_cut_or_apache_wrot
         await store.replica().cut(common)
         assert loader.count_max(0, 5) == 5
         assert await read() == ([0, 2, 4], [1, 3])
+
+
+@pytest.mark.parametrize("moment", ["at once", "while it waits", "while it is stored"])
+async def test_decision_is_forwarded_if_the_role_is_lost(autojump_clock, moment):
+    async with opened() as shop:
+        role = shop.broker.parts.role
+        half = await shop.half()
+        await trio.sleep(2.5)
+        role.queue_for_forwarding = Mock(return_value=Response(remark="forwarded"))
+        must_forward = Mock(side_effect=MustForward(Refused(ResponseCode.NO_PERMISSION, "a slave")))
+        if moment == "at once":
+            role.check_write = must_forward
+        responses = shop.start(37, ending(half, COMMIT))
+        role.check_write = must_forward
+        if moment == "while it waits":
+            await change_role(shop, is_master=False)
+        await trio.sleep(0.1)
+        (response,) = responses
+        assert (response.code != ResponseCode.SLAVE_NOT_AVAILABLE, shop.bodies()) == (True, [])
+        assert moment == "at once" or response.remark == "forwarded"
+
+
+async def test_half_messages_and_op_records_that_are_not_in_memory_are_loaded(autojump_clock, disk):
+    async with opened(disk) as shop:
+        half = await shop.half()
+        await shop.end(await shop.half("L"), ROLLBACK)
+    async with opened(disk) as shop:
+        reader = shop.broker.store.reader
+        with patch.object(reader, "get_nowait", side_effect=trio.WouldBlock):
+            await trio.sleep(0.5)
+            assert await shop.end(half, COMMIT) == 0
+        assert shop.bodies() == [b"x"]
+
+
+@pytest.mark.parametrize("is_readable", [False, True])
+async def test_hold_moves_only_to_a_half_message_whose_position_is_known(
+    autojump_clock, is_readable
+):
+    async with opened(transactions=replace(QUICK, check_interval_ms=99_000)) as shop:
+        halves = [await shop.half(key) for key in "AB"]
+        await trio.sleep(2)
+        queue = type(shop.broker.store.queues.get(HALVES, 0))
+        units = queue.units if is_readable else Mock(side_effect=OSError(5, "broken"))
+        await shop.end(halves[0], ROLLBACK)
+        with patch.object(queue, "unit_at", return_value=None), patch.object(queue, "units", units):
+            await trio.sleep(3)
+        held_from = await shop.broker.parts.transactions.needed_from()
+        assert held_from == halves[is_readable]["commitLogOffset"]
+
+
+@pytest.mark.parametrize("wait_s", [0.1, 2.5], ids=["from memory", "read"])
+async def test_decision_needs_the_right_to_send_to_its_topic(autojump_clock, wait_s):
+    async with opened() as shop:
+        half = await shop.half()
+        await trio.sleep(wait_s)
+        asked = request(37, ending(half, COMMIT))
+        asked.caller = Mock(**{"require.side_effect": Refused(ResponseCode.NO_PERMISSION, "no")})
+        header = from_ext(asked.command.ext, EndTransactionRequestHeader)
+        with suppress(Refused):
+            shop.broker.parts.transactions.requests._end(asked, header)
+        await trio.sleep(0.1)
+        asked.caller.require.assert_called_once_with(on_topic(PUB, "T"))
+        assert shop.bodies() == []
+
+
+async def test_copy_stands_only_for_a_half_message_that_retention_has_deleted(autojump_clock):
+    async with opened() as shop:
+        half = await shop.half()
+        await trio.sleep(2.5)
+        found = history.TransactionHistory(shop.broker.store)
+        assert await found.copy_of_expired(half["commitLogOffset"], "K") is None

@@ -2,6 +2,7 @@
 
 from unittest.mock import Mock
 
+import ngh2
 import pytest
 from h2 import events
 from h2.errors import ErrorCodes
@@ -136,11 +137,29 @@ def test_reset_frees_the_buffers_of_a_call(peers, stage):
 
 
 def test_call_that_is_reset_in_the_read_that_finishes_it_is_released(peers):
-    peers.request = lambda call, _data: call.finish("20000", pb.Message(body=b"x"))
+    given_back = []
+    peers.request = lambda call, _data: given_back.append(deliver(call))
     stream_id = peers.begin_call()
     peers.client.send_data(stream_id, message_of(0))
     peers.client.reset_stream(stream_id)
-    assert peers.exchange() == []
+    assert (peers.exchange(), given_back[0].call_count) == ([], 1)
+    assert_nothing_is_held(peers)
+
+
+def test_response_that_the_library_refuses_is_given_back(peers):
+    call = peers.call()
+    peers.server._session = session = Mock(wraps=peers.server._session)
+    session.send_data.side_effect = ngh2.InternalError("the stream is closed")
+    assert deliver(call).call_count == 1
+    assert_nothing_is_held(peers)
+
+
+def test_refused_request_may_send_its_rest_and_holds_no_window(peers):
+    stream_id = peers.begin_call()
+    peers.upload(stream_id, message_of(30_000)[:20_000])
+    peers.upload(peers.begin_call(), (17 << 20).to_bytes(5))
+    assert peers.server.overdue(LIMITS.request_s + 1) is None
+    assert peers.upload(stream_id, bytes(200_000)) == 0
     assert_nothing_is_held(peers)
 
 
@@ -472,10 +491,11 @@ def test_quiet_client_with_a_call_is_pinged_before_it_counts_as_idle(peers, has_
 
 def test_unconfirmed_response_keeps_an_idle_connection_from_ending_in_peace():
     peers = Peers(write_stall_s=1_000)
+    peers.now = 7.0
     deliver(peers.call())
     peers.server.output()
-    assert peers.server.overdue(LIMITS.idle_s) is None
-    assert peers.server.overdue(LIMITS.idle_s + 0.1) == "idle"
+    assert peers.server.overdue(7 + LIMITS.idle_s) is None
+    assert peers.server.overdue(7.1 + LIMITS.idle_s) == "idle"
 
 
 def test_only_requests_that_stay_incomplete_time_out(peers, monkeypatch):
