@@ -16,7 +16,7 @@ from broker_trio.sim.scenarios.catalogue import silence
 from broker_trio.sim.scenarios.failover import cuts, three
 from broker_trio.sim.scenarios.failover.cut_cases import Direction, ReplicaOutage, Variation
 from broker_trio.sim.scenarios.failover.faults import no_send_fails
-from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE, Play, perform
+from broker_trio.sim.scenarios.failover.run import MASTER, NAMESERVERS, SLAVE, Play, perform
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.time import until
 
@@ -46,6 +46,20 @@ def test_pair_status_says_whether_a_learner_could_step_in():
         run.hang(SLAVE)
         await trio.sleep(5.0)
         assert "replica 2's disk hangs" in (await judge(run)).problem
+
+    play(script)
+
+
+def test_pair_status_doubts_a_failover_only_if_a_member_is_cut_off():
+    async def script(run):
+        run.cut(LEARNER, *NAMESERVERS[:2])
+        await trio.sleep(6.0)
+        found = await judge(run)
+        assert "pair/3 cannot connect to" in found.instruction.text
+        assert "a failover would not work" not in found.instruction.text
+        run.cut(SLAVE, *NAMESERVERS[:2])
+        await trio.sleep(6.0)
+        assert (await judge(run)).problem == "it could not fail over"
 
     play(script)
 

@@ -49,6 +49,9 @@ def list_cut_off(view: PairView) -> list[str]:
     found = [name for name, failover in reported.items() if failover.is_cut_off]
     if any(failover.fitness is Fitness.ABLE for failover in reported.values()):
         found += [name for name, one in find_silent_replicas(view).items() if one in CUT_OFF]
+    master = view.owner
+    if master is not None and len(master.peers) > 1:  # A failover does not need the learner.
+        return [name for name in found if name in {label(master), label_of_peer(master)}]
     return found
 
 
