@@ -95,6 +95,7 @@ class ScriptedRole:
     min_copies = property(lambda self: self.durable.settled.min)
     epochs = property(lambda self: self.durable.epochs)
     record = property(lambda self: msgspec.json.encode(self.durable.settled))
+    master_address = ""  # It is unknown, so a slave tries its peers in turn.
 
     @property
     def is_master(self) -> bool:
