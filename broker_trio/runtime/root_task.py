@@ -9,8 +9,6 @@ from collections.abc import Callable, Coroutine
 from contextvars import copy_context
 from typing import Any, Final
 
-import anyio
-
 _RUNNING: Final[set[asyncio.Task[None]]] = set()  # asyncio itself holds only weak references
 
 
@@ -26,16 +24,6 @@ def start_root_task(body: Callable[[], Coroutine[Any, Any, None]]) -> None:
     task = loop.create_task(body())
     _RUNNING.add(task)
     task.add_done_callback(_RUNNING.discard)
-
-
-def find_loop_clock() -> Callable[[], float]:
-    """The running loop's `anyio.current_time`, which need not find the loop again at each call."""
-    # AnyIO must decide: in a notebook, Trio runs while asyncio's loop counts as running too.
-    if anyio.get_cancelled_exc_class() is asyncio.CancelledError:
-        return asyncio.get_running_loop().time
-    import trio  # noqa: PLC0415 -- programs on asyncio need not have it
-
-    return trio.current_time
 
 
 def is_failure(error: BaseException | None) -> bool:

@@ -44,7 +44,7 @@ from broker_trio.client.produce.tracing import tracing_of
 from broker_trio.model.message import DELAY_LEVELS_S
 from broker_trio.model.route import MessageQueue
 from broker_trio.runtime.ambient import thread_id
-from broker_trio.runtime.root_task import find_loop_clock, is_failure
+from broker_trio.runtime.root_task import is_failure
 
 if TYPE_CHECKING:
     from broker_trio.wire.records.traces import TraceStep
@@ -100,7 +100,7 @@ class InFlightMessages:
         self.paused = False
         self.driven = False  # whether the program may hold messages outside `async with message`
         self._thread = thread_id()
-        self._now = find_loop_clock()
+        self._now = session.remoting.now  # faster than `anyio.current_time`
 
     # ---- handing out
 
