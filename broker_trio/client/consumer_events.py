@@ -120,7 +120,7 @@ class LiteTopicLost(Event):
 class SubscriptionsDiffer(Event):
     """The group's members subscribe to different topics or filters.
 
-    Messages are then skipped or not read. The event comes at every rebalance while they differ, and
+    Messages then wait or are skipped. The event comes at every rebalance while they differ, and
     only with our brokers.
     """
 

@@ -26,8 +26,6 @@ from tests.sim.clients import TOPIC, Member, client
 from tests.simulated import simulated
 from tests.waiting import until
 
-pytestmark = pytest.mark.medium
-
 QUEUES = 4
 WAIT_S = 120
 FILTERS = {
@@ -144,6 +142,7 @@ async def join_both(cluster: SimCluster, old, new, **options) -> tuple[Member, M
     return first, second
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("filters", FILTERS)
 @simulated(60)
@@ -206,6 +205,7 @@ async def test_track_does_not_call_consumed_what_a_reset_has_skipped(cluster: Si
     assert list((await shop.track()).values()) == ["consumed"] * QUEUES + ["skipped"] * QUEUES
 
 
+@pytest.mark.medium
 @pytest.mark.parametrize("mode", ["pull", "ordered", "pop"])
 @simulated(63)
 async def test_rollback_makes_dead_letters_of_what_only_the_new_member_wanted(
@@ -278,6 +278,7 @@ async def test_restarted_broker_awaits_a_member_that_has_not_reached_it(
     await new.stop()
 
 
+@pytest.mark.medium
 @simulated(66)
 async def test_wait_is_bounded_for_members_that_differ_for_good(cluster: SimCluster) -> None:
     shop = await Shop(cluster).create()
@@ -300,6 +301,7 @@ async def test_wait_is_bounded_for_members_that_differ_for_good(cluster: SimClus
     await second.stop()
 
 
+@pytest.mark.medium
 @simulated(67)
 async def test_members_that_pop_different_tags_for_good_get_all_at_once(
     cluster: SimCluster,
@@ -345,6 +347,7 @@ async def test_deploy_that_adds_a_topic_skips_none_of_it(cluster: SimCluster) ->
     await new.stop()
 
 
+@pytest.mark.medium
 @simulated(70)
 async def test_members_with_different_topics_take_turns_after_the_wait(cluster: SimCluster) -> None:
     shop = await Shop(cluster).create(topics=(TOPIC, "u"))
@@ -486,3 +489,71 @@ async def test_worker_that_adds_a_handler_loses_nothing_without_any_setting(
             await shop.send(*["placed", "refunded"] * 5)
             await trio.sleep(20)
         await until(lambda: sorted(bodies) == sorted(shop.sent), 20)
+
+
+@simulated(78)
+async def test_wait_that_a_worker_asked_for_outlives_it_and_the_broker(cluster: SimCluster) -> None:
+    shop = await Shop(cluster).create(None)
+    old = await Member(cluster, "old", filter="placed").joined()
+    new = Worker()
+
+    @new.handler(TOPIC, group="g", filter="refunded")
+    async def refund(_message: Delivered) -> None:
+        raise AssertionError("it has left before the first message")
+
+    async with client(cluster, "new") as mq, new.running(mq):
+        await trio.sleep(1)
+    await cluster.stop("b0")
+    await cluster.up("b0")
+    await shop.send("refunded", "placed")
+    await until(lambda: handled(old) == shop.tagged("placed"), ABSENT_S + 15)
+    assert sorted(await shop.read_dead_letters()) == shop.tagged("refunded")
+    await old.stop()
+
+
+@simulated(79)
+async def test_turning_the_wait_off_ends_the_turns(cluster: SimCluster) -> None:
+    shop = await Shop(cluster).create(wait_s=5, topics=(TOPIC, "u"))
+    narrow = await Member(cluster, "narrow").joined()
+    wide = await Member(cluster, "wide", topic=[TOPIC, "u"]).joined()
+    await trio.sleep(8)
+    assert narrow.queues == []
+    await shop.set_wait(0)
+    await until(lambda: len(narrow.queues) == QUEUES // 2, 3)
+    await narrow.stop()
+    await wide.stop()
+
+
+@simulated(80)
+async def test_wait_belongs_to_one_message_and_ends_with_its_reader(cluster: SimCluster) -> None:
+    shop = await Shop(cluster).create()
+    member = await Member(cluster, "new", filter="refunded").joined()
+    await shop.send("refunded", "refunded")
+    async with client(cluster, "script") as mq:
+        for offset in (0, 1):
+            await mq.pull("g").pull(MessageQueue(TOPIC, "b0", 0), offset, filter="placed")
+            await trio.sleep(WAIT_S / 10)
+            assert shop.wait_ratio == pytest.approx(0.1, abs=0.02)
+    await trio.sleep(ABSENT_S)
+    assert shop.wait_ratio is None
+    await member.stop()
+
+
+@simulated(81)
+async def test_messages_wait_although_the_broker_has_no_room_for_filters(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shop = await Shop(cluster).create()
+    monkeypatch.setattr("broker_trio.broker.tables.groups.CONFIG_BYTES_MAX", 1)
+    monkeypatch.setattr("broker_trio.broker.consume.filter_waits.DIFFERING_CHARS_MAX", 1)
+    old, new = await join_both(cluster, *FILTERS["tags"])
+    third = await Member(cluster, "third", filter="sent").joined()
+    assert DIFFERING_FILTERS not in shop.parts.groups.table["g"].attributes
+    known = shop.parts.filter_waits.find(shop.parts.groups.table["g"]).list_differing()
+    assert [one.sub_string for one in known] == [*FILTERS["tags"], "*"]
+    await shop.send("refunded")
+    await trio.sleep(10)
+    await old.stop()
+    await third.stop()
+    await until(lambda: handled(new) == shop.sent, 10)
+    await new.stop()
