@@ -97,7 +97,7 @@ def find_lowered() -> frozenset[tuple[str, str]]:
     For `self.busy -= 1` that is the module itself. For `stats.parked -= 1` the class is not known,
     so it is the module's package, or one around that.
     """
-    found = set()
+    found: set[tuple[str, str]] = set()
     for path in PACKAGE.rglob("*.py"):
         parts = path.relative_to(PACKAGE.parent).with_suffix("").parts
         for line in path.read_text().splitlines():
