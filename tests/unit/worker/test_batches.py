@@ -134,6 +134,29 @@ async def test_an_overdue_batch_is_cancelled_and_comes_again_once(cluster, mode)
     assert sorted(attempts) == [("a", 1), ("a", 1), ("a", 2), ("a", 2), ("b", 2), ("b", 2)]
 
 
+async def test_a_retry_that_has_lost_its_handler_fails_alone(cluster):
+    """Both retries are an older version's, and come in one batch."""
+    old, new, handled = Worker(), Worker(), []
+
+    @old.handler("sales", group="g", batch_size=2, retry_delay=60)
+    async def fail(texts: list[str]):
+        raise OSError
+
+    @new.handler("sales", group="g", filter="kept", batch_size=2, retries_max=1)
+    async def insert(texts: list[str]):
+        handled.extend(texts)
+
+    async with cluster.connect() as mq:
+        async with old.running(mq):
+            await mq.send_batch("sales", [Message(tag, tag=tag) for tag in ("removed", "kept")])
+            await old.caught_up()
+        async with new.running(mq):
+            await trio.sleep(70)
+    (letter,) = cluster.dead_letters("g")
+    assert (handled, letter.body) == (["kept"], b"removed")
+    assert letter.dead_letter_cause.startswith("LookupError: no handler for topic sales")
+
+
 def many(numbers: list[int]): ...
 def one(number: int): ...
 def one_message(message: Delivered): ...
