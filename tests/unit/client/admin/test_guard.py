@@ -3,10 +3,12 @@
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
 
+from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.guard import (
     Loss,
     LossRefused,
@@ -14,14 +16,18 @@ from broker_trio.client.admin.guard import (
     hidden_queues,
     unreadable_queues,
 )
+from broker_trio.client.admin.loss.settings import SettingsPreviews
 from broker_trio.client.admin.loss.topic_loss import TopicLosses
 from broker_trio.client.admin.problems import BadPlace, DoneInPart, NoSuchBroker
 from broker_trio.client.errors import NoAnswer, Unreachable
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.deletion import Deletion
 from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.model.message import PROPERTY_LITE_TOPIC
 from broker_trio.model.route import BrokerData, TopicRouteData
 from broker_trio.model.topic import TopicConfig
+from broker_trio.ops.actions.offsets import plan_reset, refuse_if_more_skipped
+from broker_trio.ops.errors import SafetyRefusal
 from tests.unit.client.admin.cluster import Running
 from tests.waiting import until
 
@@ -235,6 +241,48 @@ async def test_silent_broker_counts_as_possible_loss(
         with pytest.raises(DoneInPart, match="done on broker-a, and not on broker-b") as half:
             await order(accept_loss=True)
         assert (half.value.done, list(half.value.problems)) == (["broker-a"], ["broker-b"])
+
+
+async def test_deletion_is_undone_if_its_last_count_fails(
+    cluster: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await cluster.topic("orders")
+    counts = AsyncMock(side_effect=[Loss(), Loss(uncounted={"broker-a": "no answer"})])
+    monkeypatch.setattr(TopicLosses, "of", counts)
+    with pytest.raises(LossRefused, match="not counted: broker-a"):
+        await cluster.admin.topics.delete("orders")
+    assert await shape(cluster) == {"broker-a": (1, 1, 6)}
+
+
+async def test_confirmed_reset_is_refused_if_it_cannot_be_counted_again(
+    cluster: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await filled(cluster)
+    known = Cluster(cluster.calls, cluster.nameservers)
+    plan = await plan_reset(known, "billing", "orders", "last")
+    await refuse_if_more_skipped(known, plan)
+    silence(cluster, monkeypatch, "broker-a")
+    with pytest.raises(SafetyRefusal, match="cannot be counted"):
+        await refuse_if_more_skipped(known, plan)
+
+
+async def test_later_message_voids_only_a_reset_of_lite_topics_that_would_skip_it(
+    cluster: Running,
+) -> None:
+    await cluster.rocketmq.create_lite_group("bots", "chats", wildcard=True)
+    send = partial(cluster.send, "chats", b"x", **{PROPERTY_LITE_TOPIC: "chat-1"})
+    await send()
+    known = Cluster(cluster.calls, cluster.nameservers)
+    back, ahead = [await plan_reset(known, "bots", "chats", to) for to in ("first", "last")]
+    assert (back.skipped, ahead.skipped) == (0, 1)
+    await send()
+    await refuse_if_more_skipped(known, back)
+    with pytest.raises(SafetyRefusal, match="would now skip 2 messages"):
+        await refuse_if_more_skipped(known, ahead)
+
+
+async def test_our_broker_is_not_taken_for_apache(cluster: Running) -> None:
+    assert not await SettingsPreviews(cluster.calls).is_apache(cluster.rocketmq.address)
 
 
 @pytest.mark.rocketmq(brokers=2)
