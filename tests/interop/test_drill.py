@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from broker_trio.ops.drill.catalogue import FLOOD_TOPIC, TOPIC
-from tests.waiting import leave_time_for
+from tests.waiting import leave_time_for, wait_for
 
 PROGRAM = [sys.executable, "-m", "broker_trio"]
 READY_S = 120.0
@@ -25,10 +25,18 @@ pytestmark = pytest.mark.interop
 @pytest.fixture(scope="module")
 def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """A pair and two nameservers by `up`; the directory of it."""
-    directory = tmp_path_factory.mktemp("drill")
+    yield from run_up(tmp_path_factory.mktemp("drill"))
+
+
+@pytest.fixture(scope="module")
+def home_of_three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    yield from run_up(tmp_path_factory.mktemp("three"), "--replicas", "3")
+
+
+def run_up(directory: Path, *options: str) -> Iterator[Path]:
     command = [
         *PROGRAM, "up", "--dir", str(directory / "up"), "--nameservers", "2", "--json",
-        "--nameserver-port", "0", "--broker-port", "0", "--restart-after", "10",
+        "--nameserver-port", "0", "--broker-port", "0", "--restart-after", "10", *options,
     ]  # fmt: skip
     with (
         (directory / "log").open("wb") as log,
@@ -83,6 +91,20 @@ def test_a_drill_that_takes_root_says_where_it_can_be_done(home: Path) -> None:
     """Exit code 3 and the playbook's name."""
     _, output = drill(home, "run", "disk-full", "--confirm", "DefaultCluster", code=3)
     assert "broker_trio.cluster.drills.disk_full" in output
+
+
+@pytest.mark.parametrize("name", ["kill-two-masters", "rolling-restart"])
+def test_three_replicas_keep_two_copies(home_of_three: Path, tmp_path: Path, name: str) -> None:
+    words = (name, "--confirm", "DefaultCluster")
+    wait_for(lambda: is_drill_ready(home_of_three, *words), "a learner that is ready", READY_S)
+    made, output = drill(home_of_three, "run", *words, "--keep", str(tmp_path), "--steady", "2")
+    assert (made["verdict"], made["lost"]) == ("pass", 0), output
+    assert [check["ok"] for check in made["checks"] if check["name"] == "two copies"] == [True]
+
+
+def is_drill_ready(home: Path, *words: str) -> bool:
+    command = [*PROGRAM, "drill", "plan", *words, "--dir", str(home)]
+    return not subprocess.run(command, capture_output=True, timeout=READY_S, check=False).returncode
 
 
 def test_corrupt_disk_proves_the_repair(home: Path, tmp_path: Path) -> None:

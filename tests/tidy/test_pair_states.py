@@ -12,7 +12,7 @@ from tests.unit.playbooks.playbooks import plugin
 ROOT = Path(__file__).parents[2]
 HOMES = {"broker_trio/model/pair.py", "playbooks/plugins/module_utils/rmq_pairs.py"}
 TEXTS = {str(state) for state in PairState if state}
-WORDS = {"owner", "slave", "new", "fenced", "unknown"}  # which mean other things as well
+WORDS = {"owner", "slave", "learner", "new", "fenced", "unknown"}  # which mean other things as well
 
 
 def is_state(node: ast.AST) -> bool:
@@ -74,6 +74,7 @@ def test_a_comparison_with_a_text_is_found():
         'status.state == "owner"',
         'each["state"] in ("owner", "x")',
         'state = "owner, paused"',
+        'status.state == "learner"',
         'each["state"].startswith("own")',
     ):
         assert list(compared(line)), line

@@ -24,6 +24,7 @@ wait for a replica to act.
 
 `whole` waits until the slave is in sync again and every nameserver shows the pair. `page` waits
 until the alert of the canary, a monitoring client that keeps sending test messages, fires.
+`step_in` waits until the learner, the third replica, is in sync and could take over by itself.
 """
 
 from dataclasses import dataclass
@@ -33,9 +34,10 @@ Do = Literal[
     "kill", "poweroff", "cut", "isolate", "fill", "slow", "stall", "forget", "key", "hang", "await",
     "heal", "hold", "promote", "refused", "switchover", "degrade", "restart", "start", "whole",
     "verify", "corrupt", "repair", "block", "readonly", "page", "flood", "shut", "mute",
+    "step_in",
 ]  # fmt: skip
 # The target of a step. `Step` explains the values.
-Whom = Literal["", "master", "slave", "last", "others", "all", "proxy"]
+Whom = Literal["", "master", "slave", "learner", "last", "others", "all", "proxy"]
 
 TOPIC: Final = "broker-trio-drill"
 FLOOD_TOPIC: Final = "broker-trio-drill-flood"
@@ -61,7 +63,7 @@ CUT_OFF: Final = frozenset({"poweroff", "cut", "isolate", "hang", "block", "shut
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """An action and its target. `master` and `slave` mean the roles before the drill.
+    """An action and its target. `master`, `slave` and `learner` mean the roles before the drill.
 
     `others` are all nameservers but the first one, and `proxy` is the last gRPC proxy by name.
     """
@@ -86,6 +88,8 @@ class Drill:
     is a failover, and "handover" a switchover that the master asks for. `by_hand` pauses automatic
     failover, to prove what happens without it. A drill with `needs_root` runs only on a fleet.
 
+    `learner` says whether the pair must have a learner that can step in, or must not. None: either.
+
     `proves`, `harm` (what clients suffer) and `revert` (how the fault is undone) are texts for the
     printed plan. `attempts` is how often the ledger's client may try each send. `hints` are given
     one by one in a practice drill, in which an operator must find the hidden fault.
@@ -109,12 +113,18 @@ class Drill:
     needs_root: bool = False
     automatic: Literal["takeover", "degrade", "handover"] | None = None
     by_hand: bool = False
+    learner: bool | None = None
     hints: tuple[str, ...] = ()
 
     @property
     def faults(self) -> tuple[Step, ...]:
         """The steps that inject a fault, in order."""
         return tuple(step for step in self.steps if step.do in BREAKS)
+
+    @property
+    def failovers(self) -> int:
+        """The number of automatic failovers that the drill demands."""
+        return sum(step.do == "await" for step in self.steps) if self.automatic == "takeover" else 0
 
     @property
     def playable(self) -> bool:
@@ -185,7 +195,7 @@ DRILLS: Final = (
         proves="a master that is cut off from its slave acknowledges nothing with one copy",
         harm="sends to this pair are refused after slave_timeout_ms, until the partition is healed",
         revert="the host's firewall rules are removed",
-        steps=_outage("cut", "slave", hold_s=15), automatic="degrade",
+        steps=_outage("cut", "slave", hold_s=15), automatic="degrade", learner=False,
         after_heal_max_s=30, reads=True, needs_root=True,
         hints=("All servers are up.", "The two replicas cannot reach each other.", _LOOK),
     ),
@@ -365,7 +375,7 @@ DRILLS: Final = (
             Step("kill", "master"), Step("start", "slave"), Step("refused", "slave"),
             Step("hold", seconds=3), Step("heal"), Step("whole"),
         ),
-        by_hand=True,
+        by_hand=True, learner=False,
         after_heal_max_s=60, hints=("The slave lacks messages.", "Only the old master has all."),
     ),
     Drill(
@@ -395,9 +405,22 @@ DRILLS: Final = (
         proves="a slave with another key is refused, and the master reports why it refuses sends",
         harm="sends to this pair are refused until both have the same key again",
         revert="the key is put back and the slave restarted",
-        steps=_outage("key", "slave", hold_s=12), by_hand=True,
+        steps=_outage("key", "slave", hold_s=12), by_hand=True, learner=False,
         after_heal_max_s=60, reads=True,
         hints=("The slave is up but does not replicate.", "Read its log."),
+    ),
+    Drill(
+        name="kill_two_masters",
+        title="Kill the master, and then its successor",
+        proves="three replicas keep two copies after a loss, and fail over again without a repair",
+        harm="sends to this pair fail twice for a few seconds; one copy after the second fault",
+        revert="both old masters are restarted, and become the slave and the learner",
+        steps=(
+            Step("kill", "master"), Step("await", "slave"), Step("step_in", "learner"),
+            Step("kill", "slave"), Step("await", "learner"), Step("hold", seconds=6),
+            Step("heal"), Step("whole"),
+        ),
+        automatic="takeover", gap_max_s=15, moved=True, learner=True,
     ),
 )  # fmt: skip
 
@@ -412,7 +435,7 @@ def find(name: str) -> Drill | None:
 def seconds_of(drill: Drill, steady_s: float) -> float:
     """The duration of a drill that succeeds: its holds, and some time for everything else."""
     holds = sum(step.seconds for step in drill.steps)
-    slow = {"whole", "promote", "switchover", "degrade", "await"}
+    slow = {"whole", "promote", "switchover", "degrade", "await", "step_in"}
     waits = sum(step.do in slow for step in drill.steps)
     passes = sum(step.do in {"verify", "repair"} for step in drill.steps)
     paging_s = PAGE_MAX_S if drill.must_page else 0.0

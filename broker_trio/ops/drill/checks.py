@@ -67,6 +67,11 @@ CHECK_TEXTS: Final = {
     "writers by receipts": CheckText(
         "Sends acknowledged by a replaced master", "a replaced master acknowledged a send"
     ),
+    "two copies": CheckText(
+        "Sends acknowledged with one copy",
+        "sends were acknowledged with one copy",
+        "no receipt reports its copies",
+    ),
     "takeovers": CheckText("Number of automatic failovers", "too many automatic failovers"),
     "the pair decided": CheckText(
         "Automatic response to the fault", "automatic failover did not act as expected"

@@ -51,7 +51,8 @@ def drill_of(run: DrillRun) -> Drill:
     demands "degrade" of a pair that may not run degraded. Otherwise the operator's commands are
     removed, and the first step, the fault, is followed by:
 
-    - "handover": no wait, because the master switches over during the fault's own steps.
+    - "handover": no wait, because the master switches over during the fault's own steps. A rolling
+      restart of three replicas begins with the learner.
     - "degrade": a wait for the master to act. Sends must recover within `RTO_MAX_S`.
     - "takeover": a wait for the slave to act. Sends must recover within `RTO_MAX_S`, or, if the new
       master may not run degraded, within `AFTER_HEAL_MAX_S` of the revert.
@@ -61,8 +62,12 @@ def drill_of(run: DrillRun) -> Drill:
         return replace(drill, automatic=None)
     if drill.automatic is None:
         return drill
+    if drill.learner:  # It has no manual form, so its steps are those for automatic failover.
+        return drill if run.goes_on_alone else _refuse_sends_until_healed(drill)
     first, *rest = (step for step in drill.steps if step.do not in {"promote", "switchover"})
     if drill.automatic == "handover":
+        if run.learner and first.do == "restart":
+            return replace(drill, steps=(Step("restart", "learner"), Step("whole"), first, *rest))
         return replace(drill, steps=(first, *rest))
     if drill.automatic == "degrade":
         return replace(
@@ -72,7 +77,19 @@ def drill_of(run: DrillRun) -> Drill:
             harm="sends to this pair wait a few seconds; then one copy until the partition heals",
         )  # fmt: skip
     drill = replace(drill, steps=(first, Step("await", "slave"), *rest))
-    if run.goes_on_alone:
+    if run.goes_on_alone or run.learner:
         return replace(drill, rto_max_s=RTO_MAX_S)
+    return _refuse_sends_until_healed(drill)
+
+
+def successor_of(drill: Drill, run: DrillRun) -> str:
+    """Return the last new master: the learner if the drill also stops the slave, else the slave."""
+    hits_slave = any(step.whom == "slave" for step in drill.faults)
+    return run.learner if run.learner and hits_slave else run.slave
+
+
+def _refuse_sends_until_healed(drill: Drill) -> Drill:
     harm = 'sends to this pair fail until both replicas are back, because it has alone = "refuse"'
-    return replace(drill, rto_max_s=None, after_heal_max_s=AFTER_HEAL_MAX_S, harm=harm)
+    return replace(
+        drill, rto_max_s=None, gap_max_s=None, after_heal_max_s=AFTER_HEAL_MAX_S, harm=harm
+    )

@@ -63,6 +63,7 @@ class DrillRun(msgspec.Struct, frozen=True, kw_only=True):
     replicas: dict[str, str]  # NAME/ID to address, at the beginning
     master: str  # NAME/ID
     slave: str
+    learner: str = ""  # a third replica, if it would step in for one of the others
     proxies: list[str] = []  # addresses, if the drill sends through them
     pair_address: str = ""  # the floating or balancer address, if the drill sends through it
     mode: str = ""  # the pair's replication: sync or async
@@ -164,7 +165,7 @@ def first_mark(marks: Iterable[DrillMark], name: str, since_ms: int = 0) -> int 
 def whom(step: Step, run: DrillRun) -> list[str]:
     """The targets of a step: replicas as NAME/ID, nameservers by their addresses."""
     return {
-        "": [], "master": [run.master], "slave": [run.slave],
+        "": [], "master": [run.master], "slave": [run.slave], "learner": [run.learner],
         "last": run.nameservers[-1:], "others": run.nameservers[1:], "all": run.nameservers,
         "proxy": run.proxies[-1:],
     }[step.whom]  # fmt: skip

@@ -27,6 +27,7 @@ CALM: Final = "no alert fires"
 LEDGER: Final = "the ledger outlives the fault"
 PROXIES: Final = "another proxy stays"
 PAIR_ADDRESS: Final = "the pair's address is in use"
+LEARNER: Final = "the drill suits the number of replicas"
 UNPAUSED: Final = "the pair is not paused"
 WATCHED: Final = "the page can be seen"
 UNASKED: Final = "not asked: no Prometheus was named"  # the fact of `CALM` if alerts were not read
@@ -56,6 +57,7 @@ def safety_checks_of(drill: Drill, seen: StateBefore, confirm: str) -> list[Dril
         DrillSafetyCheck("no other drill", not seen.running, seen.running or "no other drill runs"),
         _freeze(seen),
         _pair(seen),
+        *_check_learner(drill, seen),
         *_check_pauses(seen),
         _nameservers(drill, seen),
         *_proxies(drill, seen),
@@ -76,6 +78,28 @@ def roles(replicas: dict[str, MemberStatus]) -> tuple[str, str]:
     master = PairView.of("", replicas.values()).owner
     slave = next((name for name, one in replicas.items() if one.state == PairState.SLAVE), "")
     return label(master) if master is not None else "", slave
+
+
+def find_learner(replicas: dict[str, MemberStatus]) -> str:
+    """NAME/ID of a learner that would step in for the master or the slave; "" for none."""
+    master = PairView.of("", replicas.values()).owner
+    if master is None or len(master.peers) < 2 or master.mode != "sync" or not master.takeover:
+        return ""
+    return next((name for name, one in replicas.items() if one.state == PairState.LEARNER), "")
+
+
+def _check_learner(drill: Drill, seen: StateBefore) -> list[DrillSafetyCheck]:
+    """Check for a learner, if the drill needs one or is about a pair that has none."""
+    learner = find_learner(seen.replicas)
+    if drill.learner and learner:
+        return [DrillSafetyCheck(LEARNER, ok=True, fact=f"{learner} is the learner")]
+    if drill.learner:
+        fact = f"{drill.name} needs a third replica, synchronous replication and automatic failover"
+        return [DrillSafetyCheck(LEARNER, ok=False, fact=fact)]
+    if drill.learner is False and learner:
+        fact = f"{drill.name} is for a master without a second slave, but {learner} could step in"
+        return [DrillSafetyCheck(LEARNER, ok=False, fact=fact)]
+    return []
 
 
 def _check_confirmation(seen: StateBefore, confirm: str) -> DrillSafetyCheck:

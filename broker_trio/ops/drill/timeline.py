@@ -23,7 +23,7 @@ time-limited permission to accept sends. A *writer* is one run of the test clien
 
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
-from itertools import groupby
+from itertools import combinations, groupby
 from typing import Final, NamedTuple
 
 from broker_trio.model.pair import LEADING
@@ -241,7 +241,7 @@ def two_masters(run: DrillRun, samples: Sequence[StatusSample], within_ms: int =
 
 
 def epochs_overlap(run: DrillRun, samples: Sequence[StatusSample]) -> str | None:
-    """Check that both stores agree on the epoch in which each byte of the log was written.
+    """Check that all stores agree on the epoch in which each byte of the log was written.
 
     Returns "" if they agree, the difference if not, and None if one has not reported the newest
     epoch. Replicas trim their lists of epochs, so epochs before the start of either list are not
@@ -256,9 +256,15 @@ def epochs_overlap(run: DrillRun, samples: Sequence[StatusSample]) -> str | None
                 lists[sample.who] = dict(sample.epochs)
     if len(lists) < 2:
         return None
-    one, other = (lists[who] for who in sorted(lists)[:2])
+    found = [
+        _compare_epochs(lists[one], lists[other], min(ends[one], ends[other]))
+        for one, other in combinations(sorted(lists), 2)
+    ]
+    return next(filter(None, found), None if None in found else "")
+
+
+def _compare_epochs(one: dict[int, int], other: dict[int, int], end: int) -> str | None:
     first = max(min(one), min(other))
-    end = min(ends.values())
     reported = {
         c for c in {*one, *other} if c >= first and min(one.get(c, end), other.get(c, end)) < end
     }

@@ -28,7 +28,7 @@ from broker_trio.model.pair import PairState
 from broker_trio.ops.drill.catalogue import CANARY_ALERT, FLOOD_S_MIN, PAGE_MAX_S, RECOVERY_S, Drill
 from broker_trio.ops.drill.checks import Check
 from broker_trio.ops.drill.decisions import Decision, action_text, decisions_in, decisive
-from broker_trio.ops.drill.modes import drill_of
+from broker_trio.ops.drill.modes import drill_of, successor_of
 from broker_trio.ops.drill.records import (
     READ,
     READER,
@@ -62,6 +62,7 @@ from broker_trio.wire.bodies.facts import SATURATED_RATIO
 
 STEADY_MIN: Final = 10  # acknowledgements before the fault that prove a steady state
 CLOCK_AHEAD_MS: Final = 1_000  # by which the clock of the host that a fault hits may be ahead
+ONE_COPY: Final = ("memory", "disk")  # the durabilities in a receipt that no slave has confirmed
 READS_MIN: Final = 5  # reads during the fault that prove anything
 
 
@@ -151,6 +152,7 @@ def outcome_of(directory: Directory) -> DrillOutcome:
             if run.takeover == "auto" and fault
             else ()
         ),
+        *_check_copies(directory, drill),
         *_clients(directory, drill, fault),
         *_times(made, directory, drill, fault),
     ]
@@ -238,12 +240,14 @@ def _state(directory: Directory, drill: Drill, fault: int | None) -> list[Check]
     if aborted:
         found.append(Check("carried out", "all steps are taken", f"aborted: {aborted}", ok=None))
     found.append(_check_recovery(marks, fault))
-    # `moved`: the drill must end with the former slave as the master.
+    # `moved`: the drill must end with another master.
     if drill.moved and fault is not None:
         masters = [s.who for s in samples if s.state == PairState.MASTER and s.who in run.replicas]
         now = masters[-1] if masters else "nobody"
-        wanted = f"the former slave, {replica_text(run.slave, run)}"
-        found.append(Check("the other took over", wanted, replica_text(now, run), now == run.slave))
+        successor = successor_of(drill, run)
+        role = "slave" if successor == run.slave else "learner"
+        wanted = f"the former {role}, {replica_text(successor, run)}"
+        found.append(Check("the other took over", wanted, replica_text(now, run), now == successor))
     # The drill tries a promotion that a safety check must refuse.
     if any(step.do == "refused" for step in drill.steps):
         refused = first_mark(marks, "refused") is not None
@@ -339,13 +343,18 @@ def _check_automatic_action(made: DrillOutcome, directory: Directory, drill: Dri
     A decision's `order` is its action: "takeover" is an automatic failover, and "degrade" means
     that the master acknowledges with one copy.
     """
-    most = int(drill.automatic == "takeover")
+    most = drill.failovers
     run = directory.run
     taken = [one.why for one in made.decisions if one.order == "takeover"]
     text = f"{len(taken)}, because {'; '.join(taken)}" if taken else "none"
     found = [Check("takeovers", _format_limit(most), text, ok=len(taken) <= most)]
     if drill.automatic is not None:
-        who = run.master if drill.automatic == "degrade" else run.slave
+        actors = {
+            "degrade": run.master,
+            "takeover": run.slave,
+            "handover": successor_of(drill, run),
+        }
+        who = actors[drill.automatic]
         wanted = f"{action_text(drill.automatic)} by {replica_text(who, run)}"
         decided = made.decided
         text = (
@@ -356,6 +365,20 @@ def _check_automatic_action(made: DrillOutcome, directory: Directory, drill: Dri
         is_wanted = decided is not None and (decided.order, decided.who) == (drill.automatic, who)
         found.append(Check("the pair decided", wanted, text, ok=is_wanted))
     return found
+
+
+def _check_copies(directory: Directory, drill: Drill) -> list[Check]:
+    """Check that three replicas acknowledged nothing with one copy while two of them were left."""
+    run = directory.run
+    if not run.learner or run.takeover != "auto" or drill.uses_proxies:  # gRPC reports no copies.
+        return []
+    faults = [mark.at_ms for mark in directory.marks if mark.name == "fault"]
+    until = faults[1] if drill.failovers > 1 and len(faults) > 1 else None
+    receipts = [one.durability for one in _outcomes(directory, 0, until) if one.how == "ok"]
+    single = sum(durability in ONE_COPY for durability in receipts)
+    wanted = "none before the second fault" if drill.failovers > 1 else "none"
+    found = f"{single:,} of {len(receipts):,}"
+    return [Check("two copies", wanted, found, ok=not single if any(receipts) else None)]
 
 
 def _explain_missing_decision(directory: Directory, who: str) -> str:

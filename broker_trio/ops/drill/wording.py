@@ -32,6 +32,7 @@ STEP_TEXTS: Final[dict[Do, str]] = {
     "flood": "flood {} with messages for {seconds:g} s",
     "shut": "block all ports of {}",
     "await": "wait until {} acts by itself",
+    "step_in": "wait until {} is in sync and could take over",
     "hold": "wait {seconds:g} s",
     "heal": "revert the fault",
     "whole": "wait until both replicas are in sync",
@@ -49,6 +50,7 @@ AUTOMATIC_TEXTS: Final = {
     "takeover": "started an automatic failover",
     "handover": "started an automatic switchover",
     "degrade": "went on with one copy of each message",
+    "replace": "dropped its slave for the learner",
     "restore": "went back to two copies",
     "renew": "renewed its epoch record",
 }
@@ -74,7 +76,7 @@ def replica_text(who: str, run: DrillRun) -> str:
 def step_text(step: Step, run: DrillRun) -> str:
     """Describe a step as a command. "Master" and "slave" are the roles before the drill."""
     targets = whom(step, run)
-    if step.whom in {"master", "slave"}:
+    if step.whom in {"master", "slave", "learner"}:
         subject = f"the {step.whom} {replica_text(targets[0], run)}".rstrip()
     elif step.whom == "proxy":
         subject = " ".join(["the proxy", *targets])

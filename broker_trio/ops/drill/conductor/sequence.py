@@ -32,7 +32,12 @@ from broker_trio.ops.drill.catalogue import BREAKS, CANARY_ALERT, PAGE_MAX_S, RE
 from broker_trio.ops.drill.conductor.marks import MarkFile
 from broker_trio.ops.drill.records import AUTOMATIC, DrillMark, DrillRun, fault_ms, whom
 from broker_trio.ops.drill.run.polling import until
-from broker_trio.ops.drill.wording import automatic_action_text, since_fault_text, step_text
+from broker_trio.ops.drill.wording import (
+    automatic_action_text,
+    replica_text,
+    since_fault_text,
+    step_text,
+)
 from broker_trio.ops.errors import Failure
 from broker_trio.runtime.ambient import wall_ms
 
@@ -163,10 +168,8 @@ class Conductor:
                 await self._verify_message(step)
             case "hold":
                 await self._hold(step.seconds)
-            case "await":
-                await self._wait_for_automatic_action(step)
-            case "page":
-                await self._wait_for_page()
+            case "await" | "step_in" | "page":
+                await self._wait_for_reaction(step)
             case "refused":
                 await self._run_refused_command(step)
             case "heal":
@@ -175,6 +178,16 @@ class Conductor:
                 await self._require_health()
             case _:
                 await self._repeat_command(step)
+
+    async def _wait_for_reaction(self, step: Step) -> None:
+        """Wait for what the cluster or its monitoring must do by itself."""
+        match step.do:
+            case "await":
+                await self._wait_for_automatic_action(step)
+            case "step_in":
+                await self._wait_for_learner()
+            case _:
+                await self._wait_for_page()
 
     def _tell(self, text: str, at_ms: int | None = None) -> None:
         """Print an event with the time that the report will give it; by default, now.
@@ -219,6 +232,8 @@ class Conductor:
                 # An automatic failover or switchover.
                 case "takeover" | "handover":
                     raise Failure("the master changed before the fault, so it was not injected")
+                case "replace":
+                    raise Failure("the slave changed before the fault, so it was not injected")
                 case "degrade":
                     degraded = action.who
                 # The slave counts as in sync again.
@@ -319,6 +334,16 @@ class Conductor:
             raise Failure(f"{who} took no automatic action within {TRY_S:g} s")
         why = self._reasons.get(action.cause, action.cause)
         self._tell(automatic_action_text(who, action.text, why, self._run), action.at_ms)
+
+    async def _wait_for_learner(self) -> None:
+        """Wait until the learner could take over. Raises `Failure` if it cannot in time."""
+        learner = replica_text(self._run.learner, self._run)
+        await self._keep_down_until(lambda: self._marks.latest("stepped_in"), TRY_S)
+        stepped_in = self._marks.latest("stepped_in")
+        if stepped_in is None:
+            self._marks.add("not_decided")
+            raise Failure(f"{learner} was not ready to take over within {TRY_S:g} s")
+        self._tell(f"{learner} is in sync, and could take over", stepped_in.at_ms)
 
     def _find_automatic_action(self, who: str) -> DrillMark | None:
         """Return this replica's first automatic action after the fault."""

@@ -14,6 +14,7 @@ from broker_trio.ops.drill.modes import IN_WORDS
 from broker_trio.ops.drill.records import DrillRun, DrillSafetyCheck
 from broker_trio.ops.drill.safety_checks import (
     CALM,
+    LEARNER,
     LEDGER,
     NAMED,
     PAIR_ADDRESS,
@@ -85,6 +86,7 @@ def refuse(run: DrillRun, checks: list[DrillSafetyCheck]) -> None:
             CALM: "broker-trio doctor",
             PROXIES: "broker-trio doctor",
             PAIR_ADDRESS: "broker-trio doctor",
+            LEARNER: "broker-trio drill list",
             LEDGER: (
                 f"add a nameserver on a host without a replica of {run.pair}, "
                 "with the playbook scale_out"

@@ -29,7 +29,7 @@ from broker_trio.ops.drill.modes import drill_of, mode_of
 from broker_trio.ops.drill.records import DrillRun, DrillSafetyCheck, whom
 from broker_trio.ops.drill.run.monitoring import firing
 from broker_trio.ops.drill.run.observer import shown_at
-from broker_trio.ops.drill.safety_checks import StateBefore, roles, safety_checks_of
+from broker_trio.ops.drill.safety_checks import StateBefore, find_learner, roles, safety_checks_of
 from broker_trio.ops.errors import Failure, NobodyReached
 from broker_trio.remoting.client import Unreachable
 from broker_trio.runtime.clock import RealClock
@@ -192,7 +192,8 @@ async def run_of(
         nameservers=list(asked.nameservers), proxies=list(seen.proxies),
         pair_address=status.pair_address if status is not None and asked.pair_address else "",
         replicas={who: status.address for who, status in sorted(seen.replicas.items())},
-        master=master, slave=slave, mode="" if status is None else status.mode, flush=flush,
+        master=master, slave=slave, learner=find_learner(seen.replicas),
+        mode="" if status is None else status.mode, flush=flush,
         versions=versions, config=config, rate=asked.rate, timeout_s=asked.timeout_s,
         attempts=drill.attempts, steady_s=asked.steady_s, human=asked.human,
         lost_max=asked.lost_max, guards=checks, revert_s=seconds_until_revert(drill, asked),

@@ -9,6 +9,7 @@ these *marks*, which are named events in a shared file:
     beyond               a server is down that the drill does not break
     whole, not_whole     whether the pair became healthy; the reply to the marks `healed` (the
                          fault was reverted) and `awaited` (a step waits for a healthy pair)
+    stepped_in           after a failover, the learner is in sync and could take over in its turn
     quiet                sends have succeeded for long enough at the end
     served, given_up     whether a drilled operator made sends succeed again
 
@@ -21,6 +22,7 @@ from typing import Final
 
 import trio
 
+from broker_trio.model.pair import PairState
 from broker_trio.ops.drill.conductor.sequence import HEALTHY_S
 from broker_trio.ops.drill.modes import drill_of
 from broker_trio.ops.drill.run.human import Game
@@ -45,6 +47,8 @@ async def watched(observer: Observer, game: Game | None) -> AsyncIterator[None]:
         for watcher in (note_steady, note_harm, note_health, note_quiet, flood_on_request):
             nursery.start_soon(watcher, observer)
         nursery.start_soon(observer.watch_repair)
+        if any(step.do == "step_in" for step in observer.run.steps):
+            nursery.start_soon(note_learner, observer)
         if game is not None:
             nursery.start_soon(follow_operator, observer, game)
         yield
@@ -101,6 +105,19 @@ async def note_health(observer: Observer) -> None:
         if request is not None and request.at_ms > noted_ms:
             noted_ms = request.at_ms
             await observer.note_healthy(noted_ms, HEALTHY_S)
+
+
+async def note_learner(observer: Observer) -> None:
+    """Mark `stepped_in` when the former slave leads, and the learner could replace it."""
+    run = observer.run
+
+    def has_stepped_in() -> bool:
+        states = [observer.latest[who].state for who in (run.slave, run.learner)]
+        return states == [PairState.MASTER, PairState.SLAVE] and not observer.is_barred()
+
+    await until(lambda: observer.marks.latest("fault"), POLL_S)
+    await until(has_stepped_in, POLL_S)
+    observer.mark("stepped_in")
 
 
 async def note_quiet(observer: Observer) -> None:

@@ -5,8 +5,9 @@ starts one with a playbook of playbooks/drills/, whose tasks call these filters.
 *pair*, a master broker and its slave.
 
 A drill is a list of steps, such as `{"do": "kill", "whom": "master", "seconds": 0}`. `do` is the
-action. `whom` is the master, the slave, a proxy, or the `last`, the `others` (all but the first) or
-`all` of the nameservers. `drill_steps` resolves `whom` to *targets*, the servers that are hit.
+action. `whom` is the master, the slave, the learner, a proxy, or the `last`, the `others` (all but
+the first) or `all` of the nameservers. `drill_steps` resolves `whom` to *targets*, the
+servers that are hit.
 
 The script playbooks/drills/files/fault.sh injects the fault on a target's host. The *conductor* is
 the program that takes the steps in order. Meanwhile the *ledger*, a test client, sends numbered
@@ -36,7 +37,7 @@ from .stateless import stateless_service
 Step = dict[str, Any]
 # A server that is hit: its `host`, its name for people (`who`), its systemd `unit`, its `data`
 # directory and its `instance` name. A broker also has its `port`, and in `other` the address of the
-# pair's other replica. `drill_steps` adds `words`, the arguments of fault.sh.
+# other one in sync. `drill_steps` adds `words`, the arguments of fault.sh.
 Target = dict[str, Any]
 Run = Mapping[str, Any]
 """The drill's run.json: the broker name (`pair`), its `master` and `slave` (such as broker-a/1),
@@ -83,11 +84,12 @@ def targets_of(whom: str, run: Run, hostvars: HostVars, groups: Groups) -> list[
     pair = [
         each for each in all_instances(hostvars, groups["brokers"]) if each["name"] == run["pair"]
     ]
+    members = [each for each in pair if each["replica"] in (run.get("master"), run.get("slave"))]
     return [
         {
             **{key: each[key] for key in ("host", "unit", "data", "instance", "port")},
             "who": each["replica"],
-            "other": next((other["address"] for other in pair if other is not each), ""),
+            "other": next((other["address"] for other in members if other is not each), ""),
         }
         for each in pair
         if each["replica"] == run.get(whom)

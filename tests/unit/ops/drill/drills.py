@@ -66,6 +66,7 @@ class Made:
     ledger: Drill = field(default_factory=lambda: Drill(writer_ended=False))
     unread: set[int] = field(default_factory=set)
     epochs: dict[int, int] = field(default_factory=dict)  # of receipts, by the send's number
+    durabilities: dict[int, str] = field(default_factory=dict)  # the same; else of two disks
 
     def __post_init__(self) -> None:
         moments = (
@@ -83,7 +84,10 @@ class Made:
             if self.outage[0] <= at + 0.01 < self.outage[1]:
                 self.ledger.ends(n, self.how, at=at + 0.01, cause=self.cause)  # type: ignore[arg-type]
                 continue
-            self.ledger.ends(n, "ok", 0, offset, at=at + 0.01, epoch=self.epochs.get(n, 0))
+            self.ledger.ends(
+                n, "ok", 0, offset, at=at + 0.01, epoch=self.epochs.get(n, 0),
+                durability=self.durabilities.get(n, "replicated_disk"),
+            )  # fmt: skip
             if n not in self.unread:
                 self.ledger.lies(n, 0, offset)
             offset += 1

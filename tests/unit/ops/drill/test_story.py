@@ -101,5 +101,6 @@ def test_every_step_and_every_check_has_its_words():
     marks.append(DrillMark(at_ms=3, name="aborted", text="interrupted"))
     evidence = sound().evidence()
     runs = [run_of(drill, takeover="auto", goes_on_alone=True) for drill in BY_NAME]
+    runs.append(run_of("kill_two_masters", takeover="auto", learner="broker-a/3"))
     outcomes = [outcome_of(Directory(run, marks, [], evidence)) for run in runs]
     assert {check.name for outcome in outcomes for check in outcome.checks} == set(CHECK_TEXTS)

@@ -53,10 +53,11 @@ class Drill:
     def ends(
         self, n: int, how: How, queue: int = 0, offset: int = -1, *,
         at: float | None = None, tries: int = 1, cause: str = "", epoch: int = 0,
+        durability: str = "",
     ) -> None:  # fmt: skip
         t = n + 0.5 if at is None else at
         where = {"broker": self.broker, "queue": queue, "offset": offset} if offset >= 0 else {}
-        reported = {"cause": cause, "epoch": epoch, **where}
+        reported = {"cause": cause, "epoch": epoch, "durability": durability, **where}
         self.sent.append(SendOutcome(n=n, t=t, wall_ms=wall(t), how=how, tries=tries, **reported))
 
     def lies(self, n: int, queue: int, offset: int) -> None:
