@@ -21,9 +21,9 @@
       ansible.builtin.include_tasks: {file: tasks/follow_moved_master.yml, apply: {tags: [broker_service]}}
       loop: "{{ my_broker_instances | selectattr('instance', 'in', broker_stale | default([])) | list }}"
       loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
-      when: moved_peer | length > 0
+      when: moved_peers | length > 0
       vars:
-        moved_peer: "{{ hostvars | broker_trio.cluster.peer_of(groups['brokers'], broker_each.name, broker_each.id) }}"
+        moved_peers: "{{ hostvars | broker_trio.cluster.other_replicas(groups['brokers'], broker_each.name, broker_each.id) }}"
       tags: [broker_service]
 
     # A broker registers at a nameserver's new address only after its restart below.
@@ -49,7 +49,7 @@
       tags: [broker_service]
 
 - name: Restart changed brokers one at a time, slaves first
-  hosts: "{{ groups | broker_trio.cluster.play_pattern(['brokers_restart_slave', 'brokers_restart_master']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['brokers_restart_learner', 'brokers_restart_slave', 'brokers_restart_master']) }}"
   order: inventory
   gather_facts: false
   serial: 1

@@ -182,45 +182,11 @@
       vars: {pause_pair: "{{ pair }}", pause_seconds: 120}
       when: not decommission_give_back | bool
 
-    - name: Stop the replicas
-      ansible.builtin.systemd_service:
-        name: "{{ broker_each.unit }}"
-        state: stopped
-        enabled: false
-      loop: "{{ my_pair_instances }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
-      when: not decommission_give_back | bool and broker_each.instance in host_now.facts.told
-
-    - name: Stop monitoring the pair
-      ansible.builtin.import_tasks: tasks/remove_targets.yml
+    - name: Stop the replicas for good
+      ansible.builtin.import_tasks: tasks/remove_replicas.yml
       vars:
+        replicas_gone: "{{ my_pair_instances }}"
         target_labels: {node_type: [broker], node_id: ["{{ pair }}"]}
-      when: not decommission_give_back | bool
-
-    - name: Remove the floating address
-      ansible.builtin.import_tasks: tasks/remove_floating.yml
-      vars:
-        floating_gone: "{{ my_pair_instances | map(attribute='instance') | intersect(host_now.facts.floating) }}"
-      when: not decommission_give_back | bool
-
-    - name: Remove the replicas' hooks and backup schedules
-      ansible.builtin.import_role: {name: broker_trio.cluster.common, tasks_from: remove_jobs.yml}
-      vars:
-        jobs_gone: >- # restore_drill.yml leaves metrics without a unit
-          {{ ['backup', 'ship', 'hook'] | product(my_pair_instances | map(attribute='instance')) | map('join', '@') | intersect(host_now.facts.jobs)
-             | union(['restore-drill'] | product(my_pair_instances | map(attribute='instance')) | map('join', '@') | list) }}
-      when: not decommission_give_back | bool
-
-    - name: Delete the replicas' configuration so that they cannot start
-      broker_trio.cluster.rmq_gone:
-        paths:
-          - "/etc/broker-trio/{{ broker_each.instance }}.toml"
-          - "/etc/broker-trio/credentials/{{ broker_each.instance }}.pair-key"
-          - "/etc/broker-trio/secrets/{{ broker_each.instance }}.pair-key"
-          - "/etc/systemd/system/{{ broker_each.unit }}.d"
-          - "/etc/broker-trio/{{ broker_each.instance }}.empty"
-      loop: "{{ my_pair_instances }}"
-      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       when: not decommission_give_back | bool
 
     - name: Remove the silence

@@ -1,5 +1,6 @@
 ---
 # Makes the replica with broker_id 0 the master of each pair again, by switchovers. Nothing is lost.
+# -e to=broker-a/3 names another master for that replica's pair.
 - name: Failback
   hosts: nameservers
   gather_facts: false
@@ -9,8 +10,16 @@
   vars:
     failback_timeout: 60 # seconds that each pair has to get in sync
     failback_instances: "{{ hostvars | broker_trio.cluster.all_instances(groups['brokers']) }}"
-    failback_plan: "{{ failback_asked.results | broker_trio.cluster.failback_plan(failback_instances) }}"
+    failback_plan: "{{ failback_asked.results | broker_trio.cluster.failback_plan(failback_instances, to | default('')) }}"
   tasks:
+    - name: Fail if the named replica is not in the inventory
+      ansible.builtin.assert:
+        that: to in failback_instances | map(attribute='replica')
+        fail_msg: "to={{ to }} is not one of {{ failback_instances | map(attribute='replica') | join(', ') }}"
+        quiet: true
+      when: to | default('') | length > 0
+      run_once: true
+
     - name: Take the lock of the cluster
       ansible.builtin.import_tasks: tasks/lock.yml
 
@@ -25,7 +34,7 @@
       register: failback_asked
       until: >-
         (failback_asked.attempts | default(1)) * 2 > failback_timeout | broker_trio.cluster.play_amount('failback_timeout') | int
-        or not ([failback_asked | combine({'pair_name': pair_name})] | broker_trio.cluster.failback_plan(failback_instances)).obstacles
+        or not ([failback_asked | combine({'pair_name': pair_name})] | broker_trio.cluster.failback_plan(failback_instances, to | default(''))).obstacles
       # Never used up: the last task names the pairs that did not get in sync.
       retries: "{{ failback_timeout | broker_trio.cluster.play_amount('failback_timeout') | int + 1 }}"
       delay: 2

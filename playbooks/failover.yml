@@ -13,7 +13,7 @@
   tasks:
     - name: Fail if the broker is not a pair
       ansible.builtin.assert:
-        that: failover_members | length == 2
+        that: failover_members | length > 1
         fail_msg: "{{ pair }} has {{ failover_members | length }} members in the inventory, a failover needs 2"
         quiet: true
       run_once: true

@@ -25,6 +25,14 @@
         release_wanted: "{{ wanted_release }}"
       tags: [always]
 
+    - name: Fail if a release is too old for three replicas
+      ansible.builtin.assert:
+        that: hostvars | broker_trio.cluster.third_replica_problems(groups) | length == 0
+        fail_msg: "{{ hostvars | broker_trio.cluster.third_replica_problems(groups) | join('\n') }}"
+        quiet: true
+      run_once: true
+      tags: [always]
+
     - name: Show the plan
       ansible.builtin.debug:
         msg: "{{ hostvars | broker_trio.cluster.release_plan(ansible_play_hosts_all, bundle.release, bundle.path) }}"

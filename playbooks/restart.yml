@@ -43,7 +43,7 @@
       ansible.builtin.include_tasks: {file: tasks/restart_nameserver.yml, apply: {tags: [restart_nameservers]}}
 
 - name: Restart brokers one at a time, slaves first
-  hosts: "{{ groups | broker_trio.cluster.play_pattern(['brokers_restart_slave', 'brokers_restart_master']) }}"
+  hosts: "{{ groups | broker_trio.cluster.play_pattern(['brokers_restart_learner', 'brokers_restart_slave', 'brokers_restart_master']) }}"
   order: inventory
   gather_facts: false
   serial: 1

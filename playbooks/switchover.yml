@@ -1,5 +1,6 @@
 ---
 # Swaps the master and the slave of a pair: -e pair=broker-a. Nothing is lost, or it refuses.
+# -e to=broker-a/3 names the new master, which may be the learner of three replicas.
 - name: Switchover
   hosts: nameservers
   gather_facts: false
@@ -28,7 +29,8 @@
       run_once: true
       vars: &who
         switchover_plan: >-
-          {{ switchover_before.stdout | broker_trio.cluster.switchover_masters(pair, hostvars | broker_trio.cluster.all_instances(groups['brokers'])) }}
+          {{ switchover_before.stdout
+             | broker_trio.cluster.switchover_masters(pair, hostvars | broker_trio.cluster.all_instances(groups['brokers']), to | default('')) }}
 
     - name: Switch the pair over to its slave
       broker_trio.cluster.rmq_pair:

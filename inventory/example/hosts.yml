@@ -17,6 +17,8 @@ brokers:
     # In a cloud, use broker_balancer and broker_balancer_sources instead.
     broker-a0: {ansible_host: 10.20.0.21, broker_name: broker-a, broker_id: 0}
     broker-a1: {ansible_host: 10.20.0.22, broker_name: broker-a, broker_id: 1}
+    # A third replica keeps two copies while a host is down, and needs as much disk as each of the others:
+    # broker-a2: {ansible_host: 10.20.0.25, broker_name: broker-a, broker_id: 2}
     broker-b0: {ansible_host: 10.20.0.23, broker_name: broker-b, broker_id: 0}
     broker-b1: {ansible_host: 10.20.0.24, broker_name: broker-b, broker_id: 1}
 

@@ -21,9 +21,10 @@
     program: "{{ broker_program }}"
     state: restarted
   register: moved_restart
-  when: moved_replica.state | default('') == 'detached' and moved_replica.peer != moved_peer.address
+  when: moved_replica.state | default('') == 'detached' and moved_known | difference(moved_peers | map(attribute='address')) | length > 0
   vars:
     moved_replica: "{{ moved_pair.seen.replicas[broker_each.address] | default({}) }}"
+    moved_known: "{{ moved_replica.replica_set.ids | default([moved_replica.peer]) | list }}"
 
 - name: Note that the replica is no longer outdated
   ansible.builtin.set_fact:

@@ -78,6 +78,22 @@
       loop: "{{ [] if ansible_check_mode else ['nameservers', 'brokers'] | select('in', group_names) }}"
       loop_control: {loop_var: patch_group}
 
+    - name: Wait until a learner can step in again
+      broker_trio.cluster.rmq_state:
+        nameservers: "{{ nameserver_addresses }}"
+        address: "{{ broker_each.address }}"
+        broker_name: "{{ broker_each.name }}"
+        pair: true
+        peers: "{{ patch_peers }}"
+        program: "{{ broker_program }}"
+        timeout: "{{ patch_seconds if patch_timeout is defined else omit }}"
+        patience: 600
+      loop: "{{ [] if ansible_check_mode else my_broker_instances }}"
+      loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
+      when: patch_peers | length > 1
+      vars:
+        patch_peers: "{{ hostvars | broker_trio.cluster.peer_addresses(groups, inventory_hostname, broker_each) }}"
+
     - name: Wait until the proxy, the console and the canary are ready
       ansible.builtin.include_role: {name: broker_trio.cluster.common, tasks_from: server_verify.yml}
       vars: {server: "{{ hostvars[inventory_hostname] | broker_trio.cluster.stateless_service(server_kind) }}"}

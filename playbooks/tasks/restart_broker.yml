@@ -30,6 +30,7 @@
         http: "{{ broker_each.http }}"
         broker_name: "{{ broker_each.name }}"
         pair: "{{ restart_peer | length > 0 }}"
+        peers: "{{ hostvars | broker_trio.cluster.peer_addresses(groups, inventory_hostname, broker_each) }}"
         program: "{{ broker_program }}"
         all_nameservers: "{{ nameservers_are_up }}"
         patience: 120

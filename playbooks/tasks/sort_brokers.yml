@@ -1,5 +1,5 @@
 ---
-# Sorts brokers that must restart into the groups brokers_restart_slave and brokers_restart_master, or those of another
+# Sorts brokers that must restart into the groups brokers_restart_learner, _slave and _master, or those of another
 # restart_groups. Their role of today counts, not the inventory's: a failover is not undone.
 - name: Get the current role of each broker
   broker_trio.cluster.rmq_state:
@@ -16,6 +16,8 @@
 
 - name: Sort the brokers by role
   ansible.builtin.group_by:
-    key: "{{ restart_groups | default('brokers_restart') }}_{{ 'master' if 'master' in brokers_today.results | map(attribute='role') else 'slave' }}"
+    key: "{{ restart_groups | default('brokers_restart') }}_{{ hostvars | broker_trio.cluster.current_role(inventory_hostname, sorted_roles) }}"
+  vars:
+    sorted_roles: "{{ brokers_today.results | map(attribute='roles') | combine }}"
   changed_when: false
   when: broker_stale | default([]) | length > 0 or restart_all | default(false)

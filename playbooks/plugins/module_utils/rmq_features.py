@@ -93,3 +93,8 @@ def has_canary(release: str) -> bool:
 def has_directory_backup(release: str) -> bool:
     """Whether it has the command `backup take`."""
     return not is_older(release, "0.11")
+
+
+def has_third_replica(release: str) -> bool:
+    """Whether a third replica can be in sync, and the others can follow it."""
+    return not is_older(release, "0.13")

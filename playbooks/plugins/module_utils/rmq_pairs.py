@@ -55,6 +55,40 @@ def master_of(status: Status, pair: str) -> str:
     return next((name for name in replicas if replicas[name]["state"] in LEADING_IN_0_4), "")
 
 
+def role_of(status: Status, pair: str, name: str) -> str:
+    """Return master, slave or learner. Only a pair with a third replica has a learner."""
+    replicas = named(status, pair)
+    master = master_of(status, pair)
+    if name == master:
+        return "master"
+    leader = replicas.get(master, {})
+    is_learner = "replica_set" in leader and leader["peer"] != replicas[name]["address"]
+    return "learner" if is_learner else "slave"
+
+
+def learner_problem(status: Status, pair: str, addresses: list[str]) -> str:
+    """Say why no learner could step in, if the master knows the replicas by these addresses.
+
+    Otherwise a replica was added, moved or removed, which the master learns only by its restart.
+    """
+    known = named(status, pair).get(master_of(status, pair), {}).get("replica_set")
+    if known is None or not set(known["ids"]) <= set(addresses):
+        return ""
+    return str(known.get("learner_problem", ""))
+
+
+def find_unlisted(status: Status, pair: str, addresses: list[str]) -> list[str]:
+    """Return the third replicas that can be in sync, but whose addresses are not among these."""
+    return [
+        name
+        for name, one in named(status, pair).items()
+        if one["replica_id"] > max(2, len(addresses))
+        and one["address"] not in addresses
+        and "replica_set" in one
+        and (one.get("takeover") or role_of(status, pair, name) != "learner")
+    ]
+
+
 def has_pair_timed_out(status: Status) -> bool:
     """Whether a server of the pair neither responded nor refused the connection."""
     return _has_timed_out(status, " ".join(status.get("silent", {}).values()))

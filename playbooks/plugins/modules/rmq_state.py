@@ -35,6 +35,14 @@ options:
   http: {description: The server's HTTP address as host:port; empty skips the check of C(/readyz)., type: str, default: ''}
   broker_name: {description: Name of the broker., type: str, default: ''}
   pair: {description: Whether the broker belongs to a master/slave pair., type: bool, default: false}
+  peers:
+    description:
+      - Addresses of the broker's other replicas as host:port, for planned work.
+      - With two of them, the module also waits for a learner that can step in, except before the learner itself is stopped.
+      - C(removable) is not reached while a third replica runs that is not among them.
+    type: list
+    elements: str
+    default: []
   expect:
     description:
       - C(serving) waits until the server is ready. A broker must also be registered at the nameservers, with its pair's
@@ -82,7 +90,7 @@ causes:
   returned: always
   type: list
 role:
-  description: master or slave as of now; empty if it is unknown.
+  description: master, slave or learner as of now; empty if it is unknown.
   returned: always
   type: str
 roles:
@@ -104,11 +112,13 @@ from ansible.module_utils.common.text.formatters import bytes_to_human
 from ..module_utils import rmq_unmet as unmet
 from ..module_utils.rmq_cli import OPTIONS, Cli
 from ..module_utils.rmq_pairs import (
+    find_unlisted,
     has_nameserver_timed_out,
     has_pair_timed_out,
     is_in_sync,
-    master_of,
+    learner_problem,
     named,
+    role_of,
 )
 from ..module_utils.rmq_waiting import RESUME, Wait, read_readiness
 
@@ -242,7 +252,20 @@ class Inspection:
         for name, status in named(result.data, pair).items():
             self.measure_copies(pair, status)
             if status["address"] == self.params["address"]:
-                self.role = "master" if name == master_of(result.data, pair) else "slave"
+                self.role = role_of(result.data, pair, name)
+        if self.params["peers"]:
+            self.check_third_replica(pair, result.data)
+
+    def check_third_replica(self, pair, status):
+        """Check that planned work keeps two copies, and leaves no replica that nobody follows."""
+        addresses = [self.params["address"], *self.params["peers"]]
+        is_stopping = self.params["expect"] == "removable"
+        problem = learner_problem(status, pair, addresses)
+        if problem and not (is_stopping and self.role == "learner"):
+            self.add(unmet.PAIR, "pair %s: no learner could step in: %s" % (pair, problem))
+        for name in find_unlisted(status, pair, addresses) if is_stopping else []:
+            advice = "put it back, and run the playbook remove_replica with -e pair=%s" % pair
+            self.add(unmet.PAIR, "%s runs, but the inventory lacks it: %s" % (name, advice))
 
     def measure_copies(self, pair, status):
         """Note each slave's progress from the master's lags, which older releases report too."""
@@ -306,6 +329,7 @@ def main():
             "http": {"type": "str", "default": ""},
             "broker_name": {"type": "str", "default": ""},
             "pair": {"type": "bool", "default": False},
+            "peers": {"type": "list", "elements": "str", "default": []},
             "members": {"type": "list", "elements": "dict", "default": []},
             "expect": {
                 "type": "str",

@@ -24,7 +24,7 @@ class Played(Answering):
 
     def run_command(self, command: list[str]) -> tuple[int, str, str]:
         self.asked.append(" ".join(command[1:]).partition(" -n ")[0])
-        assert command[-3:] == ["-n", ";".join(NS), "--json"]
+        assert command[-3:] == ["-n", ";".join(self.params["nameservers"]), "--json"]
         return self.results.get(self.asked[-1], (0, "{}", ""))
 
 

@@ -14,7 +14,7 @@ store id. verdict.py and the playbooks `status` and `rejoin` use these functions
 
 from collections.abc import Collection, Iterable
 
-from broker_trio.client.admin.pairs.view import HEARD_MS_MAX, PairView, kept_of
+from broker_trio.client.admin.pairs.view import HEARD_MS_MAX, PairView, kept_of, label_of_peer
 from broker_trio.model.pair import MemberStatus, is_member
 
 
@@ -43,13 +43,15 @@ def find_replaced(
     """Return those of the NAME/IDs `others` that lack the store which the master counts on.
 
     A silent replica is among them only if it is in `empty`, because its host was seen to have no
-    store. A degraded master counts on no other store.
+    store. A degraded master counts on no other store, and no master on a learner's.
     """
     settled = kept_of(master).settled
     if len(settled.members) < 2:
         return []
 
     def is_replaced(name: str) -> bool:
+        if len(master.peers) > 1 and name != label_of_peer(master):
+            return False
         replica = view.find(name)
         return (
             name in empty if replica is None else not is_member(kept_of(replica).store_id, settled)

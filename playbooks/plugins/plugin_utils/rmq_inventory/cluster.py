@@ -22,6 +22,7 @@ from .balancers import balancer_problems
 from .failover import floating_problems
 from .instances import (
     OURS,
+    THIRD_ID,
     Groups,
     HostVars,
     Instance,
@@ -68,7 +69,7 @@ def misspelt(name: str, groups: Groups) -> str:
 
 
 def pair_problems(instances: Sequence[Instance]) -> list[str]:
-    """Report each broker name that is neither a single broker nor a pair, with one broker_id 0."""
+    """Report each broker name that is no single broker, pair or pair with a third replica."""
     problems = []
     for name in sorted({each["name"] for each in instances}):
         members = [each for each in instances if each["name"] == name]
@@ -79,7 +80,12 @@ def pair_problems(instances: Sequence[Instance]) -> list[str]:
             problems.append(f"no broker_name on {hosts}: set one, such as broker_name: broker-a")
         elif masters != 1:
             problems.append(f"broker {name} needs exactly one broker_id 0, has {masters} ({where})")
-        elif len(members) > 2 or len({each["id"] for each in members}) != len(members):
+        elif len(members) > 2:
+            if sorted(each["id"] for each in members) != [0, 1, THIRD_ID]:
+                problems.append(
+                    f"broker {name} may have three replicas, with broker_id 0, 1 and 2; has {where}"
+                )
+        elif len({each["id"] for each in members}) != len(members):
             problems.append(
                 f"broker {name} needs one member, or two with different ids, has {where}"
             )

@@ -17,15 +17,16 @@ from typing import Any
 from broker_trio.model.addresses import floating_problem
 from broker_trio.ops.survival import ADVICE, survival
 
-from ...module_utils.rmq_features import has_automatic_failover
-from .instances import Groups, HostVars, Instance, address_of, all_instances
+from ...module_utils.rmq_features import has_automatic_failover, has_third_replica
+from .instances import THIRD_ID, Groups, HostVars, Instance, address_of, all_instances
+from .messages import playbook_command
 from .servers import broker_tree
 
 Pairs = dict[str, list[Instance]]
 
 
 def pairs_of(hostvars: HostVars, groups: Groups) -> Pairs:
-    """Return both replicas of each pair, by broker name.
+    """Return the two or three replicas of each pair, by broker name.
 
     A replica is a dict with its `host`, its `address` and its `instance` name (such as broker-a-1).
     Three keys come from its final settings, which include broker_settings: `settings` is the
@@ -42,7 +43,49 @@ def pairs_of(hostvars: HostVars, groups: Groups) -> Pairs:
             "settings": mine,
         }
         found.setdefault(each["name"], []).append(each | more)
-    return {name: both for name, both in found.items() if len(both) == 2}
+    return {name: replicas for name, replicas in found.items() if len(replicas) > 1}
+
+
+def can_learner_step_in(replicas: Sequence[Instance]) -> bool:
+    """Whether a pair has a learner that takes the place of a replica that fails or stops."""
+    return len(replicas) > 2 and all(
+        each["is_auto"] and each["settings"]["mode"] == "sync" for each in replicas
+    )
+
+
+def list_possible_members(replicas: Sequence[Instance]) -> list[Instance]:
+    """The replicas that can be in sync: all but a learner that cannot step in."""
+    if len(replicas) == 2 or can_learner_step_in(replicas):
+        return list(replicas)
+    return [each for each in replicas if each["id"] != THIRD_ID]
+
+
+def learner_warnings(hostvars: HostVars, groups: Groups) -> list[str]:
+    """Warn of each third replica that the pair's settings keep from stepping in."""
+    return [
+        f"{each['replica']} on {each['host']} copies the log, but never replaces a lost replica: "
+        "that needs broker_mode: sync and broker_takeover: auto on all three hosts"
+        for replicas in pairs_of(hostvars, groups).values()
+        for each in replicas
+        if each not in list_possible_members(replicas)
+    ]
+
+
+def third_replica_problems(hostvars: HostVars, groups: Groups) -> list[str]:
+    """Report pairs with a third replica whose hosts are to run a release that lacks them."""
+    problems = []
+    for name, replicas in pairs_of(hostvars, groups).items():
+        releases = {
+            one["host"]: hostvars[one["host"]].get("release_wanted", "") for one in replicas
+        }
+        old = [f"{one} on {host}" for host, one in releases.items() if not has_third_replica(one)]
+        if old and len(replicas) > 2:
+            problems.append(
+                f"{name} has three replicas, which need release 0.13, not {', '.join(old)}: upgrade "
+                "before you add the third, and before a rollback remove it with "
+                f"{playbook_command('remove_replica')} -e pair={name}"
+            )
+    return problems
 
 
 def pairs_to_pause(
@@ -50,29 +93,29 @@ def pairs_to_pause(
 ) -> dict[str, list[str]]:
     """Return the replicas' addresses of this host's pairs whose automatic failover must be paused.
 
-    A pair is paused only if both of its hosts are in `worked_on`, the hosts of the run. Otherwise
+    A pair is paused only if all of its hosts are in `worked_on`, the hosts of the run. Otherwise
     the replica outside the run should be able to take over. `only` selects one pair by its name.
     """
     return {
-        name: [each["address"] for each in both]
-        for name, both in pairs_of(hostvars, groups).items()
+        name: [each["address"] for each in replicas]
+        for name, replicas in pairs_of(hostvars, groups).items()
         if only in ("", name)
-        and any(each["host"] == host for each in both)
-        and all(each["is_auto"] and each["host"] in worked_on for each in both)
+        and any(each["host"] == host for each in replicas)
+        and all(each["is_auto"] and each["host"] in worked_on for each in replicas)
     }
 
 
 def floating_addresses(
     hostvars: HostVars, groups: Groups, host: str, release: str = ""
 ) -> dict[str, list[str]]:
-    """Return [floating address, the peer's host address] for each of a host's replicas with one.
+    """Return [floating address, a peer's host address] for each of a host's replicas with one.
 
     An invalid address is left out, and so are all if `release` lacks automatic failover.
     """
     return {
         mine["instance"]: [mine["floating"], address_of(hostvars[peer["host"]])]
-        for both in pairs_of(hostvars, groups).values()
-        for mine, peer in (both, both[::-1])
+        for replicas in pairs_of(hostvars, groups).values()
+        for mine, peer in zip(replicas, [*replicas[1:], replicas[0]], strict=True)
         if mine["host"] == host
         and has_automatic_failover(release)
         and not floating_problem(mine["floating"], mine["address"], peer["address"])
@@ -93,16 +136,17 @@ def floating_problems(hostvars: HostVars, groups: Groups) -> list[str]:
         for each in all_instances(hostvars, groups.get("brokers", []))
         if each["floating"] and each["name"] not in pairs
     ]
-    for name, (first, second) in pairs.items():
+    for name, (first, *others) in pairs.items():
         wanted = first["floating"]
         problem = None
-        if wanted != second["floating"]:
-            has = (f"{each['floating'] or 'none'} on {each['host']}" for each in (first, second))
-            problem = f"{', '.join(has)}; write the same for both"
+        if any(each["floating"] != wanted for each in others):
+            has = (f"{each['floating'] or 'none'} on {each['host']}" for each in (first, *others))
+            problem = f"{', '.join(has)}; write the same for {'all' if others[1:] else 'both'}"
         elif wanted and users.setdefault(wanted, name) != name:
             problem = f"{wanted} is already used by {users[wanted]}; give each pair its own"
         elif wanted:
-            problem = floating_problem(wanted, first["address"], second["address"])
+            found = (floating_problem(wanted, first["address"], each["address"]) for each in others)
+            problem = next(filter(None, found), None)
         problems += [f"broker_address of {name}: {problem}"] if problem else []
     return problems
 
@@ -131,19 +175,20 @@ def survival_notes(hostvars: HostVars, groups: Groups) -> list[str]:
     """
     nameservers = [address_of(hostvars[host]) for host in groups["nameservers"]]
     notes = []
-    for name, both in pairs_of(hostvars, groups).items():
-        manual = [each["host"] for each in both if not each["is_auto"]]
+    for name, replicas in pairs_of(hostvars, groups).items():
+        members = list_possible_members(replicas)
+        manual = [each["host"] for each in members if not each["is_auto"]]
         if len(manual) == 1:
             notes.append(f"{name} is a manual pair: set broker_takeover: auto for {manual[0]} too")
         elif not manual:
-            found = survival([address_of(hostvars[each["host"]]) for each in both], nameservers)
+            found = survival([address_of(hostvars[each["host"]]) for each in members], nameservers)
             notes.append(f"{name}: {found.text}" + (f". Next: {ADVICE}" if found.does_not else ""))
-            limits = dict.fromkeys(_limit_of(each["settings"]) for each in both)
+            limits = dict.fromkeys(_limit_of(each["settings"], len(members)) for each in members)
             notes += [f"{name}: but {text}" for text in limits if text]
     return notes
 
 
-def _limit_of(settings: Mapping[str, Any]) -> str:
+def _limit_of(settings: Mapping[str, Any], replicas: int) -> str:
     """Say which fault a replica's settings leave to an operator, or return ""."""
     if settings["mode"] == "async":
         if str(settings.get("takeover_lag_max_messages", -1)) != "-1":
@@ -152,5 +197,6 @@ def _limit_of(settings: Mapping[str, Any]) -> str:
             "it never fails over automatically: async needs replication.takeover_lag_max_messages"
         )
     if settings.get("alone") == "refuse":
-        return "it refuses sends while a replica is missing (broker_alone: refuse)"
+        missing = "a replica is" if replicas == 2 else "two replicas are"
+        return f"it refuses sends while {missing} missing (broker_alone: refuse)"
     return ""

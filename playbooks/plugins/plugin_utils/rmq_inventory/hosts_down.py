@@ -181,8 +181,10 @@ def restart_obstacles(hostvars: HostVars, groups: Groups) -> list[str]:
     for each in brokers:
         is_stale = each["instance"] in hostvars[each["host"]].get("broker_stale", [])
         if is_stale and (peer := lost_replicas.get(each["name"])):
+            has_third = sum(one["name"] == each["name"] for one in brokers) > 2
+            harm = "would lack a second copy" if has_third else "would take no sends"
             problems.append(
-                f"{peer} is unreachable, so {each['name']} would take no sends while {each['replica']} "
+                f"{peer} is unreachable, so {each['name']} {harm} while {each['replica']} "
                 "restarts with its new files"
             )
             needed.append(peer)

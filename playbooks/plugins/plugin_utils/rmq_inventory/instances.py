@@ -6,8 +6,9 @@ group to hosts if its type is `Groups`, and otherwise the names of one host's gr
 
 An *instance* is one broker process, described by the dict of `instances_of`. It is called `<broker
 name>-<replica id>`, where the replica id is the inventory's broker_id + 1. Two instances with one
-broker name are a *pair*. In a new cluster, broker_id 0 is the master. After a failover it may be
-the slave, so the inventory does not tell the present roles.
+broker name are a *pair*, which may have a third replica with broker_id 2. In a new cluster,
+broker_id 0 is the master, 1 the slave and 2 the *learner*, which copies the log but is not in sync.
+Failovers change these roles, so the inventory does not tell the present ones.
 
 The other groups hold *monitors* (hosts of Prometheus), web *consoles*, gRPC *proxies* and
 *canaries* (clients that keep sending test messages). A server's HTTP port is its own port + 2.
@@ -34,6 +35,9 @@ WITH_RELEASE = (*SERVER_GROUPS, "consoles", "proxies")
 OURS = (*SERVER_GROUPS, "monitors", "consoles", "proxies", "canaries")
 DOWN = "hosts_down"
 """The group in which preflight puts the hosts that the run goes on without."""
+
+THIRD_ID = 2  # the broker_id of a pair's third replica
+RESTART_ORDER = ("learner", "slave", "master")
 
 NAMESERVER_UNIT = "broker-trio-nameserver.service"
 OF_INSTANCES = (
@@ -214,10 +218,18 @@ def nameservers_of(hostvars: HostVars, hosts: Sequence[str]) -> list[str]:
     return [nameserver_of(hostvars[host])["address"] for host in hosts]
 
 
+def other_replicas(
+    hostvars: HostVars, hosts: Sequence[str], name: str, number: int
+) -> list[Instance]:
+    """The replicas of a broker name except the one with this broker_id, by their ids."""
+    replicas = [each for each in all_instances(hostvars, hosts) if each["name"] == name]
+    others = [each for each in replicas if each["id"] != int(number)]
+    return sorted(others, key=lambda each: each["id"])
+
+
 def peer_of(hostvars: HostVars, hosts: Sequence[str], name: str, number: int) -> Instance:
-    """The other member of a pair; an empty dict for a broker without a pair."""
-    pair = [each for each in all_instances(hostvars, hosts) if each["name"] == name]
-    return next((each for each in pair if each["id"] != int(number)), {})
+    """The first of `other_replicas`; an empty dict for a broker without a pair."""
+    return next(iter(other_replicas(hostvars, hosts, name, number)), {})
 
 
 def servers_of(
@@ -246,9 +258,9 @@ def servers_of(
 
 
 def current_role(hostvars: HostVars, host: str, roles: Mapping[str, str]) -> str:
-    """`master` where one of the host's brokers is a master now, else `slave`. `roles` is by address."""
-    mine = [roles.get(each["address"]) for each in instances_of(hostvars[host])]
-    return "master" if "master" in mine else "slave"
+    """The last of `RESTART_ORDER` that one of the host's brokers has now. `roles` is by address."""
+    mine = [roles.get(each["address"]) or "slave" for each in instances_of(hostvars[host])]
+    return max(mine, key=RESTART_ORDER.index, default="slave")
 
 
 def ports_of(variables: Variables, groups: Sequence[str]) -> list[int]:

@@ -195,19 +195,16 @@ def advise_on_brokers(seen: Observations) -> Advice | None:
     return Advice("restore", [*lines, command], lost)
 
 
-def advise_on_replica(seen: Observations, view: PairView) -> Advice | None:
-    """Advise on the replica beside a pair's master (`view.owner`).
+def advise_on_replica(seen: Observations, view: PairView, instance: Instance) -> Advice | None:
+    """Advise on a replica beside a pair's master (`view.owner`).
 
     A pair without a master gets no advice here, because its own line in the status has it.
     """
     master = view.owner
-    if master is None:
+    replica = instance["replica"]
+    if master is None or replica == label(master):
         return None
-    others = [each for each in seen.brokers[view.broker_name] if each["replica"] != label(master)]
-    if len(others) != 1:
-        return None
-    replica = others[0]["replica"]
-    condition = seen.judge_replica(others[0])
+    condition = seen.judge_replica(instance)
     has_copy = f"{view.describe(master)} has a copy"
     rejoin = f"next: {playbook_command('rejoin')} -e pair={view.broker_name}"
     # The replica has no store, or runs with another one than the master has on record.
@@ -258,6 +255,7 @@ def loss_advice(
     """
     seen = Observations(hostvars, groups, report or {}, pairs)
     candidates = [advise_on_nameservers(seen), advise_on_brokers(seen)]
-    candidates += [advise_on_replica(seen, view) for view in seen.views.values()]
+    for name, view in seen.views.items():
+        candidates += [advise_on_replica(seen, view, each) for each in seen.brokers[name]]
     advice = next(filter(None, candidates), None) or Advice("", describe_down_hosts(seen))
     return {"playbook": advice.playbook, "lines": advice.lines, "brokers": list(advice.brokers)}

@@ -10,9 +10,11 @@ each host's updates, and registers the result as `patch_found`: the `packages` t
 """
 
 from collections.abc import Sequence
+from itertools import permutations
 
-from .failover import pairs_of
+from .failover import can_learner_step_in, list_possible_members, pairs_of
 from .instances import (
+    RESTART_ORDER,
     Groups,
     HostVars,
     Instance,
@@ -64,8 +66,8 @@ def peers_to_degrade(hostvars: HostVars, groups: Groups, host: str) -> list[str]
     """The peers of a host's replicas that would refuse sends until somebody degrades them."""
     return [
         peer["replica"]
-        for both in pairs_of(hostvars, groups).values()
-        for mine, peer in (both, both[::-1])
+        for replicas in pairs_of(hostvars, groups).values()
+        for mine, peer in permutations(list_possible_members(replicas), 2)
         if mine["host"] == host != peer["host"]
         and peer["settings"]["mode"] == "sync"
         and not (mine["is_auto"] and peer["is_auto"])
@@ -88,12 +90,15 @@ def downtime_reasons(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -
     found = []
     for host in (each for each in hosts if each in groups["brokers"]):
         for name in dict.fromkeys(each["name"] for each in instances_of(hostvars[host])):
-            peers = [each for each in pairs.get(name, []) if each["host"] != host]
+            members = list_possible_members(pairs.get(name, []))
+            peers = [each for each in members if each["host"] != host]
+            if members and peers == members:  # The host has only a learner that never counts.
+                continue
             if not peers:
                 why = "it has no replica on another host"
             elif host in groups["nameservers"] and len(groups["nameservers"]) < 3:
                 why = "its other replica needs a majority of the nameservers"
-            elif _needs_two_copies(hostvars, peers[0]):
+            elif len(peers) == 1 and _needs_two_copies(hostvars, peers[0]):
                 why = "broker_alone is refuse"
             else:
                 continue
@@ -102,22 +107,33 @@ def downtime_reasons(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -
 
 
 def patch_order(hostvars: HostVars, groups: Groups, hosts: Sequence[str], every: bool) -> list[str]:
-    """Return the hosts to patch, each once: nameservers, slaves, masters, and then all others.
+    """Return the hosts to patch, each once: nameservers, learners, slaves, masters, all others.
 
     Hosts that need no update or reboot are left out, unless `every` is set. An earlier task has put
-    the hosts of the current masters into the group `brokers_restart_master`.
+    the brokers' hosts into a group for their current role, such as `brokers_restart_master`.
     """
 
     def rank(host: str) -> int:
         if host in groups["brokers"]:
-            return 2 if host in groups.get("brokers_restart_master", []) else 1
-        return 0 if host in groups["nameservers"] else 3
+            roles = (
+                one for one in RESTART_ORDER if host in groups.get(f"brokers_restart_{one}", [])
+            )
+            return RESTART_ORDER.index(next(roles, "slave"))
+        return -1 if host in groups["nameservers"] else len(RESTART_ORDER)
 
     def has_work(host: str) -> bool:
         found = hostvars[host]["patch_found"]
         return bool(every or found.get("packages") or found.get("needs_reboot"))
 
     return sorted(filter(has_work, hosts), key=rank)
+
+
+def _describe_copies(hostvars: HostVars, groups: Groups) -> str:
+    steps_in = {can_learner_step_in(each) for each in pairs_of(hostvars, groups).values()}
+    if True not in steps_in:
+        return "its pair runs degraded during the reboot"
+    rest = "; a pair without one runs degraded" if False in steps_in else ""
+    return f"a learner takes the place of the replica that reboots{rest}"
 
 
 def patch_plan(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> list[str]:
@@ -129,7 +145,7 @@ def patch_plan(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> list
         packages = hostvars[host]["patch_found"].get("packages", [])
         lines.append(f"{host}: {', '.join(packages) or 'no updates'}")
     if set(hosts) & set(groups["brokers"]):
-        lines.append("a master switches over first, and its pair runs degraded during the reboot")
+        lines.append(f"a master switches over first, and {_describe_copies(hostvars, groups)}")
     if len(groups["nameservers"]) == 1 and groups["nameservers"][0] in hosts:
         lines.append("while the only nameserver is down, new clients find no broker")
     if len(proxies := proxy_hosts(groups)) == 1 and proxies[0] in hosts:

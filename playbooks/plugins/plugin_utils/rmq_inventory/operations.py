@@ -21,6 +21,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from .instances import (
+    RESTART_ORDER,
     Groups,
     HostVars,
     Instance,
@@ -60,7 +61,7 @@ def restart_plan(groups: Groups, hosts: Sequence[str], tags: Sequence[str] = ("a
     """Describe the order of the restarts, for the hosts and tags of this run.
 
     An earlier task has sorted the brokers' hosts by their current role, into the groups
-    `brokers_restart_slave` and `brokers_restart_master`.
+    `brokers_restart_learner`, `brokers_restart_slave` and `brokers_restart_master`.
     """
     order = []
     only = ""
@@ -68,7 +69,7 @@ def restart_plan(groups: Groups, hosts: Sequence[str], tags: Sequence[str] = ("a
         order += [each for each in groups.get("nameservers", []) if each in hosts]
     if order and len(groups["nameservers"]) == 1:
         only = f"; while {order[0]}, the only nameserver, is down, new clients find no broker"
-    for role in ("slave", "master"):
+    for role in RESTART_ORDER:
         order += [each for each in groups.get(f"brokers_restart_{role}", []) if each in hosts]
     has_proxies = {"all", "restart_proxies"} & set(tags) and set(proxy_hosts(groups)) & set(hosts)
     if has_proxies and not order:

@@ -153,11 +153,13 @@ def master_state(text: str, replica: str) -> str:
     return "other" if masters and kept_of(mine).store_id not in masters else ""
 
 
-def switchover_masters(text: str, pair: str, instances: Sequence[Instance] = ()) -> dict[str, str]:
+def switchover_masters(
+    text: str, pair: str, instances: Sequence[Instance] = (), to: str = ""
+) -> dict[str, str]:
     """Return the old and the new master of a switchover, a planned swap of the roles.
 
     `text` is the status before the switchover. `from` and `to` are the replica names, and `old` and
-    `new` add their hosts, for messages.
+    `new` add their hosts, for messages. The new master is the slave, unless `to` names a replica.
 
     If no replica reports that it is the master (`last_master`), the result is from /1 to /2. That
     guess is safe, because `broker-trio switchover` checks the roles itself before it acts.
@@ -165,16 +167,19 @@ def switchover_masters(text: str, pair: str, instances: Sequence[Instance] = ())
     view = view_of(text, pair, instances)
     master = view.last_master
     old, new = (label(master), label_of_peer(master)) if master else (f"{pair}/1", f"{pair}/2")
+    if to == old:  # The command then finds that it is the master already, and changes nothing.
+        old = new
+    new = to or new
     return {"from": old, "to": new, "old": view.locate(old), "new": view.locate(new)}
 
 
 def failback_plan(
-    results: Sequence[TaskResult], instances: Sequence[Instance]
+    results: Sequence[TaskResult], instances: Sequence[Instance], named: str = ""
 ) -> dict[str, list[Any]]:
     """Plan failback.yml, which makes the replica with broker_id 0 the master of each pair again.
 
     It returns the `switchovers` to do, and in `obstacles` a line for each pair that cannot switch.
-    `results` are those of tasks/ask_pairs.yml.
+    `results` are those of tasks/ask_pairs.yml. `named` is a replica that is to lead its pair instead.
     """
     switchovers = []
     obstacles = []
@@ -182,11 +187,12 @@ def failback_plan(
         name = result["pair_name"]
         view = view_in(result, instances)
         master, _, todo = verdict(view)
-        (wanted,) = (each for each in instances if each["name"] == name and each["id"] == 0)
+        replicas = [each for each in instances if each["name"] == name]
+        wanted = min(replicas, key=lambda each: (each["replica"] != named, each["id"]))
         to = wanted["replica"]
         if master == to:
             continue
-        if master and todo.is_slave_in_sync:
+        if master and todo.is_slave_in_sync and not _is_unready_learner(view, to):
             switchovers.append(
                 {"from": master, "to": to, "host": wanted["host"], "new": view.locate(to)}
             )
@@ -199,6 +205,11 @@ def failback_plan(
                 f"{view.locate(to)} cannot become the master: {todo.text}. Next: {command}"
             )
     return {"switchovers": switchovers, "obstacles": obstacles}
+
+
+def _is_unready_learner(view: PairView, replica: str) -> bool:
+    master = view.owner
+    return bool(master and master.learner_problem and replica != label_of_peer(master))
 
 
 def has_epoch_record(text: str) -> bool:

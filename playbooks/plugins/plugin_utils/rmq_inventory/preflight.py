@@ -17,7 +17,7 @@ from typing import Any
 from ...module_utils.rmq_bundles import manifest_in, served
 from .bucket import backup_warnings
 from .cluster import misspelt
-from .failover import survival_notes
+from .failover import learner_warnings, survival_notes
 from .hosts_down import down_notes
 from .instances import (
     OF_INSTANCES,
@@ -100,6 +100,7 @@ def preflight_notes(hostvars: HostVars, groups: Groups, is_upgrade: bool = False
     modes = [] if is_upgrade else mode_notes(hostvars[groups["nameservers"][0]], groups)
     survival = [] if is_upgrade else survival_notes(hostvars, groups)
     found = [*modes, *cautions(hostvars, groups), *survival]
+    found += learner_warnings(hostvars, groups)
     found += topic_warnings(hostvars[groups["nameservers"][0]])
     found += backup_warnings(hostvars, groups)
     found += zone_warnings(hostvars, groups)
@@ -118,12 +119,14 @@ def cautions(hostvars: HostVars, groups: Groups) -> list[str]:
             texts += unread_keys(variables)
             texts += [PUBLIC_KEY] if variables.get("broker_pair_key") == EXAMPLE_KEY else []
         found += [(host, text) for text in texts]
-    # A broker_id above 1 makes a *learner*, which copies the master but never counts as in sync.
+    # Of only two replicas, one with a broker_id above 1 copies the master but is never in sync.
+    instances = all_instances(hostvars, groups["brokers"])
+    names = [each["name"] for each in instances]
     learners = [
-        f"broker {each['name']} needs broker_id 0 and 1, has {each['id']} on {each['host']}: a "
-        "third replica is never in sync, so a synchronous pair refuses all messages"
-        for each in all_instances(hostvars, groups["brokers"])
-        if each["id"] not in (0, 1)
+        f"broker {each['name']} needs broker_id 0 and 1, has {each['id']} on {each['host']}: "
+        "without both, it is never in sync, so a synchronous pair refuses all messages"
+        for each in instances
+        if each["id"] not in (0, 1) and names.count(each["name"]) < 3
     ]
     lost = "" if groups.get("monitors") else misspelt("monitors", groups)
     groups_lost = [f"nothing is monitored: is group {lost} meant to be monitors?"] if lost else []

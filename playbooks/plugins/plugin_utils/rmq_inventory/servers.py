@@ -27,7 +27,7 @@ from .instances import (
     instances_of,
     nameserver_of,
     nameservers_of,
-    peer_of,
+    other_replicas,
 )
 from .placement import retention_settings
 from .releases import connection_limits, lacking_settings
@@ -77,8 +77,8 @@ def broker_toml(
 def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -> Tree:
     """The settings that the inventory gives one broker of a host."""
     variables = hostvars[host]
-    peer = peer_of(hostvars, groups["brokers"], each["name"], each["id"])
-    flush = option(variables, "broker_flush") or ("SYNC_FLUSH" if peer else "ASYNC_FLUSH")
+    peers = other_replicas(hostvars, groups["brokers"], each["name"], each["id"])
+    flush = option(variables, "broker_flush") or ("SYNC_FLUSH" if peers else "ASYNC_FLUSH")
     tree = {
         "broker_name": each["name"],
         "cluster_name": option(variables, "cluster_name"),
@@ -96,14 +96,16 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
     # The default is not written, because that would change existing files and restart the brokers.
     if option(variables, "broker_disk_full") == "refuse":
         tree["store"]["when_disk_full"] = "refuse"
-    if peer:
+    if peers:
         tree["replication"] = {
             "replica_id": each["id"] + 1,
             "role": "slave" if each["id"] else "master",
             "mode": option(variables, "broker_mode"),
-            "peer": peer["address"],
+            "peer": peers[0]["address"],
             "key_file": KEY_FILE % each["instance"],
         }
+        if others := [one["address"] for one in peers[1:]]:
+            tree["replication"]["others"] = others
         # With accounts or TLS, the broker reads the key's own file in place of systemd's copy, so
         # that rotate.yml can change it without a restart.
         if is_secured(variables):
@@ -126,6 +128,12 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
     # broker_settings is for all brokers of a host, so a pair's own retention comes last.
     tree = merged(tree, option(variables, "broker_settings"))
     return merged(tree, retention_settings(variables, each["name"]))
+
+
+def peer_addresses(hostvars: HostVars, groups: Groups, host: str, each: Instance) -> list[str]:
+    """The addresses of the other replicas in a broker's final settings."""
+    section = broker_tree(hostvars, groups, host, each).get("replication", {})
+    return [section["peer"], *section.get("others", [])] if "peer" in section else []
 
 
 def for_release(tree: Tree, role: str, release: str) -> tuple[Tree, list[str]]:

@@ -11,7 +11,8 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
-from .instances import SERVER_GROUPS, Groups, HostVars, all_instances, hosts_of
+from .failover import list_possible_members, pairs_of
+from .instances import SERVER_GROUPS, Groups, HostVars, hosts_of
 from .variables import option
 
 
@@ -49,16 +50,18 @@ def _check_spellings(written: Mapping[str, str], zones: Mapping[str, str]) -> It
 
 
 def _check_pairs(hostvars: HostVars, groups: Groups, zones: Mapping[str, str]) -> Iterator[str]:
-    hosts_by_pair: dict[str, list[str]] = {}
-    for replica in all_instances(hostvars, groups["brokers"]):
-        if replica["id"] in (0, 1):  # A third replica never becomes the master.
-            hosts_by_pair.setdefault(replica["name"], []).append(replica["host"])
-    for name, hosts in hosts_by_pair.items():
-        zone = zones[hosts[0]]
-        if zone and len(hosts) == 2 and zones[hosts[1]] == zone:
+    """Warn of a zone with two replicas that may be the ones in sync."""
+    for name, replicas in pairs_of(hostvars, groups).items():
+        members = [each["host"] for each in list_possible_members(replicas)]
+        for zone in dict.fromkeys(zones[host] for host in members):
+            hosts = [host for host in members if zones[host] == zone]
+            if not zone or len(hosts) < 2:
+                continue
+            count = "both" if len(members) == 2 else f"{len(hosts)} of the 3"
+            takes = "takes" if hosts == members else "may take"
             yield (
-                f"zone {zone} holds both replicas of {name} ({', '.join(hosts)}), so its failure "
-                "takes both copies: move one to another zone"
+                f"zone {zone} holds {count} replicas of {name} ({', '.join(hosts)}), so its failure "
+                f"{takes} both copies: move one to another zone"
             )
 
 

@@ -1,0 +1,128 @@
+"""A running pair gets a third replica, works and fails with it, and loses it again, under load."""
+
+import re
+import shlex
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from tests.fleet.controller import ROOT
+from tests.fleet.drills import drilled, found_in, left
+from tests.fleet.plays import Play
+from tests.fleet.small_cluster import SENT, Small, unharmed
+
+pytestmark = pytest.mark.fleet
+
+THIRD = "broker-a2"
+REPLICAS = {"broker-a0": "broker-a/1", "broker-a1": "broker-a/2", THIRD: "broker-a/3"}
+
+
+def type_section(fleet: Small, title: str, edit: Callable[[], object]) -> list[Play]:
+    """Run the commands of a section of the manual. `edit` stands for the operator's editor."""
+    section = (ROOT / "docs/operating/scaling.md").read_text().partition(f"## {title}\n")[2]
+    plays = []
+    for line in re.findall(r"```sh\n(.*?)```", section, re.DOTALL)[0].splitlines():
+        match shlex.split(line):
+            case ["$EDITOR", "inventory/mine/hosts.yml"]:
+                edit()
+            case ["ansible-playbook", "-i", "inventory/mine", book, *words]:
+                plays.append(fleet.play(book.removeprefix("broker_trio.cluster."), *words))
+            case _:
+                raise AssertionError(f"a command that this test cannot type: {line}")
+    return plays
+
+
+def hosts_by_state(fleet: Small) -> dict[str, str]:
+    hosts = {host.address: host.name for host in fleet.lab.plan.hosts}
+    replicas = fleet.pair()["replicas"].items()
+    return {one["state"]: hosts[address.partition(":")[0]] for address, one in replicas}
+
+
+def assert_two_copies(report: dict[str, Any]) -> None:
+    unharmed(report)
+    assert set(report["durability"]) == {"replicated_disk"}, report["durability"]
+
+
+def test_site_adds_a_third_replica_without_a_failed_send(small: Small) -> None:
+    small.wait_until_healthy()
+    with small.load("add") as ledger:
+        type_section(small, "Add a third replica", lambda: small.lab.add(THIRD, "brokers"))
+    unharmed(ledger.judge("a third replica is added"))
+    assert small.pair()["whole"]
+    assert set(hosts_by_state(small)) == {"owner", "slave", "learner"}
+
+
+def test_a_rolling_restart_acknowledges_nothing_with_one_copy(small: Small) -> None:
+    before = hosts_by_state(small)
+    with small.load("restart") as ledger:
+        play = small.play("restart", "--tags", "restart_brokers")
+    order = [before["learner"], before["slave"], before["owner"]]
+    assert f"plan: restart {', '.join(order)}, one at a time" in play.output
+    assert {host for host, _ in play.changed_tasks} == set(order)
+    assert_two_copies(ledger.judge("restart of three replicas"))
+    assert small.pair()["whole"]
+
+
+def test_a_changed_setting_acknowledges_nothing_with_one_copy(small: Small) -> None:
+    """An upgrade and a rollback restart the brokers by the same play."""
+    small.variables["broker_settings"] = {"stop_grace_s": 29.0}
+    before = hosts_by_state(small)
+    with small.load("change") as ledger:
+        play = small.play("brokers")
+    restarted = re.findall(r"restarted a server on (\S+)", play.output)
+    assert restarted == [before["learner"], before["slave"], before["owner"]]
+    assert_two_copies(ledger.judge("a changed setting of three replicas"))
+
+
+def test_the_drill_loses_the_master_and_then_its_successor(small: Small) -> None:
+    learner = hosts_by_state(small)["learner"]
+    made = drilled(small, "kill_two_masters")
+    assert found_in(made)["two copies"] is True
+    assert small.master() == learner
+    assert left(small) == []
+
+
+def test_rejoin_does_not_take_the_learner_for_a_replaced_store(small: Small) -> None:
+    assert small.play("rejoin", pair="broker-a").changed_tasks == set()
+
+
+def test_patching_the_masters_host_acknowledges_nothing_with_one_copy(small: Small) -> None:
+    master = small.master()
+    with small.load("patch") as ledger:
+        play = small.play("patch", "--limit", master, patch_update="none", patch_reboot="always")
+    assert "a learner takes the place of the replica that reboots" in play.output
+    assert_two_copies(ledger.judge("patch of one of three replicas"))
+    assert hosts_by_state(small)["learner"] == master
+
+
+def test_switchover_and_failback_can_name_the_learner(small: Small) -> None:
+    with small.load("switchovers") as ledger:
+        learner = hosts_by_state(small)["learner"]
+        small.play("switchover", pair="broker-a", to=REPLICAS[learner])
+        assert small.master() == learner
+        learner = hosts_by_state(small)["learner"]
+        small.play("failback", to=REPLICAS[learner])
+        assert small.master() == learner
+    assert_two_copies(ledger.judge("switchovers to the learner"))
+
+
+def test_third_replica_is_removed_although_it_is_the_master(small: Small) -> None:
+    small.play("failback", to=REPLICAS[THIRD])
+    assert small.master() == THIRD
+
+    def delete_host() -> None:
+        assert set(hosts_by_state(small).values()) == set(small.members)
+        small.left_out = frozenset({THIRD})
+
+    with small.load("remove") as ledger:
+        type_section(small, "Remove a third replica", delete_host)
+    unharmed(ledger.judge("the third replica is removed"))
+    status = small.pair()
+    assert status["whole"]
+    assert not any("replica_set" in one for one in status["replicas"].values())
+    assert small.has(THIRD, "/var/lib/broker-trio/broker-a-3/commitlog")
+    assert not small.has(THIRD, "/etc/broker-trio/broker-a-3.toml")
+    assert sorted(small.read("afterwards", len(SENT))) == sorted(SENT)
+    refused = small.play("remove_replica", pair="broker-a", good=False)
+    assert "broker-a has no third replica" in refused.failures
