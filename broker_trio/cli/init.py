@@ -49,14 +49,17 @@ def list_option(name: str, metavar: str, text: str) -> Callable[[Command], Comma
 @click.option(
     "--broker",
     "brokers",
-    metavar="MASTER[,SLAVE]",
+    metavar="MASTER[,SLAVE[,LEARNER]]",
     multiple=True,
-    help="The hosts of a pair, or of a single broker. Repeat it for each.",
+    help=(
+        "The hosts of a single broker, of a pair, or of a pair with a third replica, which needs "
+        "50 % more disk. Repeat it for each."
+    ),
 )
 @click.option(
     "--pairs",
     metavar="N",
-    help="Pairs on the two hosts of each --broker, up to one for each core. Default: 1.",
+    help="Pairs on the hosts of each --broker, up to one for each core. Default: 1.",
 )
 @click.option(
     "--balancer",
@@ -115,7 +118,7 @@ def init(
         brokers=value(
             "--broker",
             " ".join(brokers) or None,
-            "Brokers (MASTER,SLAVE MASTER,SLAVE …)",
+            "Brokers (MASTER,SLAVE …; MASTER,SLAVE,LEARNER needs 50 % more disk)",
             some_brokers,
         ),
         proxies=value(
@@ -186,7 +189,7 @@ def with_failover_layout(
 
     # The remaining questions are optional: piped answers may end here, and the defaults then apply.
     questions.may_end = True
-    has_pair = any(len(hosts) == 2 for hosts in cluster.brokers)
+    has_pair = any(len(hosts) > 1 for hosts in cluster.brokers)
     if not has_pair:
         questions.asking = False
     question = "A broker uses one core. Pairs on each two hosts (up to a host's cores)"

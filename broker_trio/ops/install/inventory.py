@@ -86,7 +86,7 @@ WITHOUT_BALANCER: Final = """\
 
 @dataclass(frozen=True)
 class NewCluster:
-    """Hosts are addresses. Each entry of `brokers` is a master, or a master and its slave."""
+    """Hosts are addresses. Each entry of `brokers` is a master, then any slave and learner."""
 
     name: str
     ssh_user: str
@@ -132,10 +132,12 @@ def _read_host(text: str) -> str:
 
 
 def read_broker(text: str) -> tuple[str, ...]:
-    """MASTER, or MASTER,SLAVE."""
+    """MASTER, MASTER,SLAVE or MASTER,SLAVE,LEARNER."""
     hosts = read_hosts(text)
-    if len(set(hosts)) != text.count(",") + 1 or len(hosts) not in {1, 2}:
-        raise ValueError(f"{text!r} is not one host, or two different ones as MASTER,SLAVE")
+    if len(set(hosts)) != text.count(",") + 1 or len(hosts) not in {1, 2, 3}:
+        raise ValueError(
+            f"{text!r} is not one host, or different ones as MASTER,SLAVE or MASTER,SLAVE,LEARNER"
+        )
     return hosts
 
 
@@ -151,13 +153,14 @@ def read_pair_count(text: str) -> int:
 
 
 def crosswise(brokers: tuple[tuple[str, ...], ...], count: int) -> tuple[tuple[str, ...], ...]:
-    """Lay out `count` pairs on each pair of hosts, with the master on each host alternately."""
+    """Lay out `count` pairs on the hosts of each pair, with the master on each host in turn."""
     laid_out: list[tuple[str, ...]] = []
     for hosts in brokers:
         if len(hosts) == 1:
             laid_out.append(hosts)
         else:
-            laid_out += [hosts[::-1] if number % 2 else hosts for number in range(count)]
+            firsts = (number % len(hosts) for number in range(count))
+            laid_out += [hosts[first:] + hosts[:first] for first in firsts]
     return tuple(laid_out)
 
 
@@ -168,7 +171,7 @@ def read_balancer(text: str, brokers: tuple[tuple[str, ...], ...]) -> str:
     if re.fullmatch(r"[^:]+:\d+|\[.*]:\d+", text):
         raise ValueError(f"{text!r} has a port; leave it out: each pair gets one of its own")
     host = _read_host(text)
-    if not any(len(hosts) == 2 for hosts in brokers):
+    if not any(len(hosts) > 1 for hosts in brokers):
         raise ValueError(f"{text!r} has no pair to serve; name one as MASTER,SLAVE")
     if any(host in hosts for hosts in brokers):
         raise ValueError(f"{text!r} is a broker's host, and would fail with it; choose another")
@@ -205,16 +208,31 @@ def _balancer_lines(cluster: NewCluster) -> list[str]:
     return lines
 
 
+def _broker_lines(cluster: NewCluster) -> list[str]:
+    """The hosts of each broker, and what a third replica gives and costs."""
+    lines = []
+    for number, (master, *slaves) in enumerate(cluster.brokers):
+        copy = f"slave {slaves[0]}" if slaves else "NO SLAVE: one copy, and no failover"
+        learner = f", learner {slaves[1]}" if slaves[1:] else ""
+        lines.append(f"{_broker_name(number)}: master {master}, {copy}{learner}")
+    if any(len(hosts) == 3 for hosts in cluster.brokers):
+        lines.append("a learner stores every message too: 50 % more disk than a pair")
+    elif any(len(hosts) == 2 for hosts in cluster.brokers):
+        lines.append(
+            "a pair has one copy while a host is down: "
+            "--broker MASTER,SLAVE,LEARNER keeps two, with 50 % more disk"
+        )
+    return lines
+
+
 def summary(cluster: NewCluster) -> list[str]:
     """The layout in words, with what it does not survive or allow."""
     lines = [f"nameservers: {', '.join(cluster.nameservers)}"]
     if len(cluster.nameservers) < NAMESERVERS_ADVISED:
         lines[0] += f"; automatic failover needs {NAMESERVERS_ADVISED} to survive the loss of one"
-    for number, (master, *slaves) in enumerate(cluster.brokers):
-        copy = f"slave {slaves[0]}" if slaves else "NO SLAVE: one copy, and no failover"
-        lines.append(f"{_broker_name(number)}: master {master}, {copy}")
+    lines += _broker_lines(cluster)
     brokers_on = Counter(host for hosts in cluster.brokers for host in hosts)
-    if any(len(hosts) == 2 for hosts in cluster.brokers) and max(brokers_on.values()) == 1:
+    if any(len(hosts) > 1 for hosts in cluster.brokers) and max(brokers_on.values()) == 1:
         lines.append(
             "one broker on each host uses one core: "
             "for hosts with N cores, run init with --pairs N and a new directory"
@@ -223,7 +241,7 @@ def summary(cluster: NewCluster) -> list[str]:
         lines.append(f"proxies with a worker for each core: {', '.join(cluster.dedicated_proxies)}")
     if cluster.balancer:
         lines += _balancer_lines(cluster)
-    elif any(len(hosts) == 2 for hosts in cluster.brokers):
+    elif any(len(hosts) > 1 for hosts in cluster.brokers):
         lines.append("no load balancer: Java clients wait up to 30 s after a failover")
     if not cluster.client_networks:
         lines.append("no client networks: only the cluster's own hosts can connect")

@@ -58,6 +58,20 @@ def test_options_give_a_secured_inventory_without_problems(tmp_path: Path) -> No
     assert hosts.say("ns1", "base", "accounts[0].secret") == secret
 
 
+def test_a_third_replica_is_offered_with_its_cost_and_can_be_named(tmp_path: Path) -> None:
+    offered = init(tmp_path / "two", "--nameservers=10.0.0.1", "--broker=10.0.0.4,10.0.0.5")
+    assert "--broker MASTER,SLAVE,LEARNER keeps two, with 50 % more disk" in offered.stdout
+    words = ("--nameservers=10.0.0.1", "--broker=10.0.0.4,10.0.0.5,10.0.0.6", "--pairs=2")
+    done = init(tmp_path / "three", *words, "--balancer=10.0.0.9")
+    assert "broker-b: master 10.0.0.5, slave 10.0.0.6, learner 10.0.0.4" in done.stdout
+    assert "50 % more disk than a pair" in done.stdout
+    assert [line.count("GET /master") for line in done.stdout.splitlines()].count(3) == 2
+    hosts = Rendered(tmp_path / "three")
+    problems = "hostvars | broker_trio.cluster.cluster_problems(groups, s)"
+    assert hosts.say("ns1", "base", problems, s=SETTINGS) == []
+    assert replicas(hosts)[2] == ("broker-a", 2, "10.0.0.6:10911")
+
+
 @pytest.mark.parametrize(
     ("words", "expected"),
     [((), ["broker-a0"]), (("--proxies=10.0.0.7,10.0.0.1",), ["proxy1", "broker-a0"])],
@@ -105,7 +119,7 @@ def test_answers_give_the_same_inventory_as_options(
 ) -> None:
     """A person is asked again after a wrong answer."""
     monkeypatch.setattr("broker_trio.cli.init.is_typed", lambda: True)
-    answers = ["shop", "", "10.0.0.1", "a,b,c", "a, b c", "", "", "deploy", "10.1.0.0/16", ""]
+    answers = ["shop", "", "10.0.0.1", "a,b,c,d", "a, b c", "", "", "deploy", "10.1.0.0/16", ""]
     answers += ["0", "2", "lb.example", "", "10.9.0.0/28", "10.1.0.9"]
     asked = init(tmp_path / "asked", answers="\n".join(answers) + "\n")
     assert asked.exit_code == 0, asked.output
