@@ -361,6 +361,77 @@ def test_a_name_is_read_beside_a_field_that_cannot_be_written():
     assert Json(Job).decode(b'{"order_id":"a","lock":1}').order_id == "a"
 
 
+def test_a_pydantic_dataclass_without_a_codec_has_its_aliases():
+    assert encode_typed(CamelData(orderId="a")) == b'{"orderId":"a"}'
+
+
+def test_a_pydantic_dataclass_in_a_struct_keeps_a_field_with_an_alias():
+    class Envelope(msgspec.Struct):
+        data: CamelData
+
+    sent = Envelope(CamelData(orderId="a"))
+    assert decode_as_handler(Envelope, encode_typed(sent)).data.order_id == "a"
+
+
+def test_a_dataclass_that_msgspec_cannot_read_has_its_bytes_as_pydantic_has():
+    @pydantic.dataclasses.dataclass
+    class Receipt:
+        code: bytes
+        payment: Card | Sepa
+
+    body = encode_typed(Receipt(b"abc", CARD))
+    assert b'"code":"abc"' in body
+    assert decode_as_handler(Receipt, body) == Receipt(b"abc", CARD)
+
+
+def test_an_alias_that_is_switched_off_is_not_written():
+    class Order(BaseModel, validate_by_alias=False, validate_by_name=True):
+        order_id: str = Field(alias="orderId")
+
+    assert encode_typed(Order(order_id="a")) == b'{"order_id":"a"}'
+
+
+def test_pydantics_settings_on_a_plain_dataclass_count():
+    @pydantic.with_config(ConfigDict(str_to_upper=True))
+    @dataclass
+    class Code:
+        text: str
+
+    assert decode_as_handler(Code, b'{"text":"a"}') == Code("A")
+
+
+def test_a_model_without_fields_is_not_taken_for_one_with_defaults():
+    class Ping(BaseModel):
+        pass
+
+    assert decode_as_handler(Annotated[Booking | Ping, "note"], encode_typed(Ping())) == Ping()
+
+
+def test_any_class_with_the_two_methods_of_a_model_is_one():
+    class Word(str):
+        __slots__ = ()
+
+        def model_dump_json(self):
+            return f'"{self}"'
+
+        @classmethod
+        def model_validate_json(cls, json_data):
+            return cls(json_data.decode().strip('"').upper())
+
+    assert decode_as_handler(list[Word], encode_typed([Word("a")])) == ["A"]
+
+
+def test_an_error_names_the_annotation_without_its_metadata():
+    with pytest.raises(BodyUnreadable, match=r"^not a tuple\[Card \| Sepa, Ellipsis]: "):
+        Json(tuple[Payment, ...]).decode(b"1")
+
+
+def test_the_codec_pydantic_says_that_the_library_is_missing(monkeypatch):
+    monkeypatch.setitem(sys.modules, "pydantic", None)
+    with pytest.raises(TypeError, match="pip install pydantic"):
+        Pydantic(list[Unknown])
+
+
 @pytest.mark.medium
 def test_other_types_need_no_pydantic():
     program = """if True:
