@@ -289,6 +289,21 @@ async def test_paused_group_starts_but_gets_nothing_until_it_is_resumed(autojump
         assert (await rig.call(RequestCode.NOTIFICATION, NOTIFY)).ext["hasMsg"] == "true"
 
 
+@pytest.mark.parametrize("count", [1, 2], ids=["the last", "before another"])
+async def test_no_other_message_becomes_the_dead_letter_of_a_lost_one(autojump_clock, count):
+    async with opened() as rig:
+        rig.put(count)
+        await rig.pop(1)
+        reader = rig.broker.store.reader
+
+        async def skip_one(topic, queue_id, offset, **limits):
+            return reader.get_nowait(topic, queue_id, offset + 1, **limits)
+
+        reader.get = skip_one
+        response = await rig.call(RequestCode.POP_DEAD_LETTER, QUEUE | {"offset": 0})
+        assert (response.code, rig.state.table.count) == (ResponseCode.NO_MESSAGE, 1)
+
+
 async def test_slave_changes_no_lease(autojump_clock):
     def refuse():
         raise Refused(ResponseCode.NO_PERMISSION, "a slave")

@@ -395,6 +395,15 @@ async def test_transactions_are_counted_by_queue_and_end_with_their_topic(
         assert await shop.decide(shop.broker.messages(GIVEN_UP)[1], COMMIT) == 604
 
 
+async def test_given_up_transaction_counts_behind_a_record_that_is_none(autojump_clock):
+    async with opened() as shop:
+        shop.broker.put(GIVEN_UP)
+        await shop.half()
+        await trio.sleep(7)
+        assert len(shop.broker.messages(GIVEN_UP)) == 2
+        assert await shop.broker.parts.transactions.count_of("T", None) == 1
+
+
 async def test_list_has_each_transactions_ids_age_and_checks(autojump_clock, monkeypatch):
     monkeypatch.setattr(listing, "OPEN_MAX", 1)
     async with opened() as shop:

@@ -76,6 +76,7 @@ def test_end_of_a_connection_gives_back_each_response_that_was_not_confirmed(pee
     given_back["queued"] = deliver(calls["queued"])
 
     end(peers)
+    assert peers.server.is_closed
     peers.server.close()
     peers.server.sent(100)
 
