@@ -54,7 +54,7 @@ async def test_jumps_go_from_timer_to_timer(rocketmq_simulated):
         await rocketmq.jump()
         assert texts(rocketmq) == ["hour"]
         assert 3_660 <= (rocketmq.now() - begun).total_seconds() < 3_663
-        with pytest.raises(BrokerRefused, match="was due"):
+        with pytest.raises(BrokerRefused, match=r"ILLEGAL_OPERATION: .*was due"):
             await first.recall()
         await rocketmq.jump("29d")
         assert texts(rocketmq) == ["hour"]
