@@ -4,6 +4,7 @@ import platform
 import shutil
 import sys
 import tempfile
+import tomllib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
@@ -47,6 +48,15 @@ def python_with(version: str) -> str:
     reported = run(python, "-m", "broker_trio", "--version", cwd=home)
     assert version in reported, reported
     return str(python)
+
+
+def install_proxy_extra(version: str) -> None:
+    """Add the packages of its extra `proxy` to an earlier release's environment."""
+    python, home = python_with(version), cache_directory().with_name("releases")
+    with locked(home / "lock"), tempfile.TemporaryDirectory() as directory:
+        project = export(COMMITS[version], Path(directory, "source")) / "pyproject.toml"
+        extras = tomllib.loads(project.read_text())["project"]["optional-dependencies"]
+        run("uv", "pip", "install", "--python", python, *extras["proxy"], cwd=home)
 
 
 def switch_to(version: str, server: ServerProcess) -> None:

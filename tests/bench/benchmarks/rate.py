@@ -3,6 +3,7 @@
 from functools import partial
 
 from broker_trio.native import SWITCH
+from tests import releases
 from tests.bench.benchmarks import grpc
 from tests.bench.benchmarks.peaks import MANY_THREADS
 from tests.bench.harness import go_load, machine
@@ -76,6 +77,7 @@ def measure_beside_apache(run: Run, *, is_secured: bool) -> Table:
 
 
 def measure_beside_release(run: Run) -> Table:
+    releases.install_proxy_extra(PREVIOUS)
     start = partial(run.start, OurCluster, is_pair=True)
     sides = {
         OURS: start(settings=AS_DEPLOYED),
