@@ -1,6 +1,7 @@
 """A counter of work in flight that does not return to zero fails a simulation."""
 
 from collections import Counter
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -56,6 +57,23 @@ async def test_work_that_ends_in_time_is_waited_for(cluster: SimCluster):
     cluster.world.nursery.start_soon(end_later)
     await check_nothing_in_flight(cluster.world.nodes.values())
     assert stats.parked == 0
+
+
+@simulated(1)
+async def test_object_in_a_dict_counts_until_it_is_dropped(cluster: SimCluster, monkeypatch):
+    monkeypatch.setattr("broker_trio.sim.checkers.in_flight.DRAIN_S", 1)
+    held = {"connection": RemotingStats()}
+    held["connection"].parked = 1
+    node = Mock(alive=True, server=held)
+    with pytest.raises(Violation, match=r"RemotingStats\.parked"):
+        await check_nothing_in_flight([node])
+
+    async def drop_later():
+        await trio.sleep(0.5)
+        held.clear()
+
+    cluster.world.nursery.start_soon(drop_later)
+    await check_nothing_in_flight([node])
 
 
 def test_kept_names_only_attributes_that_are_lowered():
