@@ -84,7 +84,12 @@ HEALTHY = {
     NO_SLAVE: OFF,
     IN_SYNC: ON,
 }
-ONLY_IN_A_FAULT = {"ALERTS", "brokertrio_ns_write_wiped", "brokertrio_store_disk_shortage"}
+ONLY_IN_A_FAULT = {
+    "ALERTS",
+    "brokertrio_consumer_filter_wait_ratio",
+    "brokertrio_ns_write_wiped",
+    "brokertrio_store_disk_shortage",
+}
 RESTART = "1x40 0 1x358"
 DAYS: dict[str, RuleCase] = {
     "first hour, with an import of old messages": disks("99-0.15x200 69x200"),
