@@ -182,6 +182,11 @@ class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
         return bool(self.peer)
 
     @property
+    def peers(self) -> tuple[str, ...]:
+        """The addresses of all other replicas."""
+        return (self.peer, *self.others)
+
+    @property
     def learners_step_in(self) -> bool:
         return bool(self.others) and self.takeover == "auto" and self.mode == "sync"
 
@@ -391,10 +396,10 @@ def _pair_problems(config: BrokerConfig) -> list[str]:
         return [f"replication.{name} without replication.peer" for name in unused]
     problems += [
         f"replication: {address} has no port above it, which a pair needs for replication"
-        for address in (pair.peer, *pair.others)
+        for address in pair.peers
         if address.endswith(f":{PORT_MAX}")
     ]
-    if len({pair.peer, *pair.others}) <= len(pair.others) or len(pair.others) > OTHERS_MAX:
+    if len(set(pair.peers)) <= len(pair.others) or len(pair.others) > OTHERS_MAX:
         problems.append(
             f"replication.others names {len(pair.others)} replicas: each once, the peer not among "
             f"them, at most {OTHERS_MAX}"
@@ -422,10 +427,9 @@ def _list_floating_problems(config: BrokerConfig) -> list[str]:
     wanted = config.replication.floating_address
     if not wanted:
         return []
-    if problem := floating_problem(
-        wanted, config.address or config.listen, config.replication.peer
-    ):
-        return [f"{name}: {problem}"]
+    for peer in config.replication.peers:
+        if problem := floating_problem(wanted, config.address or config.listen, peer):
+            return [f"{name}: {problem}"]
     address = f"{wanted}:{config.listen.rpartition(':')[2]}"
     exposed = listen_problem(config, name, address)
     return [exposed] if exposed else []
@@ -446,7 +450,7 @@ def _balancer_problems(config: BrokerConfig) -> list[str]:
         problems.append(f"{setting} needs a pair: set replication.peer, or delete [balancer]")
     if pair.floating_address:
         problems.append(f"{setting} and replication.floating_address exclude each other: keep one")
-    if balancer.address in (config.address, config.listen, pair.peer):
+    if balancer.address in (config.address, config.listen, *pair.peers):
         problems.append(f"{setting} is a replica's own address: write the balancer's host:port")
     if not config.http.address:
         problems.append(f"{setting} needs http.address, where the balancer asks for /master")

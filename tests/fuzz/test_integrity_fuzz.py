@@ -239,7 +239,7 @@ def make_forging_peer(rng, store, forgeries):
         return response if forgeries < 0 else read(forge_frame(rng, response))
 
     @asynccontextmanager
-    async def ask(request):
+    async def ask(_address, request):
         await trio.sleep(0.001)
         try:
             yield SimpleNamespace(expect=partial(respond, request))
@@ -248,7 +248,7 @@ def make_forging_peer(rng, store, forgeries):
 
     config = BrokerConfig(store=CONFIG)
     peer = OtherReplica(config, disk=None, network=None, entropy=None, keys=None)
-    peer.attach_role(SimpleNamespace(epochs=[]))
+    peer.attach_role(SimpleNamespace(epochs=[], peer=""))
     peer._ask = ask
     return peer
 

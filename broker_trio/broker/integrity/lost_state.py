@@ -98,16 +98,17 @@ async def is_irreplaceable_master(
         records = await _fetch_records(client, config)
         if any(known.epoch > record.epoch for known in records):
             return False
-        try:
-            ends = await peer.fetch_log_ends(store.log.max_offset)
-        except PeerUnavailableError:
-            # The other replica is silent. Its log may be ignored only if it was not in sync: the
-            # in-sync slave of an asynchronous pair may have more than an old image has.
-            is_longest = is_late and 1 in {len(copy.settled.members), len(record.members)}
-        else:
+        is_longest = True
+        for address in peer.list_addresses():
+            try:
+                ends = await peer.fetch_log_ends(address, store.log.max_offset)
+            except PeerUnavailableError:
+                # That replica is silent. Its log may be ignored only if it was not in sync: the
+                # in-sync slave of an asynchronous pair may have more than an old image has.
+                is_longest &= is_late and 1 in {len(copy.settled.members), len(record.members)}
+                continue
             if ends.shared_epochs > ends.common:
                 return False
-            is_longest = True
         confirmations = sum(known in {copy.settled, record} for known in records)
         if is_longest and confirmations >= majority(len(config.nameservers)):
             return True

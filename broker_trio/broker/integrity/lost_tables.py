@@ -66,17 +66,20 @@ class LostTables:
 
     async def find_copy(self, path: str, problem: str, backup: bytes | None) -> TableCopy | None:
         copies = []
-        fetched = await self._wait_for_copy(path, problem, has_backup=backup is not None)
+        # A learner's table may be older than the other member's, so each replica is asked.
+        for address in self._peer.list_addresses():
+            has_backup = backup is not None
+            fetched = await self._wait_for_copy(address, path, problem, has_backup=has_backup)
+            if fetched is not None:
+                copies.append(fetched)  # `max` takes the first of equals.
         self._store.progress.obstacle = ""
-        if fetched is not None:
-            copies.append(fetched)  # `max` takes the first of equals.
         if backup is not None:
             copies.append(TableCopy(backup, "its previous version, from .bak"))
         # `TABLE_RANKS` decodes a copy and returns a key by which the newer one sorts higher.
         return max(copies, key=lambda copy: TABLE_RANKS[path](copy.data), default=None)
 
     async def _wait_for_copy(
-        self, path: str, problem: str, *, has_backup: bool
+        self, address: str, path: str, problem: str, *, has_backup: bool
     ) -> TableCopy | None:
         """Fetch the table from the other replica, and wait while that is unreachable.
 
@@ -98,7 +101,7 @@ class LostTables:
         must_wait = is_needed and not self._store.integrity.repair.accept_damage
         while True:
             try:
-                return await self._fetch_copy(path, has_backup=has_backup)
+                return await self._fetch_copy(address, path, has_backup=has_backup)
             except (PeerUnsupportedError, RemoteProtocolError) as error:
                 log.warning("metadata.not_fetched", path=path, problem=str(error))
                 return None
@@ -107,14 +110,14 @@ class LostTables:
                     return None
                 await wait_for_peer(self._store.progress, path, f"{problem}, and {error}")
 
-    async def _fetch_copy(self, path: str, *, has_backup: bool) -> TableCopy | None:
+    async def _fetch_copy(self, address: str, path: str, *, has_backup: bool) -> TableCopy | None:
         """Return the other replica's table, or None if it has none that fits this log."""
-        data = await self._peer.fetch_file(path)
+        data = await self._peer.fetch_file_from(address, path)
         if data is None:
             return None
         TABLE_RANKS[path](data)  # This raises unless it decodes.
         own_end = self._store.log.max_offset
-        ends = await self._peer.fetch_log_ends(own_end)
+        ends = await self._peer.fetch_log_ends(address, own_end)
         if own_end and not ends.common:
             return None  # The logs share nothing: that replica has a new store, with empty tables.
         if path in NOTHING_DELIVERED and ends.other > ends.common:

@@ -1,7 +1,8 @@
 """Fetches parts of the commit log and tables from the other replica, to repair damage here.
 
 The store's repairs and a starting broker use it, whichever of the two replicas is the master.
-source.py responds at the other end.
+source.py responds at the other end. With three replicas, the third is asked for whatever the first
+that responds has damaged or lacks.
 
 Each request has a connection of its own to the replication port. So it needs no role and no
 attached slave, and works before this store is open.
@@ -40,7 +41,12 @@ from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.seams import Disk, Entropy
 from broker_trio.store.checksums.chunks import LogChunk
 from broker_trio.store.checksums.pages import PAGE_SPAN, decode_pages
-from broker_trio.store.integrity.peer import PeerChunk, PeerUnavailableError, PeerUnsupportedError
+from broker_trio.store.integrity.peer import (
+    PeerChunk,
+    PeerUnavailableError,
+    PeerUnsupportedError,
+    join_copies,
+)
 from broker_trio.store.replica import NO_BOUND
 from broker_trio.wire import replication as wire
 from broker_trio.wire.replication import FetchFile, FetchLog, FilePart, LogPart
@@ -83,6 +89,7 @@ class OtherReplica:
         self._serving = trio.CancelScope()
         self._has_served = trio.Event()
         self._role: PairRole | None = None  # None until the store is open
+        self._last_silent = ""  # the address that is asked last, because it may time out again
 
     def attach_role(self, role: PairRole) -> None:
         """Take the epochs from the running replica from now on, and leave its state file alone."""
@@ -141,18 +148,40 @@ class OtherReplica:
             )
             log.warning("pair.damage_accepted", before=state.store_id, now=new_id)
 
+    def list_addresses(self) -> list[str]:
+        """Return the client addresses of the other replicas, this one's master or slave first."""
+        pair = self._config.replication
+        peer = pair.peer if self._role is None else self._role.peer
+        return sorted(pair.peers, key=lambda address: address != peer)
+
     async def fetch_log(self, begin: int, end: int) -> PeerChunk:
-        return await self._fetch_part(begin, end, wants_data=True, differs=False)
+        copies = []
+        errors = []
+        for address in sorted(self.list_addresses(), key=lambda one: one == self._last_silent):
+            try:
+                copy = await self._fetch_part(address, begin, end, wants_data=True, differs=False)
+            except PeerUnavailableError as error:
+                self._last_silent = address
+                errors.append(error)
+                continue
+            copies.append(copy)
+            joined = join_copies(copies)
+            if joined.usable_end >= end and not joined.chunk.find_damage():
+                return joined
+        if not copies:
+            raise errors[0]
+        return join_copies(copies)._replace(unasked="; ".join(map(str, errors)))
 
     async def fetch_checksums(self, begin: int, end: int, *, differs: bool = False) -> PeerChunk:
-        return await self._fetch_part(begin, end, wants_data=False, differs=differs)
+        peer = self.list_addresses()[0]
+        return await self._fetch_part(peer, begin, end, wants_data=False, differs=differs)
 
     async def _fetch_part(
-        self, begin: int, end: int, *, wants_data: bool, differs: bool
+        self, address: str, begin: int, end: int, *, wants_data: bool, differs: bool
     ) -> PeerChunk:
         segment_bytes = self._config.store.commit_log_segment_bytes
         async with self._ask(
-            FetchLog(begin, end, segment_bytes, wants_data, differs)
+            address, FetchLog(begin, end, segment_bytes, wants_data, differs)
         ) as connection:
             part = await connection.expect(LogPart)
         pages = decode_pages(range(begin, end, PAGE_SPAN), part.pages)
@@ -162,10 +191,10 @@ class OtherReplica:
         chunk = LogChunk(begin, part.data, pages)
         return PeerChunk(chunk, common_end, part.log_begin, part.modified_ms, part.is_gone)
 
-    async def fetch_log_ends(self, own_end: int) -> LogEnds:
+    async def fetch_log_ends(self, address: str, own_end: int) -> LogEnds:
         segment_bytes = self._config.store.commit_log_segment_bytes
         request = FetchLog(0, 1, segment_bytes, wants_data=False, differs=False)
-        async with self._ask(request) as connection:
+        async with self._ask(address, request) as connection:
             part = await connection.expect(LogPart)
         shared_end = common_point(
             self.list_epochs(), NO_BOUND, decode_epochs(part.epochs), part.log_end
@@ -173,8 +202,11 @@ class OtherReplica:
         return LogEnds(min(shared_end, own_end), shared_end, part.log_end)
 
     async def fetch_file(self, path: str) -> bytes | None:
+        return await self.fetch_file_from(self.list_addresses()[0], path)
+
+    async def fetch_file_from(self, address: str, path: str) -> bytes | None:
         data = bytearray()
-        async with self._ask(FetchFile(path)) as connection:
+        async with self._ask(address, FetchFile(path)) as connection:
             while len(data) <= FILE_SIZE_MAX:
                 part = await connection.expect(FilePart)
                 if part.data is None:
@@ -185,10 +217,11 @@ class OtherReplica:
             raise RemoteProtocolError(f"{path} has more than {FILE_SIZE_MAX} bytes")
 
     @asynccontextmanager
-    async def _ask(self, request: FetchLog | FetchFile) -> AsyncIterator[ReplicationConnection]:
+    async def _ask(
+        self, address: str, request: FetchLog | FetchFile
+    ) -> AsyncIterator[ReplicationConnection]:
         """Send the request, and turn all that goes wrong into `PeerUnavailableError`."""
         self._was_asked.set()
-        address = self._config.replication.peer if self._role is None else self._role.peer
         name = f"the other replica, {address},"
         try:
             with trio.fail_after(CONNECT_S) as limit:

@@ -64,7 +64,11 @@ async def fetch_reports(
         # master. A replica that is down is still found, as the `peer` of the other one.
         statuses = {**view.classic, **view.replicas}
         found = {one.address for one in registered if one.broker_name == broker}
-        found |= {*statuses, *addresses, *(one.peer for one in view.replicas.values() if one.peer)}
+        found |= {
+            *statuses,
+            *addresses,
+            *(peer for one in view.replicas.values() for peer in one.peers),
+        }
         for address in found:
             replica = broker if len(found) == 1 else f"{broker} at {address}"
             if address in statuses:

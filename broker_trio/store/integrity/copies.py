@@ -65,6 +65,7 @@ class SegmentCopy:
         self._read_page = read_page
         self._span = span
         self.end = end  # A read of the other replica's copy may lower it.
+        self.unasked = ""  # as in `PeerChunk`, for any page that was read
         self._chunks: dict[int, LogChunk] = {}
         self._bad: dict[int, list[int]] = {}
         self.unreadable_bytes = 0

@@ -112,13 +112,18 @@ class DeletedSegments:
             await self._retention.drop_deleted(oldest)
 
     async def _must_fetch(self, segment: Segment, peer: PeerStore) -> bool:
+        suspects = self._log.suspects.table.values()
+        is_given_up = any(
+            one.gives_up and segment.base <= one.begin < segment.end for one in suspects
+        )
         try:
             theirs = await peer.fetch_log(segment.base, segment.base + 1)
         except PeerUnavailableError:
-            suspects = self._log.suspects.table.values()
-            if any(one.gives_up and segment.base <= one.begin < segment.end for one in suspects):
+            if is_given_up:
                 return False
             raise
+        if theirs.unasked and not is_given_up:
+            raise PeerUnavailableError(theirs.unasked)
         return bool(theirs.chunk.data) and not theirs.is_gone
 
     async def report(self, begin: int, end: int) -> None:

@@ -3,12 +3,15 @@
 The store has no network of its own. The broker of a pair implements `PeerStore` with requests
 (broker/integrity/other_replica.py), and passes it to `Store`. A *page* is the 60 KiB of commit log
 (`PAGE_SPAN`) whose checksums are stored together.
+
+With three replicas, the copies of the two others count as one, which has the good parts of both.
 """
 
+from collections.abc import Sequence
 from typing import Final, NamedTuple, Protocol
 
 from broker_trio.store.checksums.chunks import LogChunk
-from broker_trio.store.checksums.pages import PAGE_SPAN
+from broker_trio.store.checksums.pages import PAGE_SPAN, SECTOR_BYTES
 
 FETCHED_BYTES_MAX: Final = 12 * PAGE_SPAN
 COMPARED_BYTES_MAX: Final = 256 * PAGE_SPAN
@@ -30,6 +33,12 @@ class PeerChunk(NamedTuple):
     log_begin: int
     modified_ms: int  # the time of the segment's last write
     is_gone: bool  # The segment's file was deleted there, so the bytes may be stand-in zeros.
+    unasked: str = ""  # Why a further replica, which may have what this copy lacks, gave none.
+
+    @property
+    def usable_end(self) -> int:
+        """The offset up to which these bytes are a copy of ours, damaged or not."""
+        return self.chunk.begin if self.is_gone else min(self.chunk.end, self.common_end)
 
 
 class PeerStore(Protocol):
@@ -60,3 +69,24 @@ class PeerStore(Protocol):
         The store calls it before it declares data lost that the other replica may still have.
         """
         ...
+
+
+def join_copies(copies: Sequence[PeerChunk]) -> PeerChunk:
+    """Return the longest of several replicas' copies, repaired with the sectors of the others."""
+    longest = max(copies, key=lambda copy: copy.usable_end)
+    chunk = longest.chunk
+    for other in copies:
+        if other is not longest:
+            chunk = take_good_sectors(chunk, other.chunk.data)
+    return longest._replace(chunk=chunk)
+
+
+def take_good_sectors(chunk: LogChunk, other: bytes) -> LogChunk:
+    """Return the chunk with those of its bad sectors replaced that are good in `other`."""
+    size = len(chunk.data)
+    other = other[:size].ljust(size, b"\0")
+    data = bytearray(chunk.data)
+    for sector in set(chunk.find_bad()) - set(chunk._replace(data=other).find_bad()):
+        at = sector - chunk.begin
+        data[at : at + SECTOR_BYTES] = other[at : at + SECTOR_BYTES]
+    return LogChunk(chunk.begin, bytes(data), chunk.pages)

@@ -43,6 +43,7 @@ from broker_trio.store.integrity.peer import (
     PeerStore,
     PeerUnavailableError,
     PeerUnsupportedError,
+    take_good_sectors,
 )
 from broker_trio.store.integrity.salvage import Salvage
 from broker_trio.store.integrity.segment_files import is_file_whole, restore_file
@@ -284,10 +285,10 @@ class LogRepair:
             return stored.has_original_sums() and not suspect.compares
         if not stored.is_covered():  # Some checksums are missing, so copies cannot be verified.
             return False
-        repaired = _take_good_sectors(stored, cached.data)
+        repaired = take_good_sectors(stored, cached.data)
         if repaired.find_bad() and peer is not None:
             theirs = await peer.fetch_log(stored.begin, stored.end)
-            repaired = _take_good_sectors(repaired, theirs.chunk.data)
+            repaired = take_good_sectors(repaired, theirs.chunk.data)
         still_bad = repaired.find_bad()
         fixed = sorted(set(damaged.find_bad()) - set(still_bad))
         # If some sectors have no good copy, the fixed ones are still written before the salvage.
@@ -337,18 +338,8 @@ def open_peer_copy(peer: PeerStore, span: range, end: int) -> SegmentCopy:
     async def read_page(begin: int) -> LogChunk:
         theirs = await peer.fetch_log(begin, min(begin + PAGE_SPAN, end))
         copy.end = min(copy.end, theirs.common_end if theirs.chunk.data else begin)
+        copy.unasked = theirs.unasked or copy.unasked
         return theirs.chunk
 
     copy = SegmentCopy(read_page, span, end)
     return copy
-
-
-def _take_good_sectors(chunk: LogChunk, other: bytes) -> LogChunk:
-    """Return the chunk with those of its bad sectors replaced that are good in `other`."""
-    size = len(chunk.data)
-    other = other[:size].ljust(size, b"\0")
-    data = bytearray(chunk.data)
-    for sector in set(chunk.find_bad()) - set(chunk._replace(data=other).find_bad()):
-        at = sector - chunk.begin
-        data[at : at + SECTOR_BYTES] = other[at : at + SECTOR_BYTES]
-    return LogChunk(chunk.begin, bytes(data), chunk.pages)

@@ -30,6 +30,7 @@ from broker_trio.store.integrity.lost_messages import (
     plan_placeholders,
 )
 from broker_trio.store.integrity.patching import SegmentPatcher
+from broker_trio.store.integrity.peer import PeerUnavailableError
 from broker_trio.store.log.commit_log import FILLER_BYTES, filler
 from broker_trio.store.log.placeholders import PLACEHOLDER_BYTES_MIN, LostRecord, encode_placeholder
 from broker_trio.store.log.suspects import SuspectRange
@@ -149,6 +150,8 @@ class Salvage:
                     )
                 ]
         gap_end = await self._find_good(self._position + skipped)
+        if self._other is not None and self._other.unasked:
+            raise PeerUnavailableError(self._other.unasked)
         if self._own.unreadable_bytes > UNREADABLE_BYTES_MAX and not self._suspect.gives_up:
             raise OSError(errno.EIO, f"{self._own.unreadable_bytes} bytes cannot be read")
         # Placeholders take the previous record's store time. If the walk has met none, they take

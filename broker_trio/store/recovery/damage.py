@@ -280,7 +280,8 @@ class StartRepair:
                 is_hopeless = isinstance(error, PeerUnsupportedError) or self._repair.is_accepted(
                     waiting
                 )
-                if not lost or is_hopeless:
+                # Records that have come may be all that was lost, which the caller checks anew.
+                if not lost or is_hopeless or position > end:
                     break
                 await wait_for_peer(self._progress, path, f"{lost}, and {error}")
                 continue
@@ -303,6 +304,8 @@ class StartRepair:
             if record.grade is Grade.DAMAGED:
                 break
             data += record.data
+        if not data and copy.unasked:
+            raise PeerUnavailableError(copy.unasked)
         if not data:
             return begin
         if self._segments.list_missing(span.start, span.stop):

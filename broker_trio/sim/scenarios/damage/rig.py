@@ -79,13 +79,16 @@ async def open_rig(
     world: World,
     *,
     is_pair: bool = True,
+    has_learner: bool = False,
     queues: int = 2,
     plant: Plant = sound,
     **store_settings: object,
 ) -> AsyncIterator["DamageRig"]:
     """Start a broker with one topic, in which the groups billing and audit have offset 0."""
     mode = BrokerMode.PAIR if is_pair else BrokerMode.SINGLE
-    cluster = MixedCluster(world, plant, mode=mode, tolerates=(Exception,))
+    cluster = MixedCluster(
+        world, plant, mode=mode, tolerates=(Exception,), has_learners=has_learner
+    )
     settings = {"scrub_interval_s": SCRUB_S, **store_settings}
     cluster.store = msgspec.structs.replace(STORE, **settings)
     await cluster.start_hosts(cluster.nameserver_names)
@@ -306,8 +309,9 @@ class DamageRig:
         for node in nodes:
             yield from files.compare_records(node, records)
             yield from files.compare_units(node, records, file_units)
-        if self.cluster.has_pairs and not lost:
-            yield from files.compare_logs(nodes[0], nodes[1], retained_from)
+        if not lost:
+            for other in nodes[1:]:
+                yield from files.compare_logs(nodes[0], other, retained_from)
         for path, expected in self._expected_tables.items():
             yield from files.compare_table(nodes, path, expected)
 
