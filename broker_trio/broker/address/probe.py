@@ -55,8 +55,10 @@ class BalancerProbe:
 
     async def _find_problem(self, client: RemotingClient) -> str:
         problem = await self._probe(client)
-        if problem and self._is_master() and await self._has_slave_succeeded(client):
-            return ""
+        if problem and self._is_master():
+            for address in self._config.replication.peers:
+                if await self._has_slave_succeeded(client, address):
+                    return ""
         return problem
 
     async def _probe(self, client: RemotingClient) -> str:
@@ -72,9 +74,9 @@ class BalancerProbe:
         self.is_conclusive = True
         return target_problem(status)
 
-    async def _has_slave_succeeded(self, client: RemotingClient) -> bool:
+    async def _has_slave_succeeded(self, client: RemotingClient, address: str) -> bool:
         try:
-            slave = await self._ask_status(client, self._config.replication.peer)
+            slave = await self._ask_status(client, address)
         except (Unreachable, Refused, RemoteProtocolError, trio.TooSlowError):
             return False  # The pair's own status reports a slave that does not respond.
         found = slave.balancer

@@ -50,7 +50,8 @@ def address(path: Path, *, check_only: bool) -> None:
     wanted = config.replication.floating_address
     if not wanted:
         raise Failure(f"{path}: replication.floating_address is not set: write a free IPv4 address")
-    floating = FloatingAddress(wanted, split_address(config.replication.peer)[0])
+    hosts = [split_address(peer)[0] for peer in config.replication.peers]
+    floating = FloatingAddress(wanted, *hosts)
     try:
         obstacle = floating.obstacle()
     except PermissionError as error:

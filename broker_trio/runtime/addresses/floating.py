@@ -42,14 +42,14 @@ class LocalAddress(NamedTuple):
 
 @final
 class FloatingAddress:
-    """Manages one address. `peer` is the host of the other replica, which may still have it.
+    """Manages one address. `peers` are the hosts of the other replicas, which may still have it.
 
     Methods raise `OSError`. Call `obstacle` first, and the other methods only if it returns "".
     """
 
-    def __init__(self, address: str, peer: str) -> None:
+    def __init__(self, address: str, *peers: str) -> None:
         self._ip = IPv4Address(address)
-        self._peer = peer
+        self._peers = peers
         self._device = ""
         self.is_at_peer = False  # as found by the last call of `obstacle`
 
@@ -93,9 +93,12 @@ class FloatingAddress:
                 _run("ip", "address", "flush", "dev", self._device, "to", f"{self._ip}/32")
 
     def _find_other_holders(self) -> set[str]:
-        """Return the hardware addresses that respond for the address, but not for the peer."""
+        """Return the hardware addresses that respond for the address, but not for a peer."""
         holders = self._holders(self._ip)
-        peers = self._holders(IPv4Address(socket.gethostbyname(self._peer))) if holders else set()
+        peers: set[str] = set()
+        for host in self._peers:
+            if holders - peers:
+                peers |= self._holders(IPv4Address(socket.gethostbyname(host)))
         self.is_at_peer = bool(holders & peers)
         return holders - peers
 
