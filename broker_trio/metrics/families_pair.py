@@ -38,6 +38,9 @@ PAIR_FAMILIES: Final = table(
     gauge("brokertrio_takeover_cut_off",
         "1 while too few nameservers hear or reach this replica for it to go on without the "
         "other one."),
+    gauge("brokertrio_learner_ready",
+        "1 while a learner could take the slave's place at once. Only a master whose learner "
+        "steps in reports it."),
     gauge("brokertrio_floating_address_held",
         "1 while this host holds the pair's floating IP address; absent without one."),
     gauge("brokertrio_balancer_checking",

@@ -35,7 +35,8 @@ def survival(replica_hosts: Sequence[str], nameserver_hosts: Sequence[str]) -> S
     for host in dict.fromkeys(replica_hosts):
         there = nameserver_hosts.count(host)
         if replica_hosts.count(host) > 1:
-            faults[f"the loss of {host}, which has both replicas"] = False
+            which = "both" if len(replica_hosts) == 2 else "several"
+            faults[f"the loss of {host}, which has {which} replicas"] = False
         else:
             also = f" with {there} of {count} nameservers" if there else ""
             faults[f"the loss of {host}{also}"] = there <= spare

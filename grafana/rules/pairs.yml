@@ -19,6 +19,22 @@ groups:
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}BrokerSlaveDown{{ end }}"
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
+      - alert: LearnerNotReady
+        expr: "(max by (cluster, node_id) (brokertrio_learner_ready) == 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"LearnerNotReady\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Pair {{ $labels.node_id }} in {{ $labels.cluster }} has no learner that could step in"
+          description: "Its third replica is away, slow or full. Next: broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          playbook: "ansible-playbook -i inventory/mine broker_trio.cluster.rejoin -e pair={{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          dashboard: bt-ha
+          panel: "Learner"
+          panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-ha?viewPanel=40361{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
+          runbook: broker-trio runbook LearnerNotReady
+          runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}LearnerNotReady{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: SendsRefusedNoSlave
         expr: "(sum by (cluster, node_id) (rate(brokertrio_replication_sends_refused_total{reason=\"no_slave\"}[1m]) or irate(brokertrio_replication_sends_refused_total{reason=\"no_slave\"}[135s]) and brokertrio_replication_sends_refused_total{reason=\"no_slave\"}) > 0 unless on (cluster, node_id) brokertrio_replication_replicas{state=\"in_sync\"} > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"SendsRefusedNoSlave\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1m

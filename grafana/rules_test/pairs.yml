@@ -18,6 +18,22 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"BrokerSlaveDown\",alertstate=\"firing\"})"
         eval_time: 4m
         exp_samples: []
+  - name: "LearnerNotReady fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_learner_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0x60"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"LearnerNotReady\",alertstate=\"firing\"})"
+        eval_time: 12m
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
+  - name: "LearnerNotReady is silent"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_learner_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0x30 1x30"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"LearnerNotReady\",alertstate=\"firing\"})"
+        eval_time: 12m
+        exp_samples: []
   - name: "SendsRefusedNoSlave fires"
     interval: 15s
     input_series:

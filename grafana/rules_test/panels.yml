@@ -150,7 +150,7 @@ tests:
       - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"b\",instance=\"b2\"}", values: "0x12"}
       - {series: "brokertrio_replication_replicas{cluster=\"c\",node_type=\"broker\",node_id=\"b\",instance=\"b1\",state=\"in_sync\"}", values: "1x12"}
     promql_expr_test:
-      - expr: "(sum(brokertrio_replication_replicas{cluster=\"c\",state=\"in_sync\"}) or vector(0)) / (count(up{cluster=\"c\",node_type=\"broker\"}) - count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) > 0) or vector(1)"
+      - expr: "(sum(brokertrio_replication_replicas{cluster=\"c\",state=\"in_sync\"} or brokertrio_learner_ready{cluster=\"c\"}) or vector(0)) / (count(up{cluster=\"c\",node_type=\"broker\"}) - count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) > 0) or vector(1)"
         eval_time: 2m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "Slaves in sync: a slave's host is gone"
@@ -175,7 +175,7 @@ tests:
       - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"b\",instance=\"b2\"}", values: "0x3 stale"}
       - {series: "brokertrio_replication_replicas{cluster=\"c\",node_type=\"broker\",node_id=\"b\",instance=\"b1\",state=\"in_sync\"}", values: "1x3 0x9"}
     promql_expr_test:
-      - expr: "(sum(brokertrio_replication_replicas{cluster=\"c\",state=\"in_sync\"}) or vector(0)) / (count(up{cluster=\"c\",node_type=\"broker\"}) - count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) > 0) or vector(1)"
+      - expr: "(sum(brokertrio_replication_replicas{cluster=\"c\",state=\"in_sync\"} or brokertrio_learner_ready{cluster=\"c\"}) or vector(0)) / (count(up{cluster=\"c\",node_type=\"broker\"}) - count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) > 0) or vector(1)"
         eval_time: 2m
         exp_samples: [{labels: "{}", value: 0.5}]
   - name: "Slaves in sync: both replicas are down"
@@ -200,7 +200,7 @@ tests:
       - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"b\",instance=\"b2\"}", values: "0x3 stale"}
       - {series: "brokertrio_replication_replicas{cluster=\"c\",node_type=\"broker\",node_id=\"b\",instance=\"b1\",state=\"in_sync\"}", values: "1x3 stale"}
     promql_expr_test:
-      - expr: "(sum(brokertrio_replication_replicas{cluster=\"c\",state=\"in_sync\"}) or vector(0)) / (count(up{cluster=\"c\",node_type=\"broker\"}) - count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) > 0) or vector(1)"
+      - expr: "(sum(brokertrio_replication_replicas{cluster=\"c\",state=\"in_sync\"} or brokertrio_learner_ready{cluster=\"c\"}) or vector(0)) / (count(up{cluster=\"c\",node_type=\"broker\"}) - count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) > 0) or vector(1)"
         eval_time: 2m
         exp_samples: [{labels: "{}", value: 0.5}]
   - name: "Slaves in sync: a master is gone"
@@ -225,7 +225,47 @@ tests:
       - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"b\",instance=\"b2\"}", values: "0x12"}
       - {series: "brokertrio_replication_replicas{cluster=\"c\",node_type=\"broker\",node_id=\"b\",instance=\"b1\",state=\"in_sync\"}", values: "1x3 stale"}
     promql_expr_test:
-      - expr: "(sum(brokertrio_replication_replicas{cluster=\"c\",state=\"in_sync\"}) or vector(0)) / (count(up{cluster=\"c\",node_type=\"broker\"}) - count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) > 0) or vector(1)"
+      - expr: "(sum(brokertrio_replication_replicas{cluster=\"c\",state=\"in_sync\"} or brokertrio_learner_ready{cluster=\"c\"}) or vector(0)) / (count(up{cluster=\"c\",node_type=\"broker\"}) - count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) > 0) or vector(1)"
+        eval_time: 2m
+        exp_samples: [{labels: "{}", value: 0.5}]
+  - name: "Slaves in sync: a learner could step in"
+    interval: 15s
+    input_series:
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x12"}
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x12"}
+      - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x12"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",role=\"slave\"}", values: "1x12"}
+      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "0x12"}
+      - {series: "brokertrio_replication_replicas{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",state=\"in_sync\"}", values: "1x12"}
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a3\"}", values: "1x12"}
+      - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a3\"}", values: "1x12"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a3\",role=\"slave\"}", values: "1x12"}
+      - {series: "brokertrio_learner_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+    promql_expr_test:
+      - expr: "(sum(brokertrio_replication_replicas{cluster=\"c\",state=\"in_sync\"} or brokertrio_learner_ready{cluster=\"c\"}) or vector(0)) / (count(up{cluster=\"c\",node_type=\"broker\"}) - count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) > 0) or vector(1)"
+        eval_time: 2m
+        exp_samples: [{labels: "{}", value: 1}]
+  - name: "Slaves in sync: a learner is behind"
+    interval: 15s
+    input_series:
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x12"}
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x12"}
+      - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "1x12"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",role=\"slave\"}", values: "1x12"}
+      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
+      - {series: "brokertrio_may_write{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "0x12"}
+      - {series: "brokertrio_replication_replicas{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",state=\"in_sync\"}", values: "1x12"}
+      - {series: "up{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a3\"}", values: "1x12"}
+      - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a3\"}", values: "1x12"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a3\",role=\"slave\"}", values: "1x12"}
+      - {series: "brokertrio_learner_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0x12"}
+    promql_expr_test:
+      - expr: "(sum(brokertrio_replication_replicas{cluster=\"c\",state=\"in_sync\"} or brokertrio_learner_ready{cluster=\"c\"}) or vector(0)) / (count(up{cluster=\"c\",node_type=\"broker\"}) - count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) > 0) or vector(1)"
         eval_time: 2m
         exp_samples: [{labels: "{}", value: 0.5}]
   - name: "Slaves in sync: a broker alone has no slave to miss"
@@ -235,7 +275,7 @@ tests:
       - {series: "brokertrio_ready{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
       - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x12"}
     promql_expr_test:
-      - expr: "(sum(brokertrio_replication_replicas{cluster=\"c\",state=\"in_sync\"}) or vector(0)) / (count(up{cluster=\"c\",node_type=\"broker\"}) - count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) > 0) or vector(1)"
+      - expr: "(sum(brokertrio_replication_replicas{cluster=\"c\",state=\"in_sync\"} or brokertrio_learner_ready{cluster=\"c\"}) or vector(0)) / (count(up{cluster=\"c\",node_type=\"broker\"}) - count(count by (node_id) (up{cluster=\"c\",node_type=\"broker\"})) > 0) or vector(1)"
         eval_time: 2m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "Brokers: a slave that is gone has its line"

@@ -66,6 +66,12 @@ def pair(name: str, *, gone: tuple[int, ...] = (), lease: bool = True) -> Series
     )
 
 
+def learner(name: str, *, is_ready: bool) -> Series:
+    """A third replica, and what its master (1) says of it."""
+    ready = f"brokertrio_learner_ready{{{labels(name, 1)}}}"
+    return (*broker(name, 3, "slave"), (ready, LIVES if is_ready else "0x12"))
+
+
 def overview(panel: str, says: str, series: Series, value: float) -> PanelCase:
     """Return a case for a single value on the overview dashboard."""
     return PanelCase(says, "bt-overview", panel, series, (("{}", value),))
@@ -117,6 +123,8 @@ CASES: Final = (
     overview(SYNC, "a slave's host is gone", (*pair("a"), *pair("b", gone=(2,))), 0.5),
     overview(SYNC, "both replicas are down", (*pair("a"), *pair("b", gone=(1, 2))), 0.5),
     overview(SYNC, "a master is gone", (*pair("a"), *pair("b", gone=(1,))), 0.5),
+    overview(SYNC, "a learner could step in", (*pair("a"), *learner("a", is_ready=True)), 1),
+    overview(SYNC, "a learner is behind", (*pair("a"), *learner("a", is_ready=False)), 0.5),
     overview(SYNC, "a broker alone has no slave to miss", broker("a", 1, "master"), 1),
     PanelCase(
         "a slave that is gone has its line", "bt-overview", "Brokers", pair("a", gone=(2,)),

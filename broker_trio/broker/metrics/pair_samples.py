@@ -2,7 +2,8 @@
 
 from collections.abc import Iterator
 
-from broker_trio.broker.failover.rules import is_cut_off
+from broker_trio.broker.failover.autopilot import Autopilot
+from broker_trio.broker.failover.rules import has_learner_ready, is_cut_off
 from broker_trio.broker.forwarding.forwarder import SendForwarder
 from broker_trio.broker.pair.stream.streams import Replication
 from broker_trio.broker.pairing import Pairing
@@ -34,17 +35,7 @@ def pair_samples(pairing: Pairing, log_end: int, now: float, wall_ms: int) -> It
     yield sample("brokertrio_request_wait_seconds", waited_s, "send")
     yield from counter_samples(replication)
     if (autopilot := pairing.autopilot) is not None:
-        found = autopilot.describe_situation(now)
-        # Failover is *armed* if the other replica has it too, and no operator has paused it or
-        # has fenced this replica, which forbids it to become the master.
-        is_armed = found.peer_is_auto and not found.paused_s and not found.state.fenced
-        yield sample("brokertrio_takeover_armed", float(is_armed))
-        yield sample("brokertrio_takeover_cut_off", float(is_cut_off(found)))
-        epochs = {action.cause: action.epoch for action in autopilot.status().orders}
-        for cause, (verb, _) in CAUSES.items():
-            count = autopilot.counts[verb, cause]
-            yield sample("brokertrio_automatic_orders_total", count, verb, cause)
-            yield sample("brokertrio_automatic_order_epoch", epochs.get(cause, 0), verb, cause)
+        yield from _failover_samples(autopilot, now, is_master=role.is_master)
     followers = list(replication.followers.table.values())
     if role.leads:
         in_sync = [one for one in followers if replication.followers.in_sync(one, log_end, now)]
@@ -64,6 +55,22 @@ def pair_samples(pairing: Pairing, log_end: int, now: float, wall_ms: int) -> It
     )
     if (own := replication.lag) is not None:
         yield from _lag(own)
+
+
+def _failover_samples(autopilot: Autopilot, now: float, *, is_master: bool) -> Iterator[Sample]:
+    found = autopilot.describe_situation(now)
+    # Failover is *armed* if the other replica has it too, and no operator has paused it or
+    # has fenced this replica, which forbids it to become the master.
+    is_armed = found.peer_is_auto and not found.paused_s and not found.state.fenced
+    yield sample("brokertrio_takeover_armed", float(is_armed))
+    yield sample("brokertrio_takeover_cut_off", float(is_cut_off(found)))
+    if found.settings.learners_step_in and is_master:
+        yield sample("brokertrio_learner_ready", float(has_learner_ready(found)))
+    epochs = {action.cause: action.epoch for action in autopilot.status().orders}
+    for cause, (verb, _) in CAUSES.items():
+        count = autopilot.counts[verb, cause]
+        yield sample("brokertrio_automatic_orders_total", count, verb, cause)
+        yield sample("brokertrio_automatic_order_epoch", epochs.get(cause, 0), verb, cause)
 
 
 def counter_samples(replication: Replication) -> Iterator[Sample]:

@@ -116,18 +116,21 @@ def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
     found = verdict(view)
     master = view.owner
     lags = {lag.replica_id: lag for lag in master.slaves} if master else {}
+    usual_states = {PairState.MASTER, PairState.SLAVE}
+    if found.whole:  # Otherwise a learner may be the replica that should be in sync.
+        usual_states.add(PairState.LEARNER)
     boxes = []
     master_first = sorted(view.replicas, key=lambda address: view.replicas[address] is not master)
     for address in master_first:
         status = view.replicas[address]
         role = "master" if status.state in LEADING else state_name(status.state)
-        level = "ok" if status.state in {PairState.MASTER, PairState.SLAVE} else "warn"
+        level = "ok" if status.state in usual_states else "warn"
         summary = Summary.of(brokers[address].runtime) if address in brokers else None
         lag = lags.get(status.replica_id)
         boxes.append(ReplicaBox(role, level, label(status), address, summary, lag))
     # A server that gave no status gets a box if it is a replica's peer, or is registered under
     # this name.
-    peers = {status.peer for status in view.replicas.values()} | brokers.keys()
+    peers = {peer for status in view.replicas.values() for peer in status.peers} | brokers.keys()
     boxes += [ReplicaBox("no response", "fail", name, at) for at in view.silent if at in peers]
     todo = found.instruction
     if found.whole:  # The text may still warn of a disk, a floating address or a load balancer.

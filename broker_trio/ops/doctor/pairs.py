@@ -124,9 +124,9 @@ def failover_of(view: PairView) -> Iterator[Finding]:
         text = 'alone = "refuse": sends need both replicas, or a manual `degrade`'
         yield Finding("info", "takeover", name, text)
         return
-    hosts = [split_address(one)[0] for one in (first.address, first.peer, *first.witnesses)]
+    hosts = [split_address(one)[0] for one in (first.address, *first.peers)]
     # Which faults the pair survives, given the hosts of its replicas and nameservers.
-    found = survival(hosts[:2], hosts[2:])
+    found = survival(hosts, [split_address(one)[0] for one in first.witnesses])
     if found.does_not:
         yield Finding("info", "takeover", name, found.text, ADVICE)
     else:

@@ -131,6 +131,27 @@ PAIRS = (
         silent={f'brokertrio_replication_replicas{{{BROKER},state="attached"}}': "0x6 1x20"},
     ),
     AlertRule(
+        name="LearnerNotReady",
+        severity="ticket",
+        expr="max by (cluster, node_id) (brokertrio_learner_ready) == 0",
+        wait="10m",
+        summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} has no learner that could step in",
+        description="Its third replica is away, slow or full. " + ASK_PAIR,
+        dashboard="bt-ha",
+        panel="Learner",
+        meaning="Of three replicas, the one that is not in sync does not respond, has not caught up, has a full or hanging disk, or has just stalled. After a failover, that is the former master.",
+        affected="None yet. If another replica fails, the pair runs degraded or refuses sends.",
+        steps=[
+            f"{PAIR} It says why no learner could step in.",
+            "If the learner is copying the log, let it finish: the panel *Time left* says how long it needs.",
+            "If its disk is full, see [DiskRefusing](DiskRefusing.md).",
+        ],
+        remedy=f"If it is down, repair its host and run `{PLAY}rejoin -e pair=broker-a`.",
+        checked_at="12m",
+        fires=[{f"brokertrio_learner_ready{{{BROKER}}}": "0x60"}],
+        silent={f"brokertrio_learner_ready{{{BROKER}}}": "0x30 1x30"},
+    ),
+    AlertRule(
         name="SendsRefusedNoSlave",
         severity="page",
         # Without the second part, the two short gaps of a rolling restart would add up to a minute.

@@ -97,8 +97,8 @@ def _health(board: Dashboard) -> None:
     )  # fmt: skip
     board.stat(
         "Slaves in sync",
-        "Share of slaves that are in sync. Below 100%, another failure may stop writes.",
-        q(f'(sum(brokertrio_replication_replicas{{[c],state="in_sync"}}) or vector(0)) / (count({BROKERS}) - {PAIRS} > 0) or vector(1)'),
+        "Share of slaves that are in sync, or are learners that could step in. Below 100%, another failure may stop writes.",
+        q(f'(sum(brokertrio_replication_replicas{{[c],state="in_sync"}} or brokertrio_learner_ready{{[c]}}) or vector(0)) / (count({BROKERS}) - {PAIRS} > 0) or vector(1)'),
         unit="percentunit", thresholds=bad_below_1,
     )  # fmt: skip
     board.stat(

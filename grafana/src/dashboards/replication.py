@@ -91,7 +91,15 @@ def _failover(board: Dashboard) -> None:
         "Inactive means that the pair is paused, a replica is fenced, or only one replica has it enabled.",
         q("min by (node_id) (brokertrio_takeover_armed{[n]})" + UNUSED, "{{node_id}}"),
         mappings=states(not_configured=(-1, BLUE), inactive=(0, RED), on=(1, GREEN)),
-    )
+        width=6,
+    )  # fmt: skip
+    board.timeline(
+        "Learner",
+        "Whether a third replica could take the place of one that fails, so that sends keep two copies.",
+        q("max by (node_id) (brokertrio_learner_ready{[n]})" + UNUSED, "{{node_id}}"),
+        mappings=states(not_configured=(-1, BLUE), not_ready=(0, RED), ready=(1, GREEN)),
+        width=6,
+    )  # fmt: skip
     board.graph(
         "Automatic failover actions",
         "What each replica has done by itself since its start, and why. A step up is one action.",

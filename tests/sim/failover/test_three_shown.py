@@ -1,0 +1,51 @@
+"""The metrics and the console show what a third replica does."""
+
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from broker_trio.broker.metrics.pair_samples import pair_samples
+from broker_trio.console.pages.cluster import _card
+from broker_trio.metrics.collector import sample
+from broker_trio.sim.cluster.cluster import sound
+from broker_trio.sim.cluster.pair import LEARNER
+from broker_trio.sim.scenarios.catalogue import silence
+from broker_trio.sim.scenarios.damage.hosts import BROKER
+from broker_trio.sim.scenarios.failover.run import Play, perform
+from broker_trio.sim.simulate import simulate
+from tests.sim.damage.damage_steps import on_rig
+
+pytestmark = pytest.mark.medium
+
+
+@on_rig(has_learner=True)
+async def test_master_reports_whether_its_learner_could_step_in(rig):
+    def read_gauge(host):
+        parts = rig.cluster.parts(host)
+        now = rig.cluster.node(host).clock.monotonic()
+        samples = list(pair_samples(parts.pairing, parts.store.log.max_offset, now, 0))
+        return [value for value in (0, 1) if sample("brokertrio_learner_ready", value) in samples]
+
+    await rig.send(4)
+    master, slave, learner = rig.cluster.order_hosts(BROKER)
+    assert [read_gauge(host) for host in (master, slave, learner)] == [[1], [], []]
+    await rig.hosts.stop(learner, how="power")
+    await trio.sleep(5)
+    assert read_gauge(master) == [0]
+
+
+def test_console_has_a_box_for_a_learner_that_is_well_or_away():
+    async def list_boxes(run):
+        await trio.sleep(5)
+        card = _card(SimpleNamespace(brokers=[]), await run.base.operator.poll())
+        return card.level, [(box.role, box.level) for box in card.replicas]
+
+    async def script(run):
+        members = [("master", "ok"), ("slave", "ok")]
+        assert await list_boxes(run) == ("ok", [*members, ("learner", "ok")])
+        await run.kill(LEARNER)
+        assert await list_boxes(run) == ("warn", [*members, ("no response", "fail")])
+
+    with silence():
+        simulate(0, lambda world: perform(world, sound, [Play(script, "D")], replicas=3))
