@@ -29,6 +29,7 @@ from broker_trio.client.produce.annotations import (
     read_fields,
     walk_annotation,
 )
+from broker_trio.installation import install_hint
 
 
 @final
@@ -62,7 +63,7 @@ class PydanticJson:
             return True
         warnings.warn(
             f"a body for {name_annotation(self._kind)} has a field's name in place of its alias, "
-            "which pydantic ignores before 2.11: pip install --upgrade pydantic",
+            f"which pydantic ignores before 2.11: {install_hint('pydantic>=2.11')}",
             stacklevel=2,
         )
         return False
@@ -112,7 +113,7 @@ def _make_adapter(kind: Any) -> Any:
         except pydantic.PydanticUserError as error:
             raise TypeError(error.message) from error
     except (ImportError, AttributeError) as error:
-        raise TypeError(f"{kind!r} needs pydantic 2: pip install pydantic") from error
+        raise TypeError(f"{kind!r} needs pydantic 2: {install_hint('pydantic>=2')}") from error
 
 
 def _count_keys(value: object) -> int:
