@@ -36,13 +36,14 @@ SERIES_MAX: Final = 50_000
 """The default limit on one server's series, as in RocketMQ. `rank_of` decides which to drop."""
 GROWING_LABELS: Final = frozenset({"topic", "consumer_group", "producer_group"})
 READ_BY_ALERTS: Final = (
-    # These five come before the lag. They have few series, and a lag without its group's
+    # These six come before the lag. They have few series, and a lag without its group's
     # connections or leases would raise a false alert.
     "brokertrio_store_kept_unread",
     "brokertrio_transactions_unanswered",
     "brokertrio_consumer_subscriptions",
     "rocketmq_consumer_connections",
     "brokertrio_pop_leases",
+    "brokertrio_consumer_filter_wait_ratio",
     "rocketmq_consumer_lag_messages",
     "rocketmq_consumer_lag_latency_milliseconds",
     "rocketmq_send_to_dlq_messages_total",
