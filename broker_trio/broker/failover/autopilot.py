@@ -211,10 +211,10 @@ class Autopilot:
         self._news.set()
         now = self._clock.monotonic()
         for address in self._reported:
-            surveyed = self._survey.replica(address, now)
+            surveyed = self._survey.of_replica(address, now)
             if surveyed.status is not None:
                 self._note_status(address, surveyed.status, surveyed.sent)
-        surveyed = self._survey.replica(self._replica.peer, now)
+        surveyed = self._survey.of_replica(self._replica.peer, now)
         sent = surveyed.sent
         peer = surveyed.status
         if peer is None:
@@ -246,7 +246,7 @@ class Autopilot:
 
     def _list_statuses(self, now: float) -> list[MemberStatus]:
         """Return the fresh statuses of the other replicas."""
-        statuses = (self._survey.replica(address, now).status for address in self._reported)
+        statuses = (self._survey.of_replica(address, now).status for address in self._reported)
         return [one for one in statuses if one is not None]
 
     def _list_learners(self, now: float) -> tuple[Learner, ...]:
@@ -394,7 +394,7 @@ class Autopilot:
     def describe_situation(self, now: float) -> Situation:
         """Return the facts for the rules."""
         machine = self._machine
-        peer = self._survey.replica(self._replica.peer, now)
+        peer = self._survey.of_replica(self._replica.peer, now)
         paused_until = max(one.paused_until for one in self._reported.values())
         is_renewing = machine.must_renew or machine.unsaved is not None
         # A refused connection counts only if it was tried after the master was last seen. An
@@ -628,7 +628,7 @@ class Autopilot:
     def _against_restoring_at(self, address: str) -> str:
         now = self._clock.monotonic()
         replica_id = self._replica.peers.ids[address]
-        status = self._survey.replica(address, now).status
+        status = self._survey.of_replica(address, now).status
         if now < self._reported[address].stopping_until:  # It would be dropped at the next send.
             return "the slave is stopping"
         if status is None and replica_id > PAIR_IDS_MAX:

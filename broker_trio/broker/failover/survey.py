@@ -68,7 +68,7 @@ class Survey:
         self._needed = trio.Event()
         self._needed_since = NEVER
 
-    def replica(self, address: str, now: float) -> Surveyed:
+    def of_replica(self, address: str, now: float) -> Surveyed:
         """Return the last outcome for another replica, or an empty one if that is stale."""
         return self._find_fresh(address, now)
 
