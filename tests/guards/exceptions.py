@@ -57,6 +57,7 @@ LOSES_NOTHING = {
         """hosts.yml, nameservers.yml, proxies.yml, consoles.yml, canaries.yml, monitoring.yml,
         monitoring_export.yml, restart.yml, patch.yml""",
     ),
+    "remove_replica.yml": "it keeps the replica's store, and waits until the other two are in sync",
     **_each(
         "it works on the throwaway hosts of a lab",
         """lab add, lab base, lab clock, lab cut, lab down, lab fill, lab heal, lab kill, lab limit,

@@ -49,6 +49,7 @@ BESIDE_THE_TABLE = {
     "cause",
     "delayMs",
     "findsCrashes",
+    "isResting",
     "lapsed",
     "operationId",
     "pulledOffset",
