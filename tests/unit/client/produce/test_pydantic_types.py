@@ -428,7 +428,7 @@ def test_an_error_names_the_annotation_without_its_metadata():
 
 def test_the_codec_pydantic_says_that_the_library_is_missing(monkeypatch):
     monkeypatch.setitem(sys.modules, "pydantic", None)
-    with pytest.raises(TypeError, match="needs pydantic 2: .* 'pydantic>=2'"):
+    with pytest.raises(TypeError, match=r"needs pydantic 2: .* 'pydantic>=2'"):
         Pydantic(list[Unknown])
 
 
