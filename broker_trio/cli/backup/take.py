@@ -14,7 +14,12 @@ from broker_trio.cli.common.cluster_options import cluster_command, cluster_opti
 from broker_trio.cli.common.output import print_json, print_result
 from broker_trio.cli.servers.command import config_option, load_config, log_to_stderr
 from broker_trio.model.parse.quantities import Quantity
-from broker_trio.ops.backup.cluster_state import ask_source, find_address, report_progress
+from broker_trio.ops.backup.cluster_state import (
+    LeftToMembers,
+    ask_source,
+    find_address,
+    report_progress,
+)
 from broker_trio.ops.backup.copying import BackupSource
 from broker_trio.ops.backup.directory.schedule import BackupSeries, ScheduledBackups
 from broker_trio.ops.backup.directory.source import CopiedReplica
@@ -86,10 +91,8 @@ def take(
         )
         series = BackupSeries(parent, source, print_warning)
         try:
-            # --keep marks a scheduled run. `slave_begin` is set only on a master whose slave is in
-            # sync.
-            if keep and run(target, partial(ask_source, config=config)).slave_begin is not None:
-                text = f"{name} is the master, and its slave takes the backup"
+            # --keep marks a scheduled run.
+            if keep and (text := explain_skip(target, config, name)):
                 print_result({"backup": None}, text, as_json=as_json)
                 return
             taken = series.add(replica, keep)
@@ -103,12 +106,20 @@ def take(
     print_result({"backup": taken}, text, as_json=as_json)
 
 
+def explain_skip(target: ClusterTarget, config: BrokerConfig, name: str) -> str:
+    """Say why the replica of this name leaves a scheduled backup to another, or return ""."""
+    try:
+        state = run(target, partial(ask_source, config=config))
+    except LeftToMembers as reason:
+        return reason.message
+    has_slave_in_sync = state.slave_begin is not None
+    return f"{name} is the master, and its slave takes the backup" if has_slave_in_sync else ""
+
+
 def report_scheduled(target: ClusterTarget, config: BrokerConfig, end: int) -> None:
     """Report the backup's end offset to all replicas, since each may be master later."""
     progress = BackupProgress(kind="directory", end=end)
-    for address in filter(
-        None, (find_address(config), config.replication.peer, *config.replication.others)
-    ):
+    for address in filter(None, (find_address(config), *config.replication.peers)):
         try:
             run(target, partial(report_progress, address=address, progress=progress))
         except Failure as failure:

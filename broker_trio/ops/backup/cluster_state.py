@@ -47,6 +47,10 @@ class AskCluster(Protocol):
     def __call__(self, work: Callable[[Cluster], Awaitable[T]], /) -> T: ...
 
 
+class LeftToMembers(Failure):
+    """The replica is the learner of three, and leaves backups to the two that are in sync."""
+
+
 class SourceState(NamedTuple):
     """The state of the replica from which a backup is taken.
 
@@ -81,6 +85,8 @@ async def ask_source(cluster: Cluster, config: BrokerConfig) -> SourceState:
     own = await ask(address)
     if not isinstance(own, MemberStatus):  # It is the reason why there is no status.
         raise NobodyReached(f"{address} gave no status of its pair: {own}", advice)
+    if own.state is PairState.LEARNER and len(own.peers) > 1:
+        raise LeftToMembers(f"{label(own)} is the learner, and the slave takes the backup", advice)
     # With a learner, only the replica knows which of the others is its master or its slave.
     peer = await ask(own.peer if config.replication.others else config.replication.peer)
     view = PairView.of(config.broker_name, [own, peer] if isinstance(peer, MemberStatus) else [own])

@@ -32,7 +32,7 @@ PACKET_BYTES = 500
 class Site:
     """A pair, its two shippers, and the uplink that they share."""
 
-    def __init__(self, pair):
+    def __init__(self, pair, names="ab"):
         self.pair = pair
         self.objects = MemoryObjects()
         self.bucket = self.objects.open_bucket()  # This view has no faults.
@@ -42,7 +42,7 @@ class Site:
         self.bytes_per_s = 0  # It limits only the pieces of the log, and 0 does not.
         self._uplink = trio.StrictFIFOLock()
         self._entropy = pair.world.rng("bucket")
-        self.hosts = {name: ShippingHost(self, name) for name in "ab"}
+        self.hosts = {name: ShippingHost(self, name) for name in names}
 
     def wall_ms(self):
         return wall_clock().wall_ms() + self.day * DAY_MS

@@ -29,6 +29,7 @@ from broker_trio.ops.backup.bucket.uploading import (
 )
 from broker_trio.ops.backup.cluster_state import (
     AskCluster,
+    LeftToMembers,
     SourceState,
     ask_source,
     fetch_cluster_files,
@@ -129,7 +130,8 @@ class Shipper:
         """Upload one backup, unless the slave is expected to. Raises `Failure`.
 
         A master leaves the upload to its in-sync slave while the newest backup is younger than
-        `overdue_s`, or the slave is still uploading. With 0 the master always uploads.
+        `overdue_s`, or the slave is still uploading. With 0 the master always uploads, and the
+        learner of three replicas, which otherwise skips the round, fails.
         """
         began = self._clock.monotonic()
         try:
@@ -149,6 +151,10 @@ class Shipper:
             if began >= self._upkeep_at:
                 self._upkeep_at = began + UPKEEP_S
                 self._keep_up(lineage, stores)
+        except LeftToMembers:
+            if not overdue_s:
+                raise
+            self.status.is_upkeep_failing = False  # It is now up to the replica that uploads.
         except turns.SlavesTurn:  # During its upload, this master saw the slave uploading too.
             log.info("backup.left_to_slave")
         except SourceDamaged as damage:  # The replica's own store is damaged, not the bucket.

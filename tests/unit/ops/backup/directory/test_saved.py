@@ -16,6 +16,7 @@ from broker_trio.broker.pair.state_file import STATE_PATH
 from broker_trio.broker.tables.catalogue import RETURNED_LETTERS
 from broker_trio.cli.backup import take
 from broker_trio.model.pair import DurableState
+from broker_trio.ops.backup.cluster_state import LeftToMembers
 from broker_trio.ops.backup.copying import ConfirmedEnd
 from broker_trio.ops.backup.locations import open_backups
 from broker_trio.ops.connection import default_nameservers
@@ -561,6 +562,12 @@ def test_master_takes_the_scheduled_backup_only_without_a_slave(schedule) -> Non
     schedule.ask_source.side_effect = Failure("broker-a/1 is detached, and not in sync")
     assert "not in sync" in schedule.run(4, code=1)
     assert schedule.list_days() == [3]
+
+
+def test_learner_skips_the_scheduled_backup_without_failing(schedule) -> None:
+    schedule.ask_source.side_effect = LeftToMembers("broker-a/1 is the learner")
+    assert "is the learner" in schedule.run(2)
+    assert schedule.list_days() == []
 
 
 def test_scheduled_backup_never_fills_the_stores_disk(schedule) -> None:
