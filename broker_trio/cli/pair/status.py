@@ -32,8 +32,21 @@ from broker_trio.cli.pair.work import list_work
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.plans import plan_classic
 from broker_trio.client.admin.pairs.verdict import verdict
-from broker_trio.client.admin.pairs.view import PairView, is_lost, label, who_sees_master
-from broker_trio.model.pair import ACTION_TEXTS, CAUSES, EpochRecord, MemberStatus, state_name
+from broker_trio.client.admin.pairs.view import (
+    PairView,
+    is_lost,
+    label,
+    label_of_peer,
+    who_sees_master,
+)
+from broker_trio.model.pair import (
+    ACTION_TEXTS,
+    CAUSES,
+    EpochRecord,
+    MemberStatus,
+    PairState,
+    state_name,
+)
 from broker_trio.ops.connection.advice import nameserver_option, next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import NobodyReached
@@ -141,9 +154,12 @@ def failover_lines(view: PairView, option: str) -> list[str]:
         lines[0] += (
             f", paused; to resume: broker-trio pair resume {shlex.quote(view.broker_name)}{option}"
         )
+    master = view.owner
     for name, failover in sorted(reported.items()):
         deed = DEEDS.get(failover.would, failover.would)
         text = f"would {deed}, but {failover.obstacle}" if failover.obstacle else f"will {deed} now"
+        if master and len(master.peers) > 1 and name not in (label(master), label_of_peer(master)):
+            text = "is the learner, and takes over only after it has stepped in"
         lines.append(f"  {name} {one_line(text)}")
     reasons = {str(cause): reason for cause, (_, reason) in CAUSES.items()}
     done = [(name, action) for name, failover in reported.items() for action in failover.orders]
@@ -201,7 +217,9 @@ def _row(address: str, status: MemberStatus) -> tuple[Any, ...]:
     kept = status.kept
     assert kept is not None, "only replicas have rows here"
     epoch = str(kept.settled.epoch.counter)
-    if kept.promised != kept.settled.epoch:
+    if status.state is PairState.LEARNER:  # It follows an epoch without ever settling it.
+        epoch = str(kept.promised.counter)
+    elif kept.promised != kept.settled.epoch:
         epoch += f", awaits {kept.promised.counter}"
     copies = _format_copies(kept.settled)
     lease = f"{status.lease_ms / 1_000:.1f} s" if status.lease_ms else "–"

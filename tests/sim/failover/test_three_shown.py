@@ -6,13 +6,15 @@ import pytest
 import trio
 
 from broker_trio.broker.metrics.pair_samples import pair_samples
+from broker_trio.cli.pair.status import _row, failover_lines
 from broker_trio.console.pages.cluster import _card
 from broker_trio.metrics.collector import sample
 from broker_trio.sim.cluster.cluster import sound
 from broker_trio.sim.cluster.pair import LEARNER
 from broker_trio.sim.scenarios.catalogue import silence
 from broker_trio.sim.scenarios.damage.hosts import BROKER
-from broker_trio.sim.scenarios.failover.run import Play, perform
+from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE, Play, perform
+from broker_trio.sim.scenarios.failover.three import members_are
 from broker_trio.sim.simulate import simulate
 from tests.sim.damage.damage_steps import on_rig
 
@@ -46,6 +48,22 @@ def test_console_has_a_box_for_a_learner_that_is_well_or_away():
         assert await list_boxes(run) == ("ok", [*members, ("learner", "ok")])
         await run.kill(LEARNER)
         assert await list_boxes(run) == ("warn", [*members, ("no response", "fail")])
+
+    with silence():
+        simulate(0, lambda world: perform(world, sound, [Play(script, "D")], replicas=3))
+
+
+def test_pair_status_shows_a_learner_as_no_fault_and_the_last_replica_as_automatic():
+    async def script(run):
+        await trio.sleep(5)
+        view = await run.base.operator.poll()
+        assert "  pair/3 is the learner, and takes" in "\n".join(failover_lines(view, ""))
+        assert len({_row(*replica)[3] for replica in view.replicas.items()}) == 1, "one epoch"
+        await run.kill(SLAVE)
+        await members_are(run, MASTER, LEARNER)
+        await run.kill(MASTER)
+        await run.serves(LEARNER)
+        assert failover_lines(await run.base.operator.poll(), "")[0] == "automatic failover: on"
 
     with silence():
         simulate(0, lambda world: perform(world, sound, [Play(script, "D")], replicas=3))

@@ -27,6 +27,7 @@ from broker_trio.model.pair import (
     LEADING,
     MASTER_STATES,
     NO_EPOCH,
+    PAIR_IDS_MAX,
     DurableState,
     Epoch,
     EpochRecord,
@@ -122,7 +123,12 @@ class PairView(NamedTuple):
     @property
     def is_automatic(self) -> bool:
         """Return whether both replicas run with `takeover = "auto"`, as far as they know."""
-        pair = [status.takeover for status in self.replicas.values() if status.replica_id <= 2]
+        # A third replica with manual failover stays a learner, and does not make its pair manual.
+        pair = [
+            status.takeover
+            for status in self.replicas.values()
+            if status.replica_id <= PAIR_IDS_MAX or status.takeover is not None
+        ]
         return bool(pair) and all(one is not None and one.peer_is_auto for one in pair)
 
     def name_store(self, store_id: StoreId) -> str:
