@@ -200,7 +200,7 @@ class FilterWaits:
             self._adopt_saved(group)
         now = self._clock.monotonic()
         named = {self._note(group, one) for one in _list_subscriptions(online)}
-        group.release_unnamed(named, now, self._find_ends)
+        group.release_unnamed(named, now)
         differed = group.differs
         group.expire(now, self._find_ends, partial(self._has_passed, name))
         self._compare_topics(group, online, now)

@@ -5,7 +5,7 @@ three states:
 
     present    a member's heartbeat names it, or a pop has brought it
     absent     for `ABSENT_S` after that, since its member may be restarting or reconnecting
-    departed   until the group has passed the messages that were stored while it was present
+    departed   until the group has passed the messages that were stored in the first two states
 
 A filter is *awaited* in the first two states.
 """
@@ -38,7 +38,7 @@ class KnownFilter:
     subscription: SubscriptionData
     seen_at: float  # by the monotonic clock
     is_named: bool = False  # by the heartbeat of a member that is online
-    ends: QueueEnds | None = None  # when its last member left
+    ends: QueueEnds | None = None  # when it was last awaited
 
     def is_awaited(self, now: float) -> bool:
         return self.is_named or now < self.seen_at + ABSENT_S
@@ -110,9 +110,7 @@ class GroupFilters:
     def is_over(self, wait: QueueWait, now: float) -> bool:
         return now - wait.since >= self.wait_s
 
-    def release_unnamed(
-        self, named: set[KnownFilter], now: float, find_ends: Callable[[str], QueueEnds]
-    ) -> None:
+    def release_unnamed(self, named: set[KnownFilter], now: float) -> None:
         """Make the filters absent that heartbeats have named so far, except those in `named`.
 
         A topic's only filter is forgotten at once: nobody else has read the topic.
@@ -121,7 +119,6 @@ class GroupFilters:
             for known in filters.values():
                 if known.is_named and known not in named:
                     known.seen_at = now
-                    known.ends = find_ends(topic)
                     if len(filters) == 1:
                         del self.topics[topic]
                 known.is_named = known in named

@@ -6,7 +6,7 @@ The first row that applies decides. known_filters.py says when a filter is await
     the reader's filter   delivered                             delivered
     an awaited filter     the read stops before it. Once the group's wait is over: a dead letter
     a departed filter     a dead letter if it was stored        a dead letter
-                          before that filter's member left
+                          while that filter was awaited
     none                  filtered out                          delivered
 
 So a reader gets only what its own filter selects. That matters, because Java's and Go's clients
