@@ -131,6 +131,7 @@ class ConnectionAdmin:
             group.message_model,
             group.consume_from_where,
             group.disagreement(),
+            (group.waited_s is not None) or None,
         )
         return Response(body=encode_body(body, request.command.serialize))
 

@@ -71,6 +71,7 @@ class ConsumerGroup(NamedTuple):
     """A consumer group with members online. Its settings are from the latest heartbeat.
 
     `disagreement`: how the subscriptions of its members differ; Apache's brokers do not report it.
+    `has_waiting_queue`: the group's filter wait has stopped a queue.
     """
 
     group: str
@@ -80,6 +81,7 @@ class ConsumerGroup(NamedTuple):
     message_model: str
     consume_from: str
     disagreement: str | None = None
+    has_waiting_queue: bool = False
 
 
 class Track(NamedTuple):
@@ -146,6 +148,7 @@ class Connections:
             last.message_model or "",
             last.consume_from_where or "",
             next((each.disagreement for each in online.values() if each.disagreement), None),
+            any(each.has_waiting_queue for each in online.values()),
         )
 
     async def producers(self, group: str = "") -> list[Member]:

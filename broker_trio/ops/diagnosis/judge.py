@@ -214,6 +214,8 @@ def subscriptions_differ(facts: GroupFacts) -> Iterator[GroupCause]:
     # each of which reads all queues by itself.
     if facts.online and facts.online.disagreement:
         evidence: tuple[str, ...] = (facts.online.disagreement,)
+        if facts.online.has_waiting_queue:
+            evidence += ("finish the deploy or the rollback, so that all members are equal",)
     elif len(variants) > 1 and not facts.is_broadcast:
         evidence = some(variants.values())
     else:

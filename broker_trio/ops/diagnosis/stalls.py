@@ -46,6 +46,7 @@ def stuck_queues(facts: GroupFacts) -> Iterator[GroupCause]:
 
     - Its holder's own offset is below the group's: the member has not followed a reset.
     - Its holder consumes in order, and has fetched the next message: that message blocks the queue.
+    - Its holder has fetched nothing during a filter wait: `subscriptions_differ` explains that.
     - It has a holder: that member is stuck. One cause covers all such queues of the member.
     - No member reports holding it: one cause covers all such queues.
     """
@@ -62,7 +63,7 @@ def stuck_queues(facts: GroupFacts) -> Iterator[GroupCause]:
             yield ignored_reset(facts, queue, members[holder], own)
         elif holder and is_fetched and facts.reports[holder].properties.get(ORDERED) == "true":
             yield blocked_queue(facts, queue, members[holder])
-        else:
+        elif is_fetched or not (facts.online and facts.online.has_waiting_queue):
             by_holder.setdefault(holder, []).append(queue)
     for holder, queues in by_holder.items():
         if holder:
@@ -141,7 +142,7 @@ def without_holder(
         text = f"no member holds {count}: members differ in their topics or allocation strategy"
         return GroupCause("unassigned_queue", "fail", text, stalls, advice)
     who = process_text(silent[0]) if len(silent) == 1 else f"one of {len(silent)} members"
-    text = f"{who} gives no report, and no other member holds {count} without progress"
+    text = f"{who} gives no report, and may be the one that holds {count} without progress"
     reasons = (
         f"{process_text(member)}: {facts.unreported.get(member.client_id, 'not asked')}"
         for member in silent

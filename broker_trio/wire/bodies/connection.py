@@ -30,6 +30,7 @@ class ConsumerConnection(msgspec.Struct, frozen=True, rename="camel"):
     message_model: str | None = None
     consume_from_where: str | None = None
     disagreement: str | None = None  # ours: how the members' subscriptions differ
+    has_waiting_queue: bool | None = None  # ours: a filter wait has stopped a queue
 
 
 class ProducerConnection(msgspec.Struct, frozen=True, rename="camel"):

@@ -216,15 +216,17 @@ async def test_rollback_makes_dead_letters_of_what_only_the_new_member_wanted(
     assert new.sub is not None
     new.sub.pause()
     await shop.send("refunded", "placed", "refunded")
-    wanted = shop.tagged("refunded")
     await new.stop()
-    later = await shop.send("refunded", "placed")
+    await shop.send("refunded", "placed")  # Its member may be only restarting.
+    wanted = shop.tagged("refunded")
     await trio.sleep(ABSENT_S - 10)
     assert await shop.read_dead_letters() == {}
     assert "a queue has waited" in (await shop.describe_difference() or "")
     await until(lambda: handled(old) == shop.tagged("placed"), 20)
+    later = await shop.send("refunded", "placed")
+    await until(lambda: handled(old) == shop.tagged("placed"), 20)
     assert await shop.read_dead_letters() == dict.fromkeys(wanted, MEMBER_LEFT)
-    assert await shop.count_states() == {"done": 8, "dead": 8, "filtered": 4}
+    assert await shop.count_states() == {"done": 12, "dead": 12, "filtered": 4}
     verdicts = await shop.track()
     assert {verdicts[body] for body in wanted} == {"dead letter"}
     assert {verdicts[body] for body in later[:QUEUES]} == {"other tags"}
@@ -428,6 +430,18 @@ async def test_group_why_reports_a_wait_that_outlasts_its_member(cluster: SimClu
     assert not diagnosis.healthy
     assert cause.evidence[0].startswith("a queue has waited")
     await old.stop()
+
+
+@simulated(77)
+async def test_group_why_does_not_blame_the_member_whose_queue_waits(cluster: SimCluster) -> None:
+    shop = await Shop(cluster).create()
+    old, new = await join_both(cluster, *FILTERS["tags"])
+    await shop.send("refunded", "placed")
+    await trio.sleep(90)
+    (cause,) = (one for one in (await why(cluster)).causes if one.level == "fail")
+    assert (cause.kind, cause.evidence[1][:17]) == ("subscriptions_differ", "finish the deploy")
+    await old.stop()
+    await new.stop()
 
 
 @simulated(76)
