@@ -4,8 +4,7 @@
     a group's first offset in a queue ───┴─▶ confirm ─┴─▶ the slave's (a marker) ┴─▶ the response
 
 A handler only changes tables in memory. The pipeline then holds its response until the tables are
-saved here and on the slave. A *marker* is a numbered frame that follows the change on the
-replication stream, and that the slave echoes once it has saved the change.
+saved here and on the slave. The slave reports that by echoing a marker (pair/markers.py).
 
 If the slave does not echo it, a pair with automatic failover drops the slave and runs degraded, as
 it does for a send. Any other pair responds with success and the warning `oneCopy`.
@@ -35,8 +34,7 @@ log = structlog.get_logger()
 class ChangeConfirmer:
     """Waits until changes of the tables are saved here and, in a pair, on the slave.
 
-    Every successful response to such a change passes through `confirm`. A *start* is a group's
-    first offset in a queue.
+    Every successful response to such a change passes through `confirm`.
     """
 
     def __init__(

@@ -5,7 +5,6 @@
     services    delayed messages, sessions, queue locks, held pulls, registrar
 
 Each row uses those above it. `BrokerParts` in assembly.py extends `BrokerCore` with the handlers.
-A *table* is metadata that is kept in memory, saved in a file of its own, and copied to the slave.
 """
 
 from typing import TypeVar

@@ -7,7 +7,7 @@ and, under automatic failover, the `Autopilot`.
 store recovered ─▶ pair.cbor ─▶ PairReplica ─▶ Replication ─▶ the broker listens, and sends
                    store id     who may write  the streams    wait for their copies
 
-The *store id* identifies this replica's data directory in epoch records.
+pair/ defines the store id.
 """
 
 from collections.abc import Callable

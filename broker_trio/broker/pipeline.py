@@ -17,11 +17,10 @@ broker only here: a connection calls the methods of `Dispatcher`, the replicatio
     wake pulls  wake_pulls            HeldPulls.arrived, PullRequests._resume_pull
 
 No step awaits. A send that must wait is an entry in a table, and the event that ends the wait takes
-it further in its own task step (the code between two awaits).
+it further in its own task step.
 
-In each iteration of the event loop, the connections that have requests are served in rotation. That
-is a *round*, and one connection's share of it is its *turn*. The sends of one turn are a *burst*.
-All connections of a round share one append and one write. docs/architecture.md draws the steps and
+In each iteration of the event loop, the connections that have requests are served in rotation. All
+connections of such a round share one append and one write. docs/architecture.md draws the steps and
 the tasks.
 """
 

@@ -2,8 +2,7 @@
 
 The store cannot import the broker, so it asks through the interface `StoreUser`, which this module
 implements by delegation. Messages may be needed by a consumer group that has not read them, by the
-other replica, or by *pending work*: delayed messages, timers, open transactions and popped messages
-without an ack.
+other replica, or by pending work.
 """
 
 from typing import final

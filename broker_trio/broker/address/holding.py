@@ -1,7 +1,7 @@
 """Decides whether a host may have its pair's floating address. It does no I/O.
 
-The *floating address* is an IP address that moves to the host of the pair's master. On each host a
-keeper process (keeper.py) polls the local broker's status, and passes it to `AddressGrant`.
+On each host a keeper process (keeper.py) polls the local broker's status, and passes it to
+`AddressGrant`.
 
 A *grant* is the host's right to have the address until a certain time. Each status of a master with
 a lease extends it by up to `GRANT_S`. Silence extends nothing, so a stalled broker loses the

@@ -1,8 +1,7 @@
 """Takes, announces and drops the floating address as the status of the local broker allows.
 
-The *floating address* is an IP address that moves to the host of a pair's master. Each healthy
-status of the local master extends this host's *grant*, its right to have the address for a short
-time (holding.py). To *announce* the address is to tell the network by ARP that it is here.
+Each healthy status of the local master extends this host's grant (holding.py). To *announce* the
+address is to tell the network by ARP that it is here.
 
 `broker-trio address` runs this as a process of its own, for two reasons: the broker needs no
 privilege, and the kernel of a host whose broker hangs would go on responding to ARP for it.

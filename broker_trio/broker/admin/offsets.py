@@ -6,7 +6,7 @@ offline groups. If Java's orderly consumer has stopped pulling, broker/consume/o
 pushes the reset to it.
 
 Our own tools send their requests as CBOR, and get more than Apache's fields: above all the group's
-*balances*, which count the messages of each topic by state, such as waiting, in flight or dead.
+balances (broker/balance/).
 """
 
 from typing import Any, Final, final
@@ -299,10 +299,10 @@ class OffsetAdmin:
     def reset(self, request: Request, header: ResetOffsetRequestHeader) -> Later:
         """INVOKE_BROKER_TO_RESET_OFFSET (222): reset to a time, the end (-1) or an offset.
 
-        An ordinary group moves in one queue or in all. A *lite* group consumes the lite topics
-        (small ordered queues) inside the named topic, and has an offset in each of them. If the
-        request names a `lite_topic`, only that offset moves. Otherwise the queue offsets move, and
-        the request that includes queue 0 also moves the group in all its lite topics.
+        An ordinary group moves in one queue or in all. A lite group consumes the lite topics inside
+        the named topic, and has an offset in each of them. If the request names a `lite_topic`,
+        only that offset moves. Otherwise the queue offsets move, and the request that includes
+        queue 0 also moves the group in all its lite topics.
         """
         config = self._topics.require(header.topic)
         is_lite = bound_parent(self._groups.require(header.group)) == header.topic

@@ -1,8 +1,8 @@
 """Handles the admin requests that read or change the broker's settings and show its statistics.
 
-UPDATE_BROKER_CONFIG can change two kinds of settings. The *live settings* (retention, disk limits
-and quotas) are saved, and reach the slave: see retention/settings.py. The few switches of
-`Settings` change only on this replica, and only until its restart.
+UPDATE_BROKER_CONFIG can change two kinds of settings. The live settings (retention, disk limits and
+quotas) are saved, and reach the slave: see retention/settings.py. The few switches of `Settings`
+change only on this replica, and only until its restart.
 
 A name that stands for a path, a command or an address gets NO_PERMISSION (16) whatever its value.
 A change of any other known setting gets SYSTEM_ERROR (1), since it would have no effect. Unknown

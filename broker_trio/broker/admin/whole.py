@@ -1,7 +1,6 @@
 """Encodes a response that carries an entire table, such as all topics, groups or offsets.
 
-A small table is encoded at once. A large one is encoded by a task in *slices*, short pieces of work
-between which other requests are served.
+A small table is encoded at once. A large one is encoded by a task in slices.
 """
 
 import msgspec

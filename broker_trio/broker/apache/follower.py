@@ -7,9 +7,6 @@
 
     classic.serve    ClassicMaster beside an ordinary lone master
 
-Both serve a migration from or to Apache RocketMQ. "Classic" is Apache's master-slave replication,
-and a *lone* master is one that is in no pair.
-
 PAIR_ORDER (26004) promotes and PAIR_STATUS (26003) reports, as in a pair, but without epoch
 records. Before a promotion the broker runs `apache_promotion.safety_checks` itself, unless the
 operator accepts a loss.

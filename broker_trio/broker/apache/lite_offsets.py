@@ -1,7 +1,7 @@
 """Takes over the offsets that Apache's groups have in lite topics.
 
-A *lite topic* is a small ordered queue inside a parent topic. A broker takes the offsets over when
-it starts on a store of Apache's broker, and when it is promoted in place of an Apache master.
+A broker takes the offsets over when it starts on a store of Apache's broker, and when it is
+promoted in place of an Apache master.
 
 Apache keeps them among all offsets, under `%LMQ%$parent$name@group`. Here they are records of the
 commit log. The lite topics themselves need nothing, because our index is built from that log.

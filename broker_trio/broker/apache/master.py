@@ -3,10 +3,9 @@
     slave reports its end ─▶ the log from there, 32 KiB a chunk, none across a segment's end
     nothing sent for 5 s  ─▶ a heartbeat               silent for 20 s ─▶ the connection ends
 
-A *lone* master is one that is in no pair, and "classic" is Apache's master-slave replication. That
-protocol has no authentication, so this is off unless `classic.serve` is set. No send waits for an
-Apache slave: a send's response states only the durability on this broker. Bytes are sent once they
-are as durable here as the flush mode guarantees.
+Apache's replication protocol has no authentication, so this is off unless `classic.serve` is set.
+No send waits for an Apache slave: a send's response states only the durability on this broker.
+Bytes are sent once they are as durable here as the flush mode guarantees.
 
 A new slave reports 0. Apache's master would begin at its newest segment. This one begins with its
 oldest byte, so the slave gets the whole log.

@@ -1,15 +1,13 @@
 """Computes the balances of a group from its queues and the copies of its failed messages.
 
-A *balance* counts the stored messages of a topic by their state in the group, such as waiting, in
-flight, dead or done. Lag, metrics and `group why` are computed from it.
+Lag, metrics and `group why` are computed from the balances.
 
-The *copies* of a failed message are its retries and its dead letter. A copy counts in the balance
-of the topic that it came from, its *origin*. The retry topic has a balance of its own too, which
+A copy counts in the balance of its origin. The retry topic has a balance of its own too, which
 shows its lag and its skipped messages.
 
 A count is an *estimate* if it may be off, and `mark_estimates` notes by how many messages at most.
 A dead letter counts until an operator sends it back; the offsets of `TOOL_GROUP` in the dead-letter
-topic and `ReturnedLetters` record that. A *dismissed* one was marked as needing no attention.
+topic and `ReturnedLetters` record that.
 
 A copy whose origin is not known belongs to the group's only topic. With several topics it is given
 to the first, and the affected states of all are marked as estimates. A dead letter that retention

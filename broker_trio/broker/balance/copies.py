@@ -6,10 +6,10 @@ Such messages wait in three kinds of queue:
     %RETRY%<group> ──────┼─ each record is read once ─▶ its offset, by group and RETRY_TOPIC
     %DLQ%<group> ────────┘
 
-Retries and dead letters are *copies* of a failed message, and its topic is their *origin*.
-balances.py needs the origin to count each copy under the right topic, but only the copy's record
-names it, in the property RETRY_TOPIC. So `CopyIndex` reads the records and keeps their offsets by
-origin. A copy's *target* is the retry or dead-letter topic that it is in, or is waiting to enter.
+balances.py needs the origin of each copy to count it under the right topic, but only the copy's
+record names it, in the property RETRY_TOPIC. So `CopyIndex` reads the records and keeps their
+offsets by origin. A copy's *target* is the retry or dead-letter topic that it is in, or is waiting
+to enter.
 
 The index is in memory, and is built from the commit log, so it is right after a restart and a
 failover. Each count also says how many records the index has not read yet.

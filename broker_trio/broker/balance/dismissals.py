@@ -44,7 +44,7 @@ class DismissalRecord(msgspec.Struct, frozen=True):
 
 @final
 class Dismissals:
-    """The offset ranges (*runs*) of one broker's dismissed dead letters."""
+    """The offset ranges (runs) of one broker's dismissed dead letters."""
 
     def __init__(
         self, store: Store, admission: Admission, topics: BrokerTopics, clock: Clock

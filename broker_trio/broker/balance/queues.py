@@ -1,4 +1,4 @@
-"""Counts one queue's messages by their state in a consumer group: its *balance*. No I/O.
+"""Counts one queue's messages by their state in a consumer group: its balance. No I/O.
 
 The states lie along the queue's offsets as follows, for a group that pulls and one that pops:
 
@@ -10,10 +10,9 @@ The states lie along the queue's offsets as follows, for a group that pulls and 
 
 `offset` is that of the group's first unconsumed message (wanted.py). Later messages that the
 group's filter rejects count as in flight or waiting until that one is consumed. Under pop, `cursor`
-is the first offset that was never delivered, and a *lease* is a delivered message without an ack.
+is the queue's cursor (broker/pop/).
 
-The counts before the offset come from the queue's *tally*, the saved account of which messages the
-group has received, filtered out or skipped. balances.py adds up the queues of a topic.
+The counts before the offset come from the queue's tally. balances.py adds up the queues of a topic.
 """
 
 from typing import Final, NamedTuple
@@ -112,8 +111,8 @@ def _add_tally(balance: Balance, progress: QueueProgress) -> None:
     """Add the messages before the offset, without the leased ones.
 
     In a tally, offsets before `origin` belong to a deleted topic of the same name, and nobody
-    counted those from `start` to `unknown_to`. A message is *seen* if a broker read it for the
-    group, and *unseen* if a commit passed it without such a read, as after a restart.
+    counted those from `start` to `unknown_to`. broker/groups/queue_tally.py defines seen and unseen
+    messages.
     """
     tally = progress.tally
     offset = progress.offset

@@ -1,8 +1,7 @@
 """Handles the requests by which tools list and record what became of dead letters.
 
-A dead letter waits until an operator has it *returned* (sent back to its group for another try) or
-*dismissed* (marked as needing no attention). It stays stored either way, so the broker remembers
-the offsets of such letters as *runs*: ranges with a begin and an exclusive end.
+A dead letter stays stored when it is returned or dismissed, so the broker remembers the offsets of
+such letters as runs (broker/tables/returned_runs.py).
 """
 
 from typing import Any, final

@@ -32,9 +32,8 @@ def is_tool_group(group: str) -> bool:
 def find_first_wanted(offsets: ConsumerOffsets, group: str, queue: ConsumeQueue) -> int:
     """Return the offset of the group's first unconsumed message, which may have been deleted.
 
-    That is its committed offset, moved past the messages that the queue's *tally* (the account of
-    what the group has read) shows as filtered out. Without a commit it is where a connected member
-    began to pull, or else the queue's start.
+    That is its committed offset, moved past the messages that the queue's tally shows as filtered
+    out. Without a commit it is where a connected member began to pull, or else the queue's start.
     """
     key = f"{queue.topic}@{group}"
     offset = offsets.query_chosen(group, queue.topic, queue.queue_id)

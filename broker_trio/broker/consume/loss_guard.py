@@ -1,8 +1,8 @@
 """Keeps consumers from skipping messages after the commit log has lost its end.
 
 Example: a consumer has read a queue up to offset 100, and a power loss cuts the queue back to 90,
-its *loss point*. New messages get the offsets from 90 on. A pull at 100 would skip ten of them, so
-the consumer is moved back, and its commit of 100 is lowered.
+its loss point (loss_causes.py). New messages get the offsets from 90 on. A pull at 100 would skip
+ten of them, so the consumer is moved back, and its commit of 100 is lowered.
 
 A request does not say whether its offset dates from before the loss. The offset is *valid* if it is
 at or before the loss point or the group's stored offset, or if the broker has reported it to this

@@ -1,8 +1,8 @@
 """Handles the requests by which consumers read and commit their offsets.
 
-A group's *start* is its first offset in a queue. A new group chooses its start itself. But if the
-group has already started in the topic, in another queue or at another broker, this broker tells it
-where to go on, so that it skips no message that was stored since.
+A new group chooses its start itself. But if the group has already started in the topic, in another
+queue or at another broker, this broker tells it where to go on, so that it skips no message that
+was stored since.
 """
 
 from functools import partial

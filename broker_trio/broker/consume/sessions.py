@@ -7,7 +7,7 @@
     producer group ─── channels       client id -> Channel
 
 A *session* is a client's connection. A *channel* is one client id in one group, with the session of
-its last heartbeat. A *variant* is a set of subscriptions that some members have in common.
+its last heartbeat. members.py defines variants.
 
 One client id is one member of a group. The same id on a new connection replaces the old channel, or
 notifications would go to a dead socket until it expires. Consumers compute their share of the

@@ -1,7 +1,8 @@
 """Fails over without an operator, under `replication.takeover = "auto"`.
 
 Both the master and its slave run this package. The slave replaces a failed master, and the master
-goes on without a failed slave, or lets a learner take its place.
+goes on without a failed slave, or lets a learner take its place. The package uses the terms of
+broker/pair/.
 
 rules.py        decides which action a replica takes by itself, and what keeps it from that
 autopilot.py    collects the facts for these rules, and carries out their actions

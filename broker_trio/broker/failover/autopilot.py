@@ -9,10 +9,8 @@ slave, and any other replica's is the master. An action is named by its `verb`:
     renew      the master starts a new epoch, to supersede an unfinished one
     handover   the master switches over to its slave, because it stops or cannot serve
 
-Each leads to a new *epoch record*, which names the master and the in-sync replicas under a higher
-number, its epoch. The record is a *proposal* until its master has a *lease* (a time-limited right
-to write) for it, and then *in force*, or *settled*. To *restore* a slave is to count it as in sync
-again. The *survey* polls the peer and the nameservers for their statuses. Facts flow like this:
+Each leads to a new epoch record. The *survey* polls the peer and the nameservers for their
+statuses. Facts flow like this:
 
     survey, fitness, slave watch, memory ─▶ Situation ─▶ rules.choose_action ─▶ replica.propose
 

@@ -1,8 +1,8 @@
 """Measures for a master how long its slave has been silent or in sync. Does no I/O.
 
-Automatic failover (autopilot.py) uses these times to decide when the master *degrades* (goes on
-without its slave), and when a returning slave counts as in sync again. Each such change begins a
-new *epoch*, for which the slave must reconnect.
+Automatic failover (autopilot.py) uses these times to decide when the master degrades, and when a
+returning slave counts as in sync again. Each such change begins a new epoch, for which the slave
+must reconnect.
 
 A slave whose disk hangs again and again would hold up sends for two seconds each time. So each
 relapse doubles the time for which it must keep up before it counts as in sync again.

@@ -1,8 +1,7 @@
 """Forwards the offset commits and queue locks of consumers with an old route to the master.
 
 After a change of master, consumers still send these requests to the former one, which is now the
-slave. router.py passes them to `ConsumerForwarder`. A *switchover* is a planned change of master,
-and a replica *leads* once it has proposed to be the master. What a request gets depends on where it
+slave. router.py passes them to `ConsumerForwarder`. What a request gets depends on where it
 arrives:
 
                            a slave with a master           a new master after a switchover
@@ -10,9 +9,7 @@ arrives:
     lock, unlock, query    forwarded, behind the commits   held until the former master attaches
 
 The former master brings its offsets and locks when it attaches (`table_sync.contribution`). So no
-queue is locked twice, and a member that gets a queue begins where the previous one stopped. A slave
-is *attached* while it has a replication connection to its master. Requests travel to the master in
-batches called *rounds*.
+queue is locked twice, and a member that gets a queue begins where the previous one stopped.
 
 A slave responds by itself if it has no master, or if the master's release does not know the
 forwarding request, PAIR_PASS_CONSUMERS.

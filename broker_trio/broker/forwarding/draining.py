@@ -62,7 +62,7 @@ class Draining:
     def is_needed(self) -> bool:
         """Return whether clients used this replica lately, and it has a master to forward to.
 
-        The autopilot, which runs automatic failover, knows the state of that master (the *peer*).
+        The autopilot, which runs automatic failover, knows the state of that master (the peer).
         """
         now = self._clock.monotonic()
         found = self._autopilot.describe_situation(now)

@@ -1,7 +1,7 @@
 """Queues the sends that the replica's role forbids, and then stores, forwards or refuses them.
 
-A *replica* is the master or the slave of a pair. The send path raises `MustForward` on a slave, and
-on a master while the roles change. The send then takes one of three ways:
+The send path raises `MustForward` on a slave, and on a master while the roles change. The send then
+takes one of three ways:
 
     MustForward ─▶ queue_request ─┬─ this replica may write again ─▶ stored here
                                   ├─ the other one is the master ──▶ forwarded, with its response
@@ -14,9 +14,9 @@ While any send is queued, all later ones queue behind it. If a queued send times
 master, later sends are refused at once until there is a master again, so that clients try another
 broker. As the queue fills, further sends wait in their connections (broker/produce/congestion.py).
 
-Sends are forwarded in batches called *rounds*, and the master responds to a round as a whole. Some
-requests make it read its log first, such as a transaction's commit. So that they delay no send,
-they have a *lane* of their own: a separate queue and connection.
+The master responds to a round as a whole. Some requests make it read its log first, such as a
+transaction's commit. So that they delay no send, they have a *lane* of their own: a separate queue
+and connection.
 
 After a host was unreachable, TCP delivers sends to it long after their clients have repeated them
 at the new master. So a master that was replaced without a switchover forwards nothing from the

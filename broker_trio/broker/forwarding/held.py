@@ -1,8 +1,7 @@
 """Queues the requests of each connection, within limits of count and bytes. Does no I/O.
 
 The requests wait here while this replica may not handle them, as during a switchover. forwarder.py
-uses this queue for sends, and consumers.py for locks and offset queries. Requests are forwarded to
-the master in batches called *rounds*.
+uses this queue for sends, and consumers.py for locks and offset queries.
 
 A round is filled round-robin: each connection's *turn* adds one request. So a heavy sender delays
 no other. Nor can it fill the queue alone: a connection may hold only `HELD_PER_FREE` times what is

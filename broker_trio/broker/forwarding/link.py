@@ -1,4 +1,4 @@
-"""Forwards clients' requests from a replica to its master, in batches called *rounds*.
+"""Forwards clients' requests from a replica to its master, in rounds.
 
 After a change of master, clients with an old route still send to the former one. Its forwarder.py
 and consumers.py use a link to relay their requests to receiver.py at the new master. Only one round

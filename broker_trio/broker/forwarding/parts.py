@@ -1,8 +1,8 @@
 """Creates the parts with which a replica forwards requests to its master, or receives them.
 
 Clients with an old route still send requests to a former master. Either replica may be the master,
-so each has both ends: a forwarder with its link, and a receiver that *replays* the forwarded
-requests through the ordinary handlers. `BrokerParts.join_pair` builds them once, at the start.
+so each has both ends: a forwarder with its link, and a receiver that replays the forwarded requests
+through the ordinary handlers. `BrokerParts.join_pair` builds them once, at the start.
 
 `autopilot` is the replica's automatic failover, or None if that is off. Each route has an `effect`,
 by which the parts select their requests: "commits" stores a consumer's offset, "coordinates" locks

@@ -1,4 +1,4 @@
-"""Receives at the master the batches (*rounds*) of requests that the other replica forwards.
+"""Receives at the master the rounds of requests that the other replica forwards.
 
 After a change of master, the former one relays what clients with an old route still send to it.
 PAIR_PASS (26006) carries sends, and PAIR_PASS_CONSUMERS (26007) the offset and lock requests of

@@ -1,7 +1,6 @@
 """Decides by the replica's role whether a request is handled here, refused or forwarded.
 
-A *replica* is the master or the slave of a pair, and to *forward* a request is to relay it to the
-master. Each route's `effect` says what its request does. On a slave, or while the roles change:
+Each route's `effect` says what its request does. On a slave, or while the roles change:
 
     "changes"       changes topics, groups or offsets: refused
     "commits"       commits an offset: handled here, and the offset is forwarded

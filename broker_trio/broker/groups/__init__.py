@@ -10,7 +10,8 @@
 
 Every reset, clone and deletion begins a new *generation* of the key `topic@group`. Leases and the
 offsets of the other replica carry theirs, and count only in that one. deleted_keys.py says when
-that of a deletion is forgotten.
+that of a deletion is forgotten. A master recognises a slave's outdated offsets by their generation,
+which is a counter.
 
 collaborators.py names what this package is given. broker/balance/ only reads it.
 returned_letters.py has the dead letters that were sent back; old_starts.py and lmq_offsets.py read

@@ -52,8 +52,7 @@ class PopProgress(NamedTuple):
 class PoppedQueues(Protocol):
     """The state of the groups that consume by pop, by `topic@group`.
 
-    A queue's *cursor* is its first offset that was never delivered. A *lease* is a delivered
-    message that is not yet acknowledged.
+    broker/pop/ defines cursors and leases.
     """
 
     @property

@@ -1,15 +1,15 @@
 """Decides when a master may forget that a group's offsets in a topic were deleted.
 
 A slave accepts commits while its master is away, and the master merges them later. That must not
-bring deleted offsets back. So a deletion raises the *generation* of its key `topic@group`, a
-counter by which the master recognises older offsets and ignores them.
+bring deleted offsets back. So a deletion raises the generation of its key `topic@group`, and the
+master ignores older offsets.
 
     deleted ─▶ the slave has saved that ─▶ `KEPT` later deletions ─▶ forgotten
 
 If generations were kept for good, those of short-lived groups would fill the memory and
 consumerOffset.json. A master forgets no deletion that its slave may lack, so they add up while the
-slave is away. It learns what the slave has saved from *markers*: numbered frames on the replication
-stream, which the slave echoes once all earlier changes are on its disk.
+slave is away. It learns what the slave has saved from the markers that the slave echoes
+(broker/pair/markers.py).
 """
 
 from collections import OrderedDict

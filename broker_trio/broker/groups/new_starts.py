@@ -1,4 +1,4 @@
-"""Lists the groups whose first offsets in a topic (their *starts*) are not durable yet.
+"""Lists the groups whose starts in a topic are not durable yet.
 
 A lost commit only repeats messages, but a group whose start is lost may start again at the queue's
 end, and skip messages. So broker/confirming.py waits for entries in this list, and makes them as

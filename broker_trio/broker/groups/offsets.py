@@ -15,18 +15,18 @@ A reset stays pending until a consumer pulls from the new offset, and commits ar
 The first pull, and each one from another offset, gets PULL_OFFSET_MOVED (21) with the new offset,
 so clients need no support for resets, and a lost response does no harm. A pending reset is saved
 with the offset, so it survives a restart and a failover. Each reset or deletion also raises the
-*generation* of `topic@group`, a counter by which a master recognises a slave's outdated offsets.
+generation of `topic@group`.
 
 In a queue that its group pops, the offset is the lowest unacknowledged one (`advance`). A commit
-that changes it, a reset and a deletion drop the group's pop state there: its *cursor* (the first
-offset never delivered) and its *leases* (the delivered messages without an ack). Only an ack ends a
-pending reset, because the pop that a reset wakes may be that of a member that has left.
+that changes it, a reset and a deletion drop the group's pop state there: its cursor and its leases.
+Only an ack ends a pending reset, because the pop that a reset wakes may be that of a member that
+has left.
 
-A group that has started at another broker gets *tentative* offsets here. The first consumer that
-comes may still choose an earlier start, so until then all messages count as waiting.
+A group that has started at another broker gets tentative offsets here (peer_starts.py). The first
+consumer that comes may still choose an earlier start, so until then all messages count as waiting.
 
-Every move of an offset is reported to the *tallies* (tallies.py), which record for each queue what
-the group has received, filtered out or skipped. They are saved in consumerOffset.json too.
+Every move of an offset is reported to the tallies (tallies.py). They are saved in
+consumerOffset.json too.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping

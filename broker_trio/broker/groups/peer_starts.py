@@ -1,6 +1,6 @@
 """Shares among a topic's brokers which groups have started in it.
 
-A group *starts* in a topic when it stores its first offset at any broker. All messages from then on
+A group starts in a topic when it stores its first offset at any broker. All messages from then on
 are meant for it, also at a broker that it contacts only later. Without this exchange, the group
 would look new there, and might begin at the end of the queues.
 

@@ -1,7 +1,7 @@
 """Records what became of the messages that a group has passed in one queue. No I/O.
 
 An offset alone does not say whether the earlier messages were delivered. This record, the queue's
-*tally*, says which were delivered, filtered out, or *skipped* (as by a reset or by retention).
+tally, says which were delivered, filtered out, or *skipped* (as by a reset or by retention).
 tallies.py updates it, and broker/balance/ computes the counts for operators from it.
 
     offset   0 ──── origin ──── start ──── unknown_to ─────────────────────────▶ the group's offset

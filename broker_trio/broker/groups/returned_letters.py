@@ -35,7 +35,7 @@ RUNS_MAX: Final = 20_000  # of all queues; the table is encoded in one task step
 
 @final
 class ReturnedLetters:
-    """The offset ranges (*runs*) of one broker's dead letters that were sent back.
+    """The offset ranges (runs) of one broker's dead letters that were sent back.
 
     Each change replaces `table` with a new dict, which is how replication notices it.
     """

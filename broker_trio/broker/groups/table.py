@@ -2,10 +2,6 @@
 
 offsets.py and tallies.py change the entries, and the replication copies them to the slave.
 
-A *tally* records which messages of a queue the group has received, filtered out or skipped. A
-*generation* changes with the resets, clones and deletions of a key, so that offsets from before
-such a change can be recognised and ignored.
-
 Offsets, tallies and generations share one file, so that they are consistent with each other after a
 restart. Code that changes an entry calls `touch`, which marks it for the file and for each slave.
 """

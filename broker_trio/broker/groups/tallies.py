@@ -1,4 +1,4 @@
-"""Records which messages each group has received, filtered out or skipped: its *tallies*.
+"""Records which messages each group has received, filtered out or skipped: its tallies.
 
     a pull or a pop ─▶ `QueueReads`, in memory ── the offset passes ──▶ `QueueTally`
     a first offset, a reset, deleted messages ───────────────────────▶ `QueueTally`
@@ -11,9 +11,9 @@ one moment after a restart or a failover. Offsets that come without tallies were
 broker or an older release, and what they have passed is unknown. A queue with nothing to record has
 no tally.
 
-A group's *start* is the offset at which it began in a queue. A first commit shows the start only if
-it is *expected*: this process has seen the group ask for its offset, and found none. Otherwise the
-group may have consumed before a restart or at the other replica.
+A first commit shows the start only if it is *expected*: this process has seen the group ask for its
+offset, and found none. Otherwise the group may have consumed before a restart or at the other
+replica.
 """
 
 from collections import deque

@@ -1,8 +1,7 @@
 """Writes a running broker's small files again from memory, if they are damaged or deleted.
 
-The *small files* are its tables and state files, such as config/topics.json and the checkpoint.
-`check` compares their contents as part of the store's *scrub*, its periodic search for damage.
-`watch` runs all the time, and looks only for deleted files. The good content comes from
+`check` compares the contents of the small files as part of the store's *scrub*, its periodic search
+for damage. `watch` runs all the time, and looks only for deleted files. The good content comes from
 `RememberingDisk`, a wrapper of the disk that keeps what was last written to each such file. Each
 repair is noted as a *finding*, which `broker-trio verify` shows.
 """

@@ -1,13 +1,11 @@
 """Finds damage in the small files of a store that is not running, and changes nothing.
 
-The *small files* are the tables and state files, such as config/topics.json and the checkpoint. A
-starting broker inspects them before it repairs them (start_files.py). The tools that verify a
-stopped store or a backup call `check_small_files`.
+A starting broker inspects the small files before it repairs them (start_files.py). The tools that
+verify a stopped store or a backup call `check_small_files`.
 
-`TABLE_RANKS` maps the path of each table to a function that decodes it, and `.bak` is a table's
-previous version. A `CheckedContent` has a file's good `data` (None if unusable), its `problem`
-if any, and whether a checksum covers it (`is_protected`). A *snapshot* is a state file in CBOR with
-a checksum.
+`TABLE_RANKS` maps the path of each table to a function that decodes it. A `CheckedContent` has a
+file's good `data` (None if unusable), its `problem` if any, and whether a checksum covers it
+(`is_protected`). A *snapshot* is a state file in CBOR with a checksum.
 """
 
 from collections.abc import Collection

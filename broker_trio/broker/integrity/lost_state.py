@@ -1,12 +1,9 @@
 """Decides how a starting replica recovers from a damaged or deleted `pair.cbor`.
 
-A *replica* is the master or the slave of a pair. An *epoch record* names the master, the in-sync
-`members` and the copies that a send needs (`min`) for one *epoch*, a numbered term of that master.
-Nameservers keep the newest record too.
-
-`pair.cbor` has the replica's epoch records, and its *store id*, by which those records name it.
-With a new id, the replica no longer counts as in sync. Each save also writes the *copy*,
-`pair_copy.cbor`. start_files.py carries out the recovery, by what became of the file:
+`pair.cbor` has the replica's epoch records and its store id. broker/pair/ explains that id, and a
+record's `members` and `min`. With a new id, the replica no longer counts as in sync. Each save also
+writes the *copy*, `pair_copy.cbor`. start_files.py carries out the recovery, by what became of the
+file:
 
     damaged   the copy takes its place
     deleted   a new store id, as for an old disk image; but the log keeps its epochs, so it stays

@@ -1,14 +1,12 @@
 """Chooses the content with which a start replaces a damaged or deleted table.
 
-A starting broker takes the first of these that it can get. The *other replica* is its master or its
-slave, if it has one.
+A starting broker takes the first of these that it can get.
 
     the file with its flipped bit corrected
     else the other replica's table or the own `.bak`, whichever has seen more changes
     else nothing: `MetadataFile.load` then starts empty or refuses
 
-A *table* is a metadata file, such as that of the topics or the consumer offsets, and `.bak` is its
-previous version. start_files.py calls `LostTables.find_copy` for each table that is lost.
+start_files.py calls `LostTables.find_copy` for each table that is lost.
 
 A master sends its tables to its slave, so a start with a stale table would spoil the good copy.
 That is why the start waits for the other replica. It waits only for a limited time if using `.bak`

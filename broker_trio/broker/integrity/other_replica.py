@@ -7,9 +7,8 @@ that responds has damaged or lacks.
 Each request has a connection of its own to the replication port. So it needs no role and no
 attached slave, and works before this store is open.
 
-The *replicas* are a master and its slave. An *epoch* is one term of a master, and each replica
-lists where the epochs begin in its log. Comparing the two lists shows up to which offset both logs
-hold the same records, and only bytes before that offset may be used for a repair.
+Each replica lists where the epochs begin in its log. Comparing the two lists shows up to which
+offset both logs hold the same records, and only bytes before that offset may be used for a repair.
 """
 
 from collections.abc import AsyncIterator, Sequence

@@ -1,9 +1,9 @@
 """Remembers what the broker's small files hold, so that any of them can be written again.
 
-The *small files* are the tables and state files (`SMALL_FILE`). All of them are replaced as a
-whole, so this wrapper of the disk sees each new content, and the modules that write them need no
-code for damage. file_scrub.py finds the damage, and calls `rewrite`. Remembering costs little
-memory, because a large table shares most of its pieces with the table in memory.
+All small files (`SMALL_FILE`) are replaced as a whole, so this wrapper of the disk sees each new
+content, and the modules that write them need no code for damage. file_scrub.py finds the damage,
+and calls `rewrite`. Remembering costs little memory, because a large table shares most of its
+pieces with the table in memory.
 
 A file is remembered only while its content is certain: not during a save, and not after a failed
 one. The disk replaces files in the order of the calls, so a repair never overtakes a newer save.

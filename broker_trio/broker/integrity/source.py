@@ -1,9 +1,9 @@
 """Sends the other replica the parts of this store that it needs for a repair.
 
-The *replicas* are a master and its slave, and either may ask the other (other_replica.py). The
-requests come through the replication port: `FetchLog` for a range of the commit log or only its
-checksums, and `FetchFile` for a table such as that of the topics. With `differs`, the sender has
-seen that the two logs differ, and this store first fetches the sender's better records.
+Either replica may ask the other (other_replica.py). The requests come through the replication port:
+`FetchLog` for a range of the commit log or only its checksums, and `FetchFile` for a table such as
+that of the topics. With `differs`, the sender has seen that the two logs differ, and this store
+first fetches the sender's better records.
 
 The log is sent unrepaired, with its checksums, and the receiver verifies it. Waiting here for a
 repair would deadlock two replicas that have damage in the same page.

@@ -4,11 +4,9 @@ The steps of a start are these; the ones in parentheses happen elsewhere:
 
     inspect ─▶ (the store recovers) ─▶ pair.cbor ─▶ tables ─▶ the rest ─▶ (the store's tasks start)
 
-The *small files* are the tables, such as topics and consumer offsets, and the state files, such as
-`pair.cbor`, which says whether this broker is the master or the slave of its pair. The *other
-replica* (`peer`) is the other of those two. `TABLE_RANKS` has the paths of all tables, and `.bak`
-is a table's previous version. `BrokerApp` calls the methods of `StartFiles` in the order in which
-they stand here.
+The state file `pair.cbor` says whether this broker is the master or the slave of its pair. `peer`
+is the other replica. `TABLE_RANKS` has the paths of all tables. `BrokerApp` calls the methods of
+`StartFiles` in the order in which they stand here.
 
 A repair may wait for the other replica, and all such waiting happens before retention runs. A
 table's replacement stays in memory until the broker saves its tables, so an interrupted start finds

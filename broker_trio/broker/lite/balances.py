@@ -1,8 +1,7 @@
 """Counts a group's messages in lite topics by state, such as waiting or done. No I/O.
 
-The result is the group's *balance* in the parent topic, from which its lag is computed. A *name* is
-one lite topic: a small ordered queue inside that parent. It is *in work* while the group is
-consuming it, and its *cursor* is the group's offset there. A name's offsets run like this:
+The result is the group's balance in the parent topic, from which its lag is computed. A name's
+offsets run like this:
 
     origin ── deleted by retention ── first ── consumed ── cursor ── waiting ── end
 
@@ -15,8 +14,8 @@ lease table, which tracks popped messages in memory, so only those names are vis
 totals.
 
 A group consumes the names in which it has a cursor, and the messages of all others count as
-filtered out. A wildcard group subscribes to all names of its parent topic, so it *is owed* every
-name, even one in which it has no cursor yet.
+filtered out. A wildcard group *is owed* every name of its parent topic, even one in which it has no
+cursor yet.
 """
 
 from collections import Counter

@@ -1,10 +1,7 @@
 """Moves a group's cursor in a lite topic between the store's index and the lease table.
 
-A *lite topic*, or *name*, is a small ordered queue inside a parent topic, and the *cursor* is the
-group's offset there. There may be millions of names, so only those that a group is consuming (*in
-work*) are in memory. They are in the *lease table*, which tracks *leases*: messages that are
-delivered and not yet acknowledged. The cursors of all others are only in the index, on disk. A
-name moves between the two states like this:
+There may be millions of names, so only those in work are in memory, in the lease table. The cursors
+of all others are only in the index, on disk. A name moves between the two states like this:
 
     idle: a row of the index ── a pop, a reset ──▶ in work: an ordered queue of the lease table
               ▲                                       │ has no lease
@@ -50,8 +47,8 @@ RETIRED_A_STEP: Final = 500
 class LiteCursors:
     """The lite topics in work, on the master. Implements `MessageSource`.
 
-    A name must be *loaded* from the index into its cache. Synchronous methods raise
-    `trio.WouldBlock` unless that happened since the caller's last await.
+    A name must be *loaded* from the index into its cache, so that its entry is in memory.
+    Synchronous methods raise `trio.WouldBlock` unless that happened since the caller's last await.
     """
 
     def __init__(self, state: PopState) -> None:

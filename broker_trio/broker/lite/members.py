@@ -1,9 +1,7 @@
 """Checks that a client may consume a parent's lite topics, and tracks it as a group's member.
 
-A *lite topic* is a small ordered queue inside a *parent* topic. A lite group is *bound* to one
-parent by its attribute `lite.bind.topic`. Pops and subscription requests both call `check_access`.
-A client that sends neither for `FORGOTTEN_AFTER_S` is dropped, with its subscriptions. A
-*wildcard* group gets all lite topics of its parent without subscribing to them.
+Pops and subscription requests both call `check_access`. A client that sends neither for
+`FORGOTTEN_AFTER_S` is dropped, with its subscriptions.
 
 Every refusal names its cause and the remedy, since clients show the remark to their users.
 """

@@ -1,8 +1,7 @@
 """Manages the lifetime of lite topics: starts their index, expires them, and deletes them.
 
-A *lite topic*, or *name*, is a small ordered queue inside a *parent*: a topic with
-`message.type=LITE`. The store's index of lite topics is started only once the broker has a parent.
-When a parent is deleted, all its lite topics are deleted with it.
+A parent is a topic with `message.type=LITE`. The store's index of lite topics is started only once
+the broker has a parent. When a parent is deleted, all its lite topics are deleted with it.
 
 A lite topic expires `lite.topic.expiration` minutes after its last send, read or not. The master
 finds such names in the index, and appends a record that deletes them on every replica. The index

@@ -1,15 +1,15 @@
 """Handles POP_LITE_MESSAGE, and the notifications by which lite consumers wait for a message.
 
-A *name* is one lite topic: a small ordered queue inside a parent topic. A client's *ready list* has
-the names with a message for it. A request that finds nothing waits in a *line*, a queue of long
-polls. Each client has its own, except that a wildcard group, which gets all names, shares one.
+A client's *ready list* has the names with a message for it. A request that finds nothing waits in a
+line, a queue of long polls (broker/pop/waiting.py). Each client has its own, except that a wildcard
+group shares one.
 
 A lite pop is an ordered pop whose queues are the first names of its client's ready list. One batch
-may have messages of many names. Each gets a *lease*, which blocks its name until the ack or a
+may have messages of many names. Each gets a lease, which blocks its name until the ack or a
 timeout. The response waits for one record in the commit log that has all these leases.
 
-A *notification* only asks whether a pop would find a message. A `PopWish` holds the fields of a
-pop. `Unfinished` is raised when a pop must wait, as for a read from disk, and be tried again.
+A `PopWish` holds the fields of a pop. `Unfinished` is raised when a pop must wait, as for a read
+from disk, and be tried again.
 """
 
 from dataclasses import dataclass

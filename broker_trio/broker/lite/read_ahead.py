@@ -3,9 +3,9 @@
 By itself, a pop reads only the queue at which it has stopped. That is enough for a few long queues.
 With a backlog in many short lite topics, each response would carry only one of them.
 
-So popping.py calls `ReadAhead.read` before it tries such a pop again. A *name* is one lite topic:
-a small ordered queue inside a `parent` topic. The *ready* names are those that have a message for
-the client, either a redelivery (`repeats`) or a new one (`fresh`). `wish` is the pop's request.
+So popping.py calls `ReadAhead.read` before it tries such a pop again. The *ready* names are those
+that have a message for the client, either a redelivery (`repeats`) or a new one (`fresh`). `wish`
+is the pop's request.
 """
 
 from collections.abc import Awaitable, Callable

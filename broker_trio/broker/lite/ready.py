@@ -6,13 +6,12 @@ popping.py takes names from the lists with `find_next`. Events fill the lists in
         ─▶ offer: does the name have a message for the group, and no running lease?
         ─▶ the list of each subscriber ─▶ its waiting pops are woken
 
-A *name* is one lite topic, a small ordered queue, and a *cursor* is a group's offset there. A
-*running lease* is a popped message that still waits for its ack, and so blocks its name.
+A *running lease* is a popped message that still waits for its ack, and so blocks its name.
 
-A pop applies the same test again, and drops the names that fail it. A name that is not in memory
-is listed untested. A wildcard group, which gets all names of its parent topic, has one list for all
-its clients. That list has a limited length, and a search of the index refills it: once when the
-group gets its first member, and again if the list has overflowed.
+A pop applies the same test again, and drops the names that fail it. A name that is not in memory is
+listed untested. A wildcard group has one list for all its clients. That list has a limited length,
+and a search of the index refills it: once when the group gets its first member, and again if the
+list has overflowed.
 
 A list has two parts: `repeats`, the names with a redelivery that is due, go before `fresh`. A
 group's `retry_parent` is the topic with the lite topics of dead letters that were sent back to it.

@@ -1,14 +1,12 @@
-"""Moves a group's offsets (*cursors*) in lite topics, for a new subscriber or an operator.
+"""Moves a group's cursors in lite topics, for a new subscriber or an operator.
 
-A *lite topic*, or *name*, is a small ordered queue inside a parent topic. A subscription may bring
-a *start option*, such as the first message or a given offset, which `apply_option` applies. An
-operator resets one lite topic (`reset`), or all that the group consumes (`reset_all`).
+A subscription may bring a start option, which `apply_option` applies. An operator resets one lite
+topic (`reset`), or all that the group consumes (`reset_all`).
 
-In a lite topic, `first` is the oldest stored offset and `end` the next to be written. A name is
-*loaded* once its entry of the store's index is in memory. A move counts the messages that it passes
-as skipped: under "started_later" if the group had no cursor yet, and else under "reset".
-`watermarks` keeps the group's ordinary offsets in the parent's queues, and must learn of a move
-backwards.
+In a lite topic, `first` is the oldest stored offset and `end` the next to be written. A move counts
+the messages that it passes as skipped: under "started_later" if the group had no cursor yet, and
+else under "reset". `watermarks` keeps the group's ordinary offsets in the parent's queues, and must
+learn of a move backwards.
 """
 
 from typing import Final, final

@@ -1,9 +1,7 @@
 """Creates the parts that serve lite groups, and runs their work in the background.
 
-A *lite group* consumes lite topics (*names*): small ordered queues inside one parent topic. The
-rest of the broker reaches this package through `BrokerLite`. A name is *in work* while a group's
-state for it is in memory, and a *lease* is a popped message that is not yet acknowledged. A
-*cursor* is a group's offset in a name, and a group's *binding* names its parent and its mode.
+The rest of the broker reaches this package through `BrokerLite`. A group's *binding* names its
+parent and its mode.
 
 On the master, two tasks do the housekeeping:
 

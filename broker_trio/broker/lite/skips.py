@@ -1,7 +1,7 @@
 """Counts the messages that a group has passed in one lite topic without getting them. No I/O.
 
-A *lite topic* is a small ordered queue inside a parent topic. A group passes messages by choice
-("reset", "started_later"), or because they are gone (such as "retention" or "damaged").
+A group passes messages by choice ("reset", "started_later"), or because they are gone (such as
+"retention" or "damaged").
 
 cursors.py stores these counts with the group's offset, in a dict by cause, and balances.py reports
 them. The extra key `CHOSEN_TO` holds the offset at which the last deliberate skip (a reset or a

@@ -1,19 +1,17 @@
 """Handles LITE_SUBSCRIPTION_CTL, by which a client changes its set of lite topics.
 
-A *lite topic* is a small ordered queue inside a parent topic. A request takes these steps:
+A request takes these steps:
 
     check ─▶ load the names ─▶ check again, move the cursors, change the set ─▶ wait for the log
 
-A *name* is one lite topic, and a *cursor* is the group's offset there. A *partial* change adds or
-removes some names. Clients also send their *complete set* regularly, which replaces the known one.
+A *partial* change adds or removes some names. Clients also send their *complete set* regularly,
+which replaces the known one.
 
-In an *exclusive* group a name has only one subscriber, its `owner`. A new subscription displaces
-that client, which gets a notice. A complete set only repeats earlier subscriptions, so it displaces
-no client that is still connected: its sender has missed the notice, and gets it again.
+In an exclusive group, the subscriber of a name is its `owner`. A new subscription displaces that
+client, which gets a notice. A complete set only repeats earlier subscriptions, so it displaces no
+client that is still connected: its sender has missed the notice, and gets it again.
 
 The `version` of a subscription is the client's time when it made it, and of two the later one wins.
-A *start option* says where a new subscriber begins, such as at the first message. A *wildcard*
-group gets all names without subscribing.
 """
 
 from shlex import quote

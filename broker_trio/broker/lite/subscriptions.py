@@ -1,9 +1,5 @@
 """Keeps which client of which group subscribes to which lite topics. No I/O.
 
-A *lite topic*, or *name*, is a small ordered queue inside a *parent* topic, to which a lite group
-is bound. The clients of a *wildcard* group get all names of the parent without subscribing. In an
-*exclusive* group, each name has at most one subscriber.
-
 Subscriptions live in the master's memory only. After a restart or a failover clients send their
 complete sets again. subscribing.py changes the subscriptions, and ready.py fills each client's
 `ReadyNames`, from which its pops choose.

@@ -1,9 +1,9 @@
 """Keeps a lite group's ordinary offsets in its parent's queues at its oldest unfinished message.
 
-A *lite topic*, or *name*, is a small ordered queue whose messages are stored in the queues of a
-*parent* topic. A lite group has a *cursor* (an offset) in each lite topic, and only these decide
-what is delivered. But some features know only queues: the age of the lag, `store.when_disk_full`
-and Apache's tools. For them, service.py calls `follow` every 5 s.
+The messages of a lite topic are stored in the queues of its parent. A lite group has a cursor in
+each lite topic, and only these decide what is delivered. But some features know only queues: the
+age of the lag, `store.when_disk_full` and Apache's tools. For them, service.py calls `follow` every
+5 s.
 
 A group without lag is at the end of each queue. Otherwise the offset passes message after message,
 as long as each is acknowledged or in a lite topic that the group does not consume.

@@ -1,4 +1,4 @@
-"""Turns each group's counts of messages by state (its *balances*) into the samples of a scrape.
+"""Turns each group's balances (broker/balance/) into the samples of a scrape.
 
 Offline groups have a balance too. The offsets of a deleted group are kept for a later group of that
 name, and have no samples. A figure that is not known has no sample either. Nor has the default

@@ -1,16 +1,20 @@
-"""A pair is a master and its slave: this package decides who writes, and when a send is copied.
+"""This package decides which replica of a pair writes, and when a send is copied.
 
-The package's files use these terms:
+Here a *record* is an epoch record. Its *members* are the replicas that it names as in sync, and any
+other slave is a learner. It names a replica by its *store id*, a random id of its data directory.
+Its `min` is the number of copies that SEND_OK needs, and its *floor* is the oldest epoch whose
+members are sure to hold every acknowledged message. A record is a *proposal* until its master has a
+lease for it, and then *in force*. The master is the replica that made the record in force.
 
-record    an epoch record: names the master, the in-sync replicas, and the copies that SEND_OK needs
-epoch     numbers a record: each change of the master or of the copies has a higher one
-master    the replica that made the record which is in force
-lease     the master's right to write for some seconds, from its slave or from most nameservers
-member    a replica that the record names as in sync; any other slave is a learner
-promised  the highest epoch that a replica has accepted; it refuses lower ones
-settled   the record in force on a replica, whose log has all that was acknowledged before it
-floor     the oldest epoch whose members are sure to hold every acknowledged message
-restore   makes a slave that has caught up a member; degrade: lets the master run without it
+A replica has *promised* the highest epoch that it has accepted, and refuses lower ones. It has
+*settled* the last record that took effect on it: its log has all that was acknowledged before that
+record. It *leads* if the newest record is its own, even if only proposed. Its *epoch list* says at
+which offset of the commit log each epoch began. To *restore* a slave that has caught up is to make
+it a member again.
+
+A *stream* is a replication connection, and a slave is *attached* while it has one to its master. A
+*chunk* is a frame with the next bytes of the commit log. Messages have their required copies up to
+the *confirm offset*, and consumers read only up to there. markers.py defines markers.
 
 The nameservers keep the newest record of each pair. docs/internals/failover-rules.md has the other
 terms, and the rules that the code cites by number.

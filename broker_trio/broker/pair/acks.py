@@ -1,6 +1,6 @@
 """Decides when a send is confirmed and how much consumers may read on a master with a slave.
 
-A send is *confirmed* once it has enough copies for SEND_OK. The send path calls `check` before an
+A send is confirmed once it has enough copies for SEND_OK. The send path calls `check` before an
 append and `wait_burst` after it. broker/pipeline.py calls `release` whenever a copy has advanced:
 
     append ─▶ wait_burst ─▶ waiters, in the order of the log
@@ -10,16 +10,14 @@ append and `wait_burst` after it. broker/pipeline.py calls `release` whenever a 
 
 With `min_copies` 2 a message is confirmed when both replicas hold it. With 1 it is confirmed when
 this replica holds it and still has its lease. The flush mode says whether a copy must be on disk.
-A *lease* is the master's time-limited right to write. Consumers read up to the *confirm offset*.
-Unconfirmed messages of a previous master are kept, and become visible once they are confirmed here.
+Consumers read up to the confirm offset. Unconfirmed messages of a previous master are kept, and
+become visible once they are confirmed here.
 
-A replica *leads* from the moment that it proposes itself as the master, and `is_master` once that
-is in force. To *degrade* is to go on with `min_copies` 1, because the slave is lost. Rule numbers
-are those of docs/internals/failover-rules.md.
+For a replica that leads, `is_master` is true once its proposal is in force. A degraded master goes
+on with `min_copies` 1. Rule numbers are those of docs/internals/failover-rules.md.
 
-Waiters are in log order and have equal timeouts, so only the first one needs to be checked. A
-*burst*, the sends that were appended together, has one waiter. If an ack covers only a part of the
-burst, that part is resolved at once.
+Waiters are in log order and have equal timeouts, so only the first one needs to be checked. A burst
+has one waiter. If an ack covers only a part of the burst, that part is resolved at once.
 
 A late send is stored but not known to be safe. It gets FLUSH_DISK_TIMEOUT (10) if this disk was
 slow, SLAVE_NOT_AVAILABLE (11) if no slave is in sync, and FLUSH_SLAVE_TIMEOUT (12) if the slave's

@@ -1,7 +1,6 @@
 """Decides how many chunks of the log may be in flight to the slave at once. No I/O.
 
-A *chunk* is a frame in which a master sends the next bytes of its commit log. The master
-(stream/master.py) holds small writes back for a moment while the window is full.
+The master (stream/master.py) holds small writes back for a moment while the window is full.
 
 A chunk costs both replicas an fsync and several wake-ups, however small it is. If the master waits
 for an ack before it sends more, the writes of that time go into one chunk and share that cost. That

@@ -1,8 +1,8 @@
 """Saves the confirm offset, up to which consumers may read, in `broker_trio/confirmed.cbor`.
 
-In a pair (a master and its slave), a message is visible only once it has the required copies. But
-recovery puts the whole commit log into the consume queues, so a start hides the messages after the
-saved offset again. stream/streams.py loads the offset at the start, and saves it every second.
+In a pair, a message is visible only once it has the required copies. But recovery puts the whole
+commit log into the consume queues, so a start hides the messages after the saved offset again.
+stream/streams.py loads the offset at the start, and saves it every second.
 
 A slave *cuts* (truncates) its log where that has diverged from its master's. It must call `lower`
 before that. Otherwise, once the log has grown again, a start after a power loss would show

@@ -103,8 +103,8 @@ class ExpiredQueues:
 class OlderMasterEnds:
     """Sweeps the queues of a slave whose master runs a release before 0.10.0.
 
-    Until that is done, a promotion must give each empty queue a *loss point*: an offset to which
-    consumers that are further ahead are moved back, so that they skip no new message.
+    Until that is done, a promotion must give each empty queue a loss point
+    (broker/consume/loss_causes.py), so that consumers that are further ahead skip no new message.
     """
 
     def __init__(self, slave: Slave, tables: Tables, client: RemotingClient) -> None:

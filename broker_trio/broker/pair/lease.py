@@ -1,15 +1,11 @@
 """Renews a master's lease, and announces its epoch record to nameservers and other replicas.
 
-A *lease* is the right to write for a few seconds. A master has it while its slave or a majority of
-the nameservers confirms its epoch. An *epoch record* names the master and the in-sync replicas of
-one epoch; it is a *proposal* until it gets a lease. A record's *floor* is the oldest epoch whose
-members are sure to hold every acknowledged message. To *restore* a slave is to count it as in sync
-again. Rule numbers are those of docs/internals/failover-rules.md.
+A master has a lease while its slave or a majority of the nameservers confirms its epoch. Rule
+numbers are those of docs/internals/failover-rules.md.
 
 Each replica runs a `Lease` for as long as it serves. Its *peers* are the nameservers and the other
-replicas, and a *beat* is the interval of its heartbeats. A replica has *promised* the highest epoch
-that it has accepted, and *settled* the last record that took effect on it. `automation` is its
-automatic failover, if that is on. These requests go out at the start and at each beat:
+replicas, and a *beat* is the interval of its heartbeats. `automation` is its automatic failover, if
+that is on. These requests go out at the start and at each beat:
 
     start      PAIR_STATUS of all ─▶ accept a higher record ─▶ or else begin a new epoch (rule 8)
     heartbeat  PAIR_CONFIRM ─┬─ yes ────────────▶ the lease counts from when the request was sent

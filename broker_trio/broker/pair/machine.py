@@ -1,20 +1,12 @@
 """Applies the failover rules to one replica, as a state machine without any I/O.
 
-A *pair* is two replicas, a master and its slave. Each replica has a `Machine`, which replica.py
-drives. It changes its role by proposing itself as the master, or by *taking* (accepting) the other
-replica's proposal:
+Each replica has a `Machine`, which replica.py drives. It changes its role by proposing itself as
+the master, or by *taking* (accepting) the other replica's proposal:
 
                     propose                       first lease (+ wait)
       following ───────────────▶ proposing ─────────────────────────────▶ master
           ▲                          │                                      │
           └────── take (rule 1) ─────┴──────────── take (rule 1) ───────────┘
-
-An *epoch record* names a pair's master, its in-sync replicas (*members*), and the copies that a
-send needs (`min`). Each change is a new record with a higher *epoch*. A *lease* is the master's
-time-limited right to write, from the other member or a majority of the nameservers.
-
-Records name a replica by its *store id*, a random id of its data directory. A *fenced* replica is
-one that an operator has forbidden to be the master.
 
 The numbered rules of docs/internals/failover-rules.md are methods here. A replica tracks this:
 

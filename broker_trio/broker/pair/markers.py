@@ -1,18 +1,17 @@
 """Tells a master when its slave has saved a change of the tables.
 
-The *tables* are topics, groups, consumer offsets and the like. A *marker* is a numbered frame that
-follows their changes on the replication stream. The slave echoes it once all changes before it are
-on its disk. broker/confirming.py makes the response to such a change wait for that echo:
+A *marker* is a numbered frame that follows the changes of the tables on the replication stream. The
+slave echoes it once all changes before it are on its disk. broker/confirming.py makes the response
+to such a change wait for that echo:
 
     master   change ─▶ SentMarkers.request ─▶ METADATA …, MARKER n ─┐
                               ▲                                     │
     slave                  MARKER n ◀─ ChangeSaver ◀─ ReceivedMarkers ◀┘
 
 A marker is no record of the commit log, so no send waits for a table's file. Like the ack of a
-send, an echo counts only if it comes from the in-sync slave, the other *member*
+send, an echo counts only if it comes from the in-sync slave, the other member
 (`Followers.counted`). A slave that was out of sync counts again only after it has saved the
-master's whole tables. With `min_copies` 1, as after a *degrade* (the master goes on without its
-slave), a change needs no echo.
+master's whole tables. With `min_copies` 1, as after a degrade, a change needs no echo.
 """
 
 from collections import deque

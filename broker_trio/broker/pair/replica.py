@@ -1,20 +1,14 @@
 """Runs the state machine of a replica: saves each decision to `pair.cbor`, then acts on it.
 
-A *replica* is either broker of a *pair*, which is a master and its slave. The send path, the
-replication connections (*streams*), the handlers in requests.py and the tasks in lease.py all go
-through its `PairReplica`. A *lease* is the master's time-limited right to write.
+The send path, the streams, the handlers in requests.py and the tasks in lease.py all go through a
+replica's `PairReplica`.
 
     streams, send ─────────▶ PairReplica ──▶ Machine (decides)
     requests, lease ───────▶   │
                                ├──▶ pair.cbor     fsynced before anything that depends on it
                                └──▶ on_change     streams end, the registrar registers again
 
-An *epoch record* names the pair's master and its in-sync replicas (*members*); any other slave is a
-*learner*. A replica has *promised* the highest epoch that it has accepted, and *settled* the last
-record that took effect on it. It *leads* if the newest record is its own, even if only proposed.
-Records name a replica by its *store id*, a random id of its data directory. A record's `min` is the
-number of copies that a send needs. To *restore* a slave is to make it a member again. Rule numbers
-are those of docs/internals/failover-rules.md.
+Rule numbers are those of docs/internals/failover-rules.md.
 
 Sends and streams use it as a `PairRole`. Every epoch record is made by `propose`, which stops
 appends, fsyncs the whole log, and then makes and saves the record.

@@ -1,14 +1,13 @@
 """Handles the requests about a pair that other replicas and operators send to a broker.
 
-A *pair* is a master and its slave. Both serve these requests:
+Both replicas serve these requests:
 
     26001 PAIR_CONFIRM   an in-sync slave renews its master's lease, if both have the same epoch
     26002 PAIR_RECORD    a replica checks an epoch record, saves it, and then responds
     26003 PAIR_STATUS    a replica reports its durable and its current state
     26004 PAIR_ORDER     a replica does one step of a failover command: a record, a pause, a fence
 
-An *epoch record* names the master and the in-sync replicas. A *lease* is the master's time-limited
-right to write. The `verb` of a PAIR_ORDER names its action:
+The `verb` of a PAIR_ORDER names its action:
 
     pause, resume   stop a master's writes for a switchover, or let them go on
     fence, rejoin   forbid this replica to be the master, or allow it again

@@ -1,7 +1,6 @@
 """`PairRole` is the interface through which sends and streams use the replica's state machine.
 
-A *replica* is the master or the slave of a pair, and a *stream* is a replication connection between
-them. `PairReplica` in replica.py implements the interface. Its callers use these parts:
+`PairReplica` in replica.py implements the interface. Its callers use these parts:
 
     send, flush release ──▶ may_write, min_copies, counted ──┐
     stream to slaves    ──▶ record, epochs, refuse_attach ───┤  PairRole: the replica machine
@@ -9,11 +8,6 @@ them. `PairReplica` in replica.py implements the interface. Its callers use thes
 
 The machine decides about epochs and epoch records by docs/internals/failover-rules.md, and
 saves them. The streams copy bytes and report their progress. They carry a record as opaque bytes.
-
-An *epoch record* names the master and the in-sync replicas (*members*) of one epoch. A replica has
-*promised* the highest epoch that it has accepted, and *settled* the last record that took effect on
-it. Its *epoch list* says at which offset of the commit log each epoch began. A *store id* is the
-random id of a replica's data directory, and a *lease* the master's time-limited right to write.
 
 An `async` method returns when its change is on disk. Nothing that depends on it may be sent before.
 """

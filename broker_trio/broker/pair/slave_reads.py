@@ -1,7 +1,7 @@
 """Decides which requests a slave serves, and whether a consumer reads at the master or a slave.
 
-The handlers of pulls and of admin requests consult `SlaveReads`. A slave is *attached* while it has
-a replication connection to its master. It treats requests as follows (broker 0 is the master):
+The handlers of pulls and of admin requests consult `SlaveReads`. A slave treats requests as follows
+(broker 0 is the master):
 
                  master attached                          master away
     pull         what is here is served; nothing here:    served, held, woken like a master's

@@ -1,8 +1,7 @@
 """Loads and saves `broker_trio/pair.cbor`, which holds the store id and records of a replica.
 
-The *store id* is a random number that identifies this copy of the data. The *epoch records* say
-which store is the master, and which are in sync. A starting replica calls `open_state`, and
-replica.py calls `save_state` after each decision. Paths are relative to the store's directory.
+A starting replica calls `open_state`, and replica.py calls `save_state` after each decision. Paths
+are relative to the store's directory.
 
 This file cannot be rebuilt. A store without it may lack acknowledged messages, so it gets a new
 store id. The file has a checksum, is replaced as a whole, and is fsynced.

@@ -1,7 +1,7 @@
 """Reports the messages that wait in the delay levels, retries among them, as pending work.
 
-*Pending work* is the messages that a broker will deliver at a later time. Retention must keep them,
-and deleting their topic must cancel them. Both ask through register.py.
+Retention must keep these messages, and deleting their topic must cancel them. Both ask through
+register.py.
 
 A level is a queue with one offset, so all messages from that offset on are pending. Only their
 records name their topics. Unlike a timer, such a message is never copied to the end of the commit

@@ -1,8 +1,7 @@
 """Joins all kinds of pending work, for whatever deletes or counts messages.
 
-*Pending work* is the stored messages that the broker may have to deliver later. No consumer can see
-those of the first three kinds below yet. Those of the fourth, the pop journal, were popped and not
-acknowledged, and are delivered again unless an ack comes.
+No consumer can see the messages of the first three kinds below yet. Those of the fourth, the pop
+journal, were popped and not acknowledged, and are delivered again unless an ack comes.
 
     delay levels, retries ─┐                  ┌─▶ retention: keeps their records
     timers ────────────────┼─▶ PendingWork ───┼─▶ the deletion of a topic: cancels them

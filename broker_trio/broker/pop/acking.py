@@ -1,11 +1,7 @@
 """Answers the requests about leased messages: ack, change of invisible time, dead letter, list.
 
-A *lease* hides a popped message from the group's other members. The consumer names it by a
-*handle*, a text that came with the message. A queue's *cursor* is the first offset that was never
-delivered.
-
-A *lite topic* is a small ordered queue inside a *parent* topic, and a request names it in place of
-a queue id. `revive_qid` is a field of the handle that here only marks an ordered pop.
+A request names a lite topic in place of a queue id. `revive_qid` is a field of the handle that here
+only marks an ordered pop.
 
 A lease is found by the request's group, topic, queue and offset, so a forged handle reaches nothing
 that its sender has no right to. Of the handle only `popTime` counts: a crash may have given the
@@ -360,9 +356,8 @@ class AckRequests:
     def list_leases(self, request: Request, header: ListLeasesRequestHeader) -> Response:
         """LIST_LEASES (26403, ours): list the first leases from an offset on.
 
-        It leaves out a lease with an *early ack*: in an ordered queue, an acknowledged message that
-        keeps its lease behind an unacknowledged one. If a limit on leases keeps the group from
-        popping new messages, the response names that setting.
+        It leaves out a lease with an early ack. If a limit on leases keeps the group from popping
+        new messages, the response names that setting.
         """
         target, _ = _read_target(header, pop_time=0)
         queue = self._find_queue(target)

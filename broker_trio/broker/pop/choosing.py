@@ -1,10 +1,9 @@
 """Chooses the queues of a topic that a pop reads, and gives a new group its cursors in them.
 
-A *cursor* is the first offset that was never delivered to the group, and a `PopWish` holds the
-fields of the request. popping.py calls `choose` at each try of a pop. To *open* a queue is to give
-the group a cursor there. A new group's first offsets (its *start*) may have to wait for the slave's
-copy or for the topic's other brokers (`peers`). `choose` then raises `Unfinished`, and is called
-again after that wait.
+A `PopWish` holds the fields of the request. popping.py calls `choose` at each try of a pop. To
+*open* a queue is to give the group a cursor there. A new group's start may have to wait for the
+slave's copy or for the topic's other brokers (`peers`). `choose` then raises `Unfinished`, and is
+called again after that wait.
 
 The queues of the group's pop retry topics (`%RETRY%<group>+<topic>`) come first. The topic's own
 queues take turns at being first: each pop's `turn` is its number among the group's pops. So none of

@@ -1,8 +1,7 @@
 """Moves leased messages to their group's dead-letter topic.
 
-A *lease* marks a popped message as unacknowledged, and is saved by records in the commit log. Its
-message becomes a dead letter when it has had all its attempts, or when its consumer asks for that.
-taking.py calls `bury` in the first case, and acking.py in the second.
+A leased message becomes a dead letter when it has had all its attempts, or when its consumer asks
+for that. taking.py calls `bury` in the first case, and acking.py in the second.
 
 The dead letter is appended before the record that removes its lease. So a log that has lost the
 dead letter still has the lease, and the message is delivered again.

@@ -1,9 +1,8 @@
 """Builds the lease table from the records in the commit log, at a start and on a slave.
 
-That table has the popped messages that are not acknowledged yet (*leases*), and each queue's first
-offset that was never delivered (its *cursor*). The master writes each change of the table as a
-*record*: a message in queue 0 of the system topic `LEASES_TOPIC`. From time to time it writes the
-whole table, a *snapshot*. journal.py does that writing, and calls `follow` to read.
+The master writes each change of the lease table as a *record*: a message in queue 0 of the system
+topic `LEASES_TOPIC`. From time to time it writes the whole table, a *snapshot*. journal.py does
+that writing, and calls `follow` to read.
 
 Each record names its *base*: the first record that a reader needs, where the last snapshot began.
 If a record between the base and the last one is gone or unreadable, the others might move a cursor

@@ -1,9 +1,8 @@
 """Keeps the lease table and the commit log in step, and reports the leases as pending work.
 
-That table has the popped messages that are not acknowledged yet. Its records in the log let it
-survive a restart or a failover. A record is *confirmed* once it is as durable as a send. The *base*
-is the record at which the last snapshot of the table began. As *pending work*, the leases make
-retention keep the log from there on.
+The lease table's records in the log let it survive a restart or a failover. As pending work, the
+leases make retention keep the log from the base on, where the last snapshot of the table began
+(follower.py).
 
 The task `LeaseJournal.run` does the following. The table `is_logged` on the master, where `dirty`
 and `dropped` list the queues with changes that no record has yet.

@@ -1,8 +1,7 @@
-"""Tracks which messages of one queue a group has popped and not yet acknowledged: its *leases*.
+"""Tracks which messages of one queue a group has popped and not yet acknowledged: its leases.
 
-Under pop, the members of a group share a queue, and acknowledge its messages one by one. A lease
-hides a message from the other members until its deadline. Then it is *ready* for redelivery.
-table.py keeps a `QueueLeases` for each group and queue. For example:
+Under pop, the members of a group share a queue, and acknowledge its messages one by one. table.py
+keeps a `QueueLeases` for each group and queue. For example:
 
     offset   0 1 2 3 4 5 6 7 8 9
     lease        x     x x     │      2, 5 and 6 were delivered and are not acknowledged

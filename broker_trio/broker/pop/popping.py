@@ -1,11 +1,8 @@
 """Answers the requests that ask for messages: pop, notification, peek and polling info.
 
-A pop *leases* messages: it hides them from the group's other members until they are acknowledged or
-their invisible time ends. A `PopWish` holds the fields of the request, and a `Poll` lets it wait.
+A `PopWish` holds the fields of the request, and a `Poll` lets it wait.
 
-A *notification* only asks whether a pop would find a message, and a *peek* reads without leasing.
-A pop may name a *holder*, the proxy's client that will work on the messages. With an *attempt id*,
-a client repeats a pop whose response it has lost, and gets the same messages.
+A *peek* reads without leasing. A pop may name a holder and an attempt id.
 
 An unordered pop is answered at once. An ordered pop is answered when its leases are in the commit
 log and as durable as a send, so that no new master hands the queue to a second consumer.

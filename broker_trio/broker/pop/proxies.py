@@ -1,8 +1,7 @@
 """Answers PROXY_CLIENTS, by which a gRPC proxy lists its clients, and keeps their leases alive.
 
-A *lease* hides a popped message from other consumers while a client, its *holder*, works on it. A
-*grant* is the leases of one pop. A proxy repeatedly *names* its connected clients, in a list that
-it sends in numbered *parts*. For a holder:
+A proxy repeatedly *names* its connected clients, in a list that it sends in numbered *parts*. For a
+holder:
 
     named within 30 s ─▶ its leases last, for 3 h at most
     no longer named, or its proxy's connection closed ─▶ 10 s more, to appear at another proxy

@@ -1,14 +1,13 @@
 """Encodes the changes of the lease table as records, and applies such records. No I/O.
 
-That table has the popped messages that are not acknowledged yet (*leases*), and each queue's first
-offset that was never delivered (its *cursor*). journal.py appends the records to the commit log on
-the master. follower.py applies them on a slave and after a restart. A record's body is:
+journal.py appends the records to the commit log on the master. follower.py applies them on a slave
+and after a restart. A record's body is:
 
     record   [format, the table's clock, base, [entry, …]]                        in CBOR
     entry    [topic@group, queue id, resets, cursor, leases, removed offsets, grants]
 
-`resets` counts the resets of the group's offsets. A *grant* is the leases of one pop, with that
-pop's attempt id and the proxy's client that holds them.
+`resets` counts the resets of the group's offsets. A grant is saved with its pop's attempt id and
+holder.
 
 An entry that moves a cursor lists each unacknowledged offset that it passes. So every prefix of the
 log is a safe state, and no state is ahead of its messages. A snapshot is made of the same entries,

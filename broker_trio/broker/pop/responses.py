@@ -1,7 +1,6 @@
 """Builds the response to a pop, from which clients make the handles (wire/pop/handles.py).
 
-A *handle* identifies one delivery, and the consumer sends it back with its ack. A `PopWish` is the
-request, and a `PopBatch` the messages that it got.
+A `PopWish` is the request, and a `PopBatch` the messages that it got.
 
 Clients build most handles themselves, from these lists in Apache's format. `t` is the *retry
 marker*: 0 if the message is in the popped topic, and 1 or 2 if in one of the group's retry topics.
@@ -14,7 +13,7 @@ A first delivery is the stored record, unchanged. In an unordered pop, a redeliv
 `reconsumeTimes` and a ready-made handle whose `start` is its own offset. A batch ack has a bit for
 each offset from `start` on, so sharing a `start` with much newer messages would make it huge.
 
-A *lite pop* reads lite topics, which are small ordered queues inside one *parent* topic.
+A *lite pop* reads the lite topics of one parent.
 """
 
 from typing import Final, NamedTuple
@@ -58,8 +57,8 @@ def build_response(batch: PopBatch, pop_time: int, rest: int, broker_name: str) 
     unordered pop, it comes from a retry topic, or it may have an old handle among its stored
     properties, which the client would use. For all others the client builds the handle.
 
-    A client that `finds_crashes` also learns which messages have *lapsed*: their last lease ran out
-    with no failure reported, so they may have crashed their consumer.
+    A client that `finds_crashes` also learns which messages have lapsed, and so may have crashed
+    their consumer.
     """
     wish = batch.wish
     records = []
@@ -101,9 +100,9 @@ def build_response(batch: PopBatch, pop_time: int, rest: int, broker_name: str) 
 def build_lite_response(batch: PopBatch, pop_time: int, rest: int, broker_name: str) -> Response:
     """Build a lite pop's response. It lists no offsets, because each record has its lite offset.
 
-    A *returned* message is a dead letter that was sent back. It is stored in the group's pop retry
-    topic, so it is rewritten to look like a message of the parent. Handles and lapsed messages are
-    otherwise as in an ordered pop: see `build_response`.
+    A dead letter that was sent back is stored in the group's pop retry topic, so it is rewritten to
+    look like a message of the parent. Handles and lapsed messages are otherwise as in an ordered
+    pop: see `build_response`.
     """
     wish = batch.wish
     records = []

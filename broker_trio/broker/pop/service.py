@@ -1,11 +1,7 @@
 """Creates the parts of pop consumption, and reports their metrics.
 
-In pop consumption the members of a group share messages instead of queues. A popped message has a
-*lease*, which hides it from the other members until it is acknowledged or its invisible time ends.
-
 The rest of the broker uses `BrokerPop` for the routes, the background tasks and the metrics of pop.
-The lease table is keyed by `topic@group`. Leases in *lite topics* (small ordered queues inside a
-*parent* topic) are reported under their parent.
+The lease table is keyed by `topic@group`. Leases in lite topics are reported under their parent.
 """
 
 from collections.abc import Iterable, Iterator

@@ -1,12 +1,7 @@
 """Joins the lease table, its journal and the waiting pops, and ends leases on time.
 
-A *lease* hides a popped message from other consumers until it is acknowledged or its time ends. A
-*holder* is a proxy's client, whose leases are extended while it is connected. A *grant* is the
-leases of one pop, together with their holder. A queue's *cursor* is the first offset that was never
-delivered. The *journal* saves the table's changes as records of the commit log.
-
-All handlers of pop share one `PopState`. A *lite* queue is a lite topic, a small ordered queue
-inside a parent topic, and its events go to broker/lite/.
+All handlers of pop share one `PopState`. A lite queue is a lite topic, and its events go to
+broker/lite/.
 
 A holder's lease may last for hours, and a crash may have lost its ack. So after a crash or a
 failover, but not after a clean stop or a switchover, the master cuts these leases to at most 60 s.

@@ -1,8 +1,7 @@
 """Keeps the cursors and leases of all groups, and notes what the next record must say. No I/O.
 
-A *lease* hides a popped message from other consumers. A queue's *cursor* is the first offset that
-was never delivered. Changes of both are saved as records of the commit log, by journal.py. The
-handlers of pops and acks move a lease through these states; a *change* sets a new invisible time:
+Changes of leases and cursors are saved as records of the commit log, by journal.py. The handlers of
+pops and acks move a lease through these states; a *change* sets a new invisible time:
 
     pop ─▶ in flight ── ack ─▶ gone
               │ change ─▶ waiting ─┐
@@ -12,15 +11,10 @@ Deadlines are by the table's own clock. It runs with the monotonic clock, and ea
 its reading, so that the slave and the next start go on from there: a lease may last longer than it
 should, and never shorter.
 
-A *grant* is the leases of one pop that has a holder or an attempt id. A *holder* is a proxy's
-client, whose leases last while it is connected. With an *attempt id* a client repeats a pop whose
-response it has lost, and gets the same messages.
+A lease with an early ack stays until the messages before it are acknowledged, because a redelivery
+of an earlier message must repeat this one too.
 
-In an ordered queue, an ack is *early* while a message before it has none. Its lease stays until
-then, because a redelivery of the earlier message must repeat this one too.
-
-A *lite topic*, or *name*, is a small ordered queue inside a *parent* topic. It has a `QueueLeases`
-like any queue, and is also listed in `LeaseTable.lite`.
+A lite topic has a `QueueLeases` like any queue, and is also listed in `LeaseTable.lite`.
 """
 
 from collections import Counter

@@ -1,7 +1,6 @@
 """Chooses and leases the messages of one pop, in one task step.
 
-A *lease* hides a popped message from other consumers. It is *ready* once its time has ended without
-an ack. A queue's *cursor* is the first offset that was never delivered. A pop takes, in this order:
+A pop takes, in this order:
 
     1  the messages of an earlier pop with the same attempt id, if they are still leased
     2  ready leases, in all queues; one that has had its attempts becomes a dead letter
@@ -13,10 +12,9 @@ message that another member wants (broker/consume/sorting.py).
 An ordered queue gives nothing while one of its leases is not ready. If messages are not in memory,
 the pop returns what it has. If it has none, it awaits a read from the disk and begins again with
 that result at hand, so no decision rests on a state from before a wait. Such a read is *cold*, and
-`Unfinished` is raised to ask for it. A *task step* is what runs between two awaits.
+`Unfinished` is raised to ask for it.
 
-popping.py calls `PopTaker.take` at each try of a pop, and broker/lite/popping.py uses its parts. A
-client chooses an *attempt id* so that it can repeat a pop whose response it has lost.
+popping.py calls `PopTaker.take` at each try of a pop, and broker/lite/popping.py uses its parts.
 """
 
 from dataclasses import dataclass, field
@@ -471,8 +469,8 @@ def count_earlier_attempts(wish: PopWish, queue: QueueLeases, record: bytes) -> 
 def _number_next_attempt(wish: PopWish, queue: QueueLeases, lease: PopLease) -> int:
     """Return the number of a message's next delivery.
 
-    A *lite topic* is a small ordered queue inside a topic. If its consumer crashes with messages 4,
-    5 and 6 leased, only 4 was being handled. So with `finds_crashes`, 5 and 6 keep their numbers.
+    If the consumer of a lite topic crashes with messages 4, 5 and 6 leased, only 4 was being
+    handled. So with `finds_crashes`, 5 and 6 keep their numbers.
     """
     is_behind_first = queue.lite is not None and lease.offset > queue.lowest
     if wish.finds_crashes and is_behind_first and lease.offset in queue.lapsed:

@@ -1,8 +1,7 @@
 """Holds the long polls of pop consumption: the pops and notifications that found no message.
 
-A *notification* asks only whether a pop would find something. Both wait in a *line*, of which there
-is one for each group and topic. A *ready* lease is a popped message that may be delivered again.
-The handlers pass each request to `WaitingPops.take` as a `Poll`. Three events wake a line:
+Pops and notifications wait in a *line*, of which there is one for each group and topic. The
+handlers pass each request to `WaitingPops.take` as a `Poll`. Three events wake a line:
 
     a message arrives, a lease is ready, an ordered queue is free ─▶ wake ─▶ a task serves the line
 

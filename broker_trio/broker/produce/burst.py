@@ -1,6 +1,6 @@
 """Appends the sends that have arrived together, on any connections and topics, as one batch.
 
-This is the fast path of sends. A *burst* is a series of single sends that were read in one go.
+This is the fast path of sends.
 
     bursts ─▶ signed and allowed? ─▶ all ordinary and admitted? ─▶ one append, and one waiter
                     │                     └─ no ─▶ each half of the bursts again
@@ -57,7 +57,7 @@ class SendColumns(msgspec.Struct, gc=False):
 
 @final
 class Bursts:
-    """Stores bursts. A *burst* is a run of sends that one connection delivered together."""
+    """Stores bursts."""
 
     def __init__(self, send: Send, gate: AccessGate | None) -> None:
         self._send = send

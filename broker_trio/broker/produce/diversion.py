@@ -1,7 +1,6 @@
 """Defines `Diversion`, by which a send is stored in a system topic instead of its own.
 
-Timers and the half messages of transactions wait in such topics. A *burst* is a series of single
-sends that are handled together.
+Timers and the half messages of transactions wait in such topics.
 
     Scanner ─ diverted_to ─▶ Send.diversions[system topic] ─▶ Diversion.append ─▶ commit log
 

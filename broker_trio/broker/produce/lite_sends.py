@@ -1,7 +1,7 @@
 """Checks sends to lite topics, and queues those whose lite topic is not in memory yet.
 
-A *lite topic* is a small ordered queue inside a *parent* topic. The index of their names is on
-disk, and a send needs its lite topic's entry to get the next offset.
+The index of the lite topics' names is on disk, and a send needs its lite topic's entry to get the
+next offset.
 
     a send ─▶ its name is in memory, and no earlier send waits for it ─▶ it is appended
            └▶ it waits in a queue ─▶ a thread reads the names ─▶ it is handled again, in order

@@ -5,8 +5,7 @@
     single, SYNC_FLUSH     the fsync              disk
     of a pair              the required copies    as above; with two, replicated or replicated_disk
 
-A pair's *epoch record* names its master, and says whether a send needs one copy or two. A *burst*
-is the single sends that one connection delivered together.
+A pair's epoch record says whether a send needs one copy or two.
 
 A message with WAIT=false never waits. A response is built when the wait ends, because the epoch
 record, and with it the meaning of SEND_OK, may have changed meanwhile. In a pair each response

@@ -1,10 +1,9 @@
 """Checks and appends SEND_MESSAGE (10), SEND_MESSAGE_V2 (310) and SEND_BATCH_MESSAGE (320).
 
 The order of the checks decides which refusal a client gets. Facts about the topic are cached in a
-`SendTarget`, so a send to a known topic costs one dict look-up. A *plain* message has no property
-that the broker acts on, and is stored as it was sent. The others are rewritten (delays, retries),
-diverted to a system topic (timers, transactions), or given an offset in a *lite topic*, a small
-ordered queue inside their topic (`lite_sends.py`).
+`SendTarget`, so a send to a known topic costs one dict look-up. A plain message (properties.py) is
+stored as it was sent. The others are rewritten (delays, retries), diverted to a system topic
+(timers, transactions), or given an offset in a lite topic (`lite_sends.py`).
 
 Ordinary sends are appended together by `burst.py`. This module gets the unusual and the refused
 ones, and clients' batches. Both share `Admission` and `SendReceipts`.

@@ -1,8 +1,8 @@
 """Declares each table of a broker: how it is saved, replicated, repaired and backed up.
 
-A table is state that the commit log cannot rebuild. No field has a default, so whoever adds a
-table decides all four. A table's own module has the format of its file, and core.py creates its
-*holder*, the object that keeps it in memory (holders.py).
+No field has a default, so whoever adds a table decides all four. A table's own module has the
+format of its file, and core.py creates its *holder*, the object that keeps it in memory
+(holders.py).
 """
 
 from collections.abc import Callable, Iterable

@@ -3,10 +3,10 @@
     an entry changes ──▶ changed (names) ──▶ catch_up, in slices ──▶ texts ──▶ the file
 
 To *print* an entry is to encode it as JSON. Printing 10,000 entries takes a quarter of a second,
-joining their texts a few milliseconds. Many changes are printed in *slices*, between which other
-tasks run. Entries that change meanwhile are printed at the end without a pause, so the file shows
-the table at one moment. A single new entry is appended without joining the others again: apart from
-the write, the cost of a new topic does not grow with the table.
+joining their texts a few milliseconds. Many changes are printed in slices. Entries that change
+meanwhile are printed at the end without a pause, so the file shows the table at one moment. A
+single new entry is appended without joining the others again: apart from the write, the cost of a
+new topic does not grow with the table.
 """
 
 from collections.abc import Callable, Mapping

@@ -1,7 +1,6 @@
 """Declares what saving, loading and replication need from the object that holds a table.
 
-A *table* is broker state beside the commit log, such as the topics or the consumer offsets.
-catalogue.py lists them all.
+catalogue.py lists all tables.
 """
 
 from collections.abc import Mapping

@@ -5,14 +5,13 @@
     timerlog/           52 bytes for each timer, linked to the previous timer of its second
     timerwheel          the last timer of each second; Apache's start builds it from timerlog
 
-A store can move between Apache's broker and ours. The *progress* says which timer messages were
-delivered. Apache keeps it in timercheck, and we keep it in the commit log. Once the commit log has
-it, all three files are removed, because they would go stale. Without them Apache's broker reads the
-whole queue of timers again, and loses nothing.
+A store can move between Apache's broker and ours. Apache keeps the progress in timercheck, and we
+keep it in the commit log. Once the commit log has it, all three files are removed, because they
+would go stale. Without them Apache's broker reads the whole queue of timers again, and loses
+nothing.
 
-A timer's *second* is the Unix second in which it is due. All timers wait in one queue, and a
-progress is a `DoneBefore`: the timers before its `second` are delivered, of those at queue offsets
-below its `end`.
+A progress is a `DoneBefore`: the timers before its `second` are delivered, of those at queue
+offsets below its `end`.
 
 A clean stop writes timerlog with exactly the pending timers, then timercheck with the data version
 0. Apache's broker raises the version, by which the next start tells whether it has run.

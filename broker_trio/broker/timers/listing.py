@@ -1,8 +1,6 @@
 """Lists and counts the pending timers, for commands and for Apache's slaves.
 
-A *timer* is a message with a delivery time. It is *pending* until it is delivered or recalled.
-Its *second* is the Unix second at whose end it is due, and its *offset* is that in the one queue in
-which all timers wait. Timers are delivered and listed in the order of (second, offset).
+Timers are delivered and listed in the order of (second, queue offset).
 """
 
 from functools import partial

@@ -1,13 +1,10 @@
 """Decides when the oldest pending timer is copied to the end of the commit log.
 
-A *timer* is a message with a delivery time. All timers wait in one internal queue, in the order in
-which they were stored. A timer is *pending* until it is delivered, cancelled or replaced by a copy,
-and then it is *finished*. The master's `TimerService` applies this rule when it has no timer to
-deliver.
+The master's `TimerService` applies this rule when it has no timer to deliver.
 
 Retention deletes segments in order, and none that has a pending timer. So one timer for next month
-would keep a month of all other messages. To *move* it is to append a copy that replaces it. That
-costs a write, so a timer moves only for one of three reasons:
+would keep a month of all other messages. A move costs a write, so a timer moves only for one of
+three reasons:
 
 * Age: it was stored over a day ago. So it holds back retention by about a day at most.
 * Count: very many of the timers that were stored after it are finished.

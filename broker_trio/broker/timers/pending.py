@@ -1,11 +1,8 @@
 """Indexes the pending timers in memory, in about 22 bytes each. It holds no message.
 
-Timers are the records of one queue, and are *pending* until they are delivered, cancelled by a
-*recall* record, or replaced by a copy. No timer below the queue offset `floor` is pending.
+No timer below the queue offset `floor` is pending.
 
-A timer's *second* is the Unix second at whose end it is due. Its *name* (`TimerName`) is that
-second, its topic and its message id. A recall or a copy has the name of the timer that it refers
-to. Recalls are indexed like timers, but under the next second, so that they outlast their timers.
+Recalls are indexed like timers, but under the next second, so that they outlast their timers.
 
     cells     4 bytes for each queue offset from `floor` to `end`: topic and size, or 0 if done
     by time   second << 32 | offset                 the order of delivery

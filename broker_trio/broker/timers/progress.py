@@ -1,9 +1,5 @@
 """Describes which timers are done: delivered, recalled, or replaced by a copy.
 
-A *timer* is a message with a delivery time, and its *second* is the Unix second at whose end it is
-due. All timers wait in one queue, so their *queue offsets* give the order in which they were
-stored.
-
 Timers are delivered in the order of (second, queue offset), so one `DoneBefore` normally describes
 all deliveries. It covers only the timers that were stored by then. A timer for an earlier second
 that is stored later, as after a step back of the clock, stays pending and needs another.

@@ -1,8 +1,7 @@
 """Cancels timers by their recall handles.
 
-A *timer* is a message with a delivery time, and its producer gets the handle in the response to the
-send. The handle has the timer's *name* (`TimerName`): the Unix second at whose end it is due, its
-topic and its message id. A recall is stored under that name, as a record in the timers' queue.
+A timer's producer gets the handle in the response to the send. The handle has the timer's name
+(`TimerName`). A recall is stored under that name, as a record in the timers' queue.
 
 A recall succeeds only if the message will not be delivered, and is as durable as a send. Repeating
 it succeeds until the message's time. A handle that names no pending timer stores nothing.

@@ -2,12 +2,8 @@
 
     each round:  follow the log ─▶ on the master: deliver a batch, or else move a batch
 
-A *timer* is a message that waits in queue 0 of rmq_sys_wheel_timer. A *recall* is a record there
-that cancels one. To *move* a timer is to copy it to the end of the commit log, so that retention
-can delete its segment. The *progress*, a record in queue 1, says which timers are done.
-
-A timer's *second* is the Unix second at whose end it is due. A second is *closed* when its timers
-may be delivered. The *tracker* reads both queues, and indexes the timers that are not done.
+A second is *closed* when its timers may be delivered. The *tracker* reads both queues of
+rmq_sys_wheel_timer, and indexes the timers that are not done.
 
 * A second is delivered only once every record that was appended before its end has been read. So a
   recall or a copy counts even while it still waits for its flush or for the slave.

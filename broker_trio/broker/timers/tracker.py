@@ -3,15 +3,10 @@
     queue 1, its last record ─▶ progress ─┐
     queue 0, from the floor on ───────────┴─▶ PendingTimers ─▶ the offset that retention must keep
 
-Both are queues of rmq_sys_wheel_timer. Queue 0 has the *timers*, which are messages with a delivery
-time, and the *recalls* that cancel them. After each batch of deliveries the master appends its
-*progress* to queue 1: a record that says which timers are done, for example "all that are due
-before 12:00:05, among the first 900". The *floor* is the offset in queue 0 below which all are
-done. Deleting a topic cancels its timers by one *cancellation* record.
-
-A timer's *name* is the second in which it is due, its topic and its message id. A recall has the
-name of the timer that it cancels. So has a *copy*, which the master appends to replace an old
-timer, so that retention can delete the old segment.
+Both are queues of rmq_sys_wheel_timer. Queue 0 has the timers and the recalls. After each batch of
+deliveries the master appends its progress to queue 1, for example "all that are due before
+12:00:05, among the first 900". The *floor* is the offset in queue 0 below which all are done.
+Deleting a topic cancels its timers by one *cancellation* record.
 
 Nothing is saved beside the log. A start, and a cut of a slave's log, begin with a new tracker. Only
 the task of `TimerService` changes it; other tasks may read it.

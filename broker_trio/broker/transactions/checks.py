@@ -1,7 +1,7 @@
 """Asks producers about their undecided transactions in rounds, and gives up after the last check.
 
-A *half message* is the stored but invisible message of such a transaction. A producer can make it
-*immune* to checks for a time, with the property CHECK_IMMUNITY_TIME_IN_SECONDS.
+A producer can make a half message *immune* to checks for a time, with the property
+CHECK_IMMUNITY_TIME_IN_SECONDS.
 
 Each check stores a copy of the half message, as Apache's broker does. So the count survives a
 restart, and neither retention nor a new master has to reach far back in the log.

@@ -1,8 +1,5 @@
 """Reads from the commit log which transactions are open, and how a closed one ended.
 
-A *half message* is the stored but invisible message of a transaction. An *op record* lists half
-messages that are closed. A transaction is *given up* if it is still undecided after its last check.
-
 A commit is one record, so no crash and no failover can tear it. The op record that closes its half
 message follows within a second, and may be missing. So a half message without an op record counts
 as open only if the key index knows no commit of it. That also repairs the stores of Apache, whose

@@ -1,8 +1,5 @@
 """Builds the table of open transactions from the commit log, in passes that read only new records.
 
-A *half message* is the stored but invisible message of a transaction. An *op record* lists half
-messages that are closed.
-
 A slave makes a pass each second, so that it has little left to read when it becomes the master.
 A pass reads the op records first, and then only the half messages that they do not close.
 

@@ -6,7 +6,6 @@
     given up       TRANS_CHECK_MAX_TIME_TOPIC   a copy that is no longer checked
     op record      RMQ_SYS_TRANS_OP_HALF_TOPIC  "7,9,": the queue offsets of closed half messages
 
-A half message is invisible to consumers. A *check* asks a producer for a missing decision.
 Our op records also say from where on both queues still matter. Apache ignores that property.
 """
 

@@ -1,8 +1,7 @@
 """Handles END_TRANSACTION (37), RESUME_CHECK_HALF_MESSAGE (323), and the decisions of operators.
 
-A *decision* commits or rolls back a *half message*, the stored but invisible message of a
-transaction. Operators decide or resume a transaction that the broker has *given up*, because its
-producers gave no decision when they were asked (*checked*).
+A *decision* commits or rolls back a half message. Operators decide or resume a transaction that the
+broker has given up.
 
 The usual decision finds its message in memory and is stored at once. Any other waits in one queue
 for a task that reads the commit log. That task outlives the connection, because clients send their

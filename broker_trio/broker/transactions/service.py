@@ -2,12 +2,10 @@
 
     becomes the master ─▶ loads the table ─▶ decisions, checks, op records ─▶ a slave: forgets
 
-The table has the undecided transactions. Each has a *half message*, which is stored but invisible.
-A *check* asks a producer for its decision, and an *op record* lists half messages that are closed.
-
-The commit log is the only source of the table, so a restart and a failover are the same case. New
-half messages are accepted during the load, and decisions wait for its end. The slave of a pair
-loads all the time, and a master keeps its table while it changes its own epoch record.
+The table has the undecided transactions. The commit log is its only source, so a restart and a
+failover are the same case. New half messages are accepted during the load, and decisions wait for
+its end. The slave of a pair loads all the time, and a master keeps its table while it changes its
+own epoch record.
 
 The *progress* is the first half message and the first op record that still matter. It is published
 as the offsets of group CID_RMQ_SYS_TRANS. Apache's broker goes on from them, and retention stops at

@@ -1,9 +1,4 @@
-"""Keeps the open transactions in memory. Does no I/O.
-
-An open transaction has a *half message*, which is stored but invisible until its commit. Each
-*check*, which asks a producer for the decision, stores a copy of it. An *op record* in the commit
-log lists the queue offsets of half messages that are closed.
-"""
+"""Keeps the open transactions in memory. Does no I/O."""
 
 import re
 from collections import OrderedDict

@@ -1,8 +1,6 @@
 """Stores half messages and their commits, rollbacks and checks.
 
-A *half message* is the stored but invisible message of a transaction. A *check* asks a producer for
-a missing decision, and stores a copy of the half message. An *op record* lists half messages that
-are closed, and to *mark* them is to write it.
+To *mark* half messages is to write the op record that lists them.
 
 Each change appends to the commit log and updates the table in one task step. If a method raises
 `Refused`, its transaction is unchanged.

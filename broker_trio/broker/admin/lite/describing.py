@@ -1,7 +1,4 @@
-"""Responds to Apache's requests that describe lite topics, their parents, groups and clients.
-
-A *lite topic*, or *name*, is a small ordered queue inside an ordinary topic, its *parent*.
-"""
+"""Responds to Apache's requests that describe lite topics, their parents, groups and clients."""
 
 from itertools import islice
 from typing import Any, Final, final

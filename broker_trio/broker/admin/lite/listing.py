@@ -1,8 +1,7 @@
 """Responds to LIST_LITE_TOPICS (ours) with one page of a parent's lite topics.
 
-A *lite topic* is a small ordered queue inside an ordinary topic, its *parent*. The command
-`topic lite` and the console show these pages. If the request names a group, each row also has that
-group's offset, subscribers and first *lease*: a popped message that is not yet acknowledged.
+The command `topic lite` and the console show these pages. If the request names a group, each row
+also has that group's offset, subscribers and first lease.
 """
 
 import heapq
@@ -139,8 +138,8 @@ class LiteListing:
     def _measure_held_ms(self, lease: PopLease) -> int | None:
         """Return how long ago a lease was granted, or None if that is unknown.
 
-        The time comes from the lease's *grant*, the entry for the pop that delivered it. Only a
-        pop with a holder or an attempt id has a grant, and one from an earlier master has no time.
+        The time comes from the lease's grant (broker/pop/). Only a pop with a holder or an attempt
+        id has a grant, and one from an earlier master has no time.
         """
         table = self._lookup.leases
         granted_ms = table.grants[lease.grant].granted_ms if lease.grant else 0

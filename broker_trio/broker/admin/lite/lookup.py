@@ -1,11 +1,9 @@
 """Finds the topics that hold lite topics (parents), their groups, and a group's progress.
 
-A *lite topic*, or *name*, is a small ordered queue inside its parent. The admin requests of this
-package read their figures through `LiteLookup`.
+The admin requests of this package read their figures through `LiteLookup`.
 
 The store's index of lite topics has a group's offset as of about a second ago. While the group is
-consuming a lite topic (the name is *in work*), the newer offset is in the lease table, which tracks
-popped messages in memory.
+consuming a lite topic (the name is in work), the newer offset is in the lease table (broker/lite/).
 """
 
 import heapq

@@ -4,9 +4,8 @@
     FREE_SPACE at a master     the oldest segments, as far as nothing keeps them (holds.py)
     FREE_SPACE at a slave      what its master has deleted
 
-Each deletes old segments of the commit log. A *hold* is a reason to keep the log from some offset
-on, such as a group's unread messages or an unfinished backup. PLAN_FREEING lists the holds, and a
-backup reports its progress by NOTE_BACKUP.
+Each deletes old segments of the commit log. PLAN_FREEING lists the holds (holds.py), and a backup
+reports its progress by NOTE_BACKUP.
 
 The deletion runs in the store's retention task, so a closed connection does not interrupt it.
 """

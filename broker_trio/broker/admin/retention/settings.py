@@ -4,8 +4,8 @@
     RELOAD_SETTINGS        the broker's file ├─▶ `check_change` ─▶ this replica
     PREVIEW_SETTINGS       either, or a text ┘                 └─▶ what it would delete
 
-These are the *live settings*: those that change without a restart, and are saved.
-broker/tables/live_settings.py keeps the values, and says which one wins after a restart.
+These are the live settings. broker/tables/live_settings.py keeps the values, and says which one
+wins after a restart.
 """
 
 from collections.abc import Mapping

@@ -1,5 +1,8 @@
 """The replication stream carries the commit log and the tables to slaves, and their acks back.
 
+To *attach*, a slave connects and agrees with the master from which offset it copies the commit log.
+The *common point* is the offset up to which both logs are identical. A stream belongs to one epoch.
+
 streams.py         connects both sides to the store and the role
 port.py            accepts the connections to the replication port
 master.py          starts a stream for each slave, and applies its acks

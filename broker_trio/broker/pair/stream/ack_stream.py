@@ -1,15 +1,12 @@
 """Sends a slave's acks to its master.
 
 An ack says how much of the commit log is written and fsynced. It counts towards SEND_OK only once
-the slave has *settled* its master's epoch: it is named as in sync, and has everything that was
-acknowledged before that epoch (failover rule 11).
+the slave has settled its master's epoch as a member (failover rule 11).
 
 With SYNC_FLUSH the ack is sent after the fsync, and else after the write, without a switch of
 tasks. The task `run` is needed only until the slave has settled, and while the socket is full.
 
-slave.py creates an `AckStream` for each connection. An *epoch* is one term of a master with one set
-of in-sync replicas. The stream also echoes *markers*, the numbered frames by which the master asks
-whether its changes of topics, groups and offsets (the *tables*) are saved here.
+slave.py creates an `AckStream` for each connection. The stream also echoes the master's markers.
 """
 
 from collections.abc import Callable, Iterator

@@ -8,10 +8,9 @@ In this example, "1 by a" is the part of a log that the master a wrote in epoch 
 
 The master calls this when a slave attaches, and the slave then cuts its log at that offset.
 
-An *epoch* is one term of one master, which writes each offset once. A log's *epoch list* says where
-each epoch starts. If two lists share an entry (epoch and start), the logs are equal up to where one
-of them leaves that epoch. Bytes before the first entry have no epoch, and are compared by the
-checksum only.
+In an epoch, one master writes each offset once. If two epoch lists share an entry (epoch and
+start), the logs are equal up to where one of them leaves that epoch. Bytes before the first entry
+have no epoch, and are compared by the checksum only.
 """
 
 from collections.abc import Sequence

@@ -10,10 +10,7 @@ Under load a slave never quite reaches the log's end. To tell whether it has *ca
 compared with where that end was at an earlier ack. It is *in sync* while it is a settled member in
 this epoch, had caught up within the last `slave_timeout_s`, and lacks less than `gap_bytes_max`.
 
-An *epoch* is one term of a master with one set of in-sync replicas, which its *epoch record* lists.
-A *member* is a slave that this record names, by its store id; any other is a *learner*. A member
-has *settled* once it has everything that was acknowledged before the epoch. Only then do its acks
-count towards SEND_OK.
+The acks of a slave count towards SEND_OK only once it is a member and has settled this epoch.
 
 This module does no I/O. `now` is the monotonic clock.
 """

@@ -1,7 +1,7 @@
 """Holds the key of a pair, and during a rotation a second one; reads their files as they change.
 
-A *pair* is a master and its slave, which authenticate each other with this shared secret. Its files
-are named in the section `[replication]`. To rotate it without a restart, both go through 3 steps:
+A master and its slave authenticate each other with this shared secret. Its files are named in the
+section `[replication]`. To rotate it without a restart, both go through 3 steps:
 
             key_file   next_key_file
 1. accept   old        new              a replica proves itself with the first key,

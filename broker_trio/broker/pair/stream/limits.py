@@ -1,8 +1,7 @@
 """Defines the limits, counters and helpers that both sides of a replication stream share.
 
-A *stream* is the connection on which a master sends its commit log to a slave, in frames called
-*chunks*. master.py and slave.py get their settings and collaborators as one `Shared`, and run the
-tasks of a connection with `first_of`.
+master.py and slave.py get their settings and collaborators as one `Shared`, and run the tasks of a
+connection with `first_of`.
 """
 
 from bisect import bisect_right

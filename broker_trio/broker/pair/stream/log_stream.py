@@ -1,8 +1,7 @@
 """Sends one slave the master's commit log, its tables and heartbeats.
 
-master.py creates a `LogStream` for each slave that connects. The *tables* are topics, groups and
-offsets; a numbered *marker* follows their changes, and the slave echoes it once it has saved them.
-The log has a fast path, `send_written`, and a task for everything else:
+master.py creates a `LogStream` for each slave that connects. The log has a fast path,
+`send_written`, and a task for everything else:
 
     a write of the log ─▶ send_written ─┬─ all is in memory, and the socket takes it ─▶ slave
                                         └─ else ─▶ run: disk reads, a full socket, tables, timers
@@ -10,10 +9,10 @@ The log has a fast path, `send_written`, and a task for everything else:
 A slave that keeps up gets each write in the loop iteration that made it. Appends never wait for
 this module. A slave that is far behind gets a limited bandwidth, and one chunk in each iteration.
 
-A *chunk* is a frame with the next bytes of the log. Each carries the *confirm offset*, up to which
-the slave may put records into its consume queues and so show them to consumers. That offset is
-renewed only every `CONFIRM_S`, so the slave handles many records at once. A heartbeat is a chunk
-without data, and is also sent if the offset has moved and no chunk came to carry it.
+Each chunk carries the confirm offset, up to which the slave may put records into its consume queues
+and so show them to consumers. That offset is renewed only every `CONFIRM_S`, so the slave handles
+many records at once. A heartbeat is a chunk without data, and is also sent if the offset has moved
+and no chunk came to carry it.
 """
 
 from typing import Final, final

@@ -1,17 +1,14 @@
 """Attaches slaves to a master, starts their streams, and applies their acks.
 
-To *attach*, a slave connects and agrees with the master from which offset it copies the commit log.
-Its *stream* then carries the log and the *tables* (topics, groups and offsets):
+Once a slave has attached, its stream carries the log and the tables:
 
     accept, authenticate (port.py) ─▶ check the slave (master_attach.py) ─▶ ATTACHED
 
     log, tables ─▶ LogStream (log_stream.py) ─▶ slave
     handle_ack ◀── _receive_acks ◀────────────────┘
 
-A `Follower` is the master's view of one attached slave. A connection belongs to one *epoch*, which
-changes with the master or the in-sync replicas. Then all connections end, and the slaves reconnect.
-Each replica has a `Master`, but serves slaves only while it *leads*: it is the master, or has
-proposed to become it.
+A `Follower` is the master's view of one attached slave. When the epoch changes, all connections
+end, and the slaves reconnect. Each replica has a `Master`, but serves slaves only while it leads.
 """
 
 from functools import partial

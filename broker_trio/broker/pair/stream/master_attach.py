@@ -5,13 +5,8 @@ A slave that has connected sends ATTACH, which describes its log. master.py then
     ATTACH ─▶ check_slave: role, ids, epoch, log ─▶ build_attached: common point ─▶ ATTACHED
            ─▶ send_queue_starts
 
-The *common point* is the offset up to which both commit logs are identical. A *queue start* is a
-queue's first offset at the master, which a slave cannot learn from the log if retention has deleted
-all messages of that queue. slave_attach.py is the other side.
-
-An *epoch* is one term of a master, and a slave has *promised* the highest one that it has accepted.
-A *store id* is the random id of a replica's data directory, and a *replica id* its configured
-number.
+A *queue start* is a queue's first offset at the master, which a slave cannot learn from the log if
+retention has deleted all messages of that queue. slave_attach.py is the other side.
 """
 
 from typing import Final, final

@@ -1,9 +1,8 @@
 """Accepts and authenticates the connections to the replication port: slaves, and repairs.
 
-Each broker of a pair (a master and its slave) listens on this port. After the handshake, the first
-message says what the peer wants. `Attach` comes from a slave that wants to copy the commit log.
-`FetchLog` and `FetchFile` come from either replica, when it needs good bytes to repair damage in
-its own store.
+Each broker of a pair listens on this port. After the handshake, the first message says what the
+peer wants. `Attach` comes from a slave that wants to copy the commit log. `FetchLog` and
+`FetchFile` come from either replica, when it needs good bytes to repair damage in its own store.
 """
 
 from collections.abc import Awaitable, Callable

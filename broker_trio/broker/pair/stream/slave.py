@@ -1,8 +1,7 @@
 """Finds the master for a slave, copies its commit log, and acknowledges what is copied.
 
-Each replica runs a `Slave`, which idles while that replica *leads* (is the master, or has proposed
-to become it). To *attach* is to agree with the master from which offset to copy. The first picture
-shows the life of a connection, and the second the way of the bytes:
+Each replica runs a `Slave`, which idles while that replica leads. The first picture shows the life
+of a connection, and the second the way of the bytes:
 
     connect ─▶ authenticate (connection.py) ─▶ attach, cut what diverged (slave_attach.py)
        ▲                                                            │
@@ -12,12 +11,8 @@ shows the life of a connection, and the second the way of the bytes:
 
 A full or slow disk stops the reading, and so the master's sending. At most one record is buffered.
 
-A *chunk* is a frame with the next bytes of the log. It also carries the master's *confirm offset*,
-up to which messages have their required copies. Consumers read only up to there.
-
-A connection belongs to one *epoch*: one term of a master with one set of in-sync replicas. It also
-brings the *tables* (topics, groups and offsets), and numbered *markers*, which this slave echoes
-once it has saved the changes before them.
+Each chunk carries the master's confirm offset. A connection also brings the tables, and the markers
+that this slave echoes.
 """
 
 from collections.abc import Callable, Sequence

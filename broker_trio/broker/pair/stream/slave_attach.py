@@ -7,10 +7,8 @@ are messages of the replication protocol:
            ─▶ QUEUE_STARTS: move empty queues forward, and save that before the first ack
            ─▶ take back the deletions of topics that the master never got
 
-The *epoch record* names the master and the in-sync replicas. The *common point* is the offset up to
-which both logs are identical, and the *tail* is what this log has beyond it. master_attach.py is
-the other side. An *epoch* is one term of a master, and the *epoch list* says where each begins in
-the log. Consumers read only up to `store.bound`, and `Confirmed` saves that limit for a restart.
+The *tail* is what this log has beyond the common point. master_attach.py is the other side.
+Consumers read only up to `store.bound`, and `Confirmed` saves that limit for a restart.
 """
 
 from typing import Final, final

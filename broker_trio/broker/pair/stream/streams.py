@@ -1,15 +1,15 @@
 """Connects acks and both sides of the replication stream to a broker's store and role.
 
-broker/pairing.py builds one `Replication` for each broker of a pair (a master and its slave). The
-`role` says which of the two this broker is in the current *epoch*, which is one term of a master.
-It *leads* once it has proposed to be the master. The role reaches the other parts in two ways:
+broker/pairing.py builds one `Replication` for each broker of a pair. The `role` says whether this
+broker is the master or the slave in the current epoch. The role reaches the other parts in two
+ways:
 
     role.on_change ─▶ acks, master, slave, delay levels       who writes, who follows, who delivers
     admission      ─▶ acks.check                              nothing is appended without the right
 
 `Replication` builds `Acks`, in which sends wait for their copies, the `Master` side and the `Slave`
-side. broker/pipeline.py tells them when the log was written or fsynced. The *confirm offset*, up to
-which consumers may read, survives a restart (`confirmed.py`).
+side. broker/pipeline.py tells them when the log was written or fsynced. The confirm offset survives
+a restart (`confirmed.py`).
 """
 
 from collections.abc import Sequence

@@ -1,7 +1,7 @@
 """Replicates topics, groups, consumer offsets and delay offsets from a master to its slaves.
 
-These *tables* are not in the commit log, so they travel beside it on the replication connection, in
-frames called *parts*. A *task step* is what runs between two awaits, so no other task interferes.
+These tables are not in the commit log, so they travel beside it on the replication connection, in
+frames called *parts*.
 
     master   Outbox.collect()   twice a second: what changed since the last time, in small parts
     slave    TableInbox.take()  whole tables and changes; a table is swapped in one task step
@@ -26,21 +26,19 @@ or missed its absence, hides its old messages too.
 Delay offsets carry the master's log end, and apply once the slave has fsynced its log up to there.
 Otherwise a message that was delivered just before a failover would be skipped.
 
-A group's *tallies* count what it has received, filtered out or skipped. They go just before its
-offsets, and apply in one task step with them. They are a table of their own, because an older slave
-ignores unknown tables and refuses unknown entries.
+A group's tallies go just before its offsets, and apply in one task step with them. They are a table
+of their own, because an older slave ignores unknown tables and refuses unknown entries.
 
 A `WholeTable` is a small table that is sent whole after each change, and needs no code here.
 
-*Loss points* say where each queue ended when the log once lost its end. They go first, as the
-pieces of their file. A master that has none sends nothing.
+Loss points (broker/consume/loss_causes.py) go first, as the pieces of their file. A master that has
+none sends nothing.
 
 A slave without a master accepts commits, and sends its offsets back on attaching (`contribution`),
-if their *epoch* (the term of the master that it last followed) ends before the two logs diverge.
-They count up to where that epoch ends in the master's log (failover rule 16). The larger offset
-wins, unless the group was reset or deleted since. The *generation* of each `topic@group`, its count
-of resets and deletions, shows that. The group may be new to the master. The slave also sends the
-queue locks that it gave as a master.
+if their epoch (the one that it last followed) ends before the two logs diverge. They count up to
+where that epoch ends in the master's log (failover rule 16). The larger offset wins, unless the
+group was reset or deleted since. The generation of each `topic@group` (broker/groups/) shows that.
+The group may be new to the master. The slave also sends the queue locks that it gave as a master.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
