@@ -21,7 +21,14 @@ behind            at a higher offset, when said of bytes in a file
 unit              the 20 bytes with which a consume queue points at a record
 derived files     consume queues and indexes, which can be rebuilt from the commit log
 dispatch          add a record to the derived files, so that consumers can read it
+confirmed         said of a record that may be dispatched (dispatcher.py)
 cut               remove the end of the log, after a crash or a failover
 placeholder       a record that stands in for lost ones (log/placeholders.py)
+named, unnamed    a placeholder that says which message it replaces, and one that does not
+scrubber, pass    the background check for damage, and one run of it over the store
+suspect           a range of the log that a read, a start or the scrubber reported as maybe damaged
+give up           declare bytes lost, and overwrite them with placeholders
+watermark         the saved log offset up to which the log, the queues or the key index is on disk
+anchor            the newest flushed record; its checksum ties the watermarks to this log
 "Blocks"          in a docstring: the call may wait for the device without yielding to other tasks
 """

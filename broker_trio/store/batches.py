@@ -1,14 +1,11 @@
 """Turns the body of a batch into its records, units and index rows, each as one buffer.
 
-A *record* is a message in the commit log, a *unit* its entry in the consume queue, and a *row* one
-of its keys in the key index.
-
     items of a batch ─▶ pack_batch ─▶ records ─▶ commit log
                                       units, rows ─▶ PackedBatch ─▶ consume queue, key index
 
 A batch has one queue, so its units and rows are known when it is appended. That is faster than the
-way of single messages, where each gets an `Entry` (its record without the body) that the queues and
-the index then read. The dispatcher asks for entries only if a batch cannot be handled in one piece.
+way of single messages, where each gets an `Entry` that the queues and the index then read. The
+dispatcher asks for entries only if a batch cannot be handled in one piece.
 
 `Appender.append_batch` calls this for a producer's batch send. `@compiled` replaces a function with
 its C version, if that is built.

@@ -1,8 +1,7 @@
 """Declares what a store calls when its commit log has been written, fsynced or dispatched.
 
 The *pipeline* is the part of a broker that acts on those events: it replicates new bytes, responds
-to waiting sends, and wakes pulls that wait for messages. A record is *dispatched* once it is in its
-consume queue, where consumers can read it.
+to waiting sends, and wakes pulls that wait for messages.
 
 A broker builds its `Pipeline` (broker/pipeline.py) on a recovered store, so the store gets it
 later, through `Store.attach_pipeline`. The store of a tool has none.

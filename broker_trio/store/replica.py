@@ -4,15 +4,14 @@
                        buffers an incomplete record               └▶ entries, dispatched later
 
 The broker's replication gets a `ReplicaLog` from `Store.replica`. The log always ends at the end of
-a record, so that recovery and acks work as on a master. A *filler* pads a segment after its last
-record. It is appended with all bytes up to the segment's end, so that both logs have the same bytes
-everywhere.
+a record, so that recovery and acks work as on a master. A filler is appended with all bytes up to
+the segment's end, so that both logs have the same bytes everywhere.
 
 A log has *diverged* if it ends in records that the master lacks, as after a failover. Before it is
-cut (truncated), that tail is saved durably in `divergent/<begin>-<end>.log`, as whole records. Then
-the checkpoint and the watermarks (the saved offsets up to which files are on disk) are lowered,
-then log, queues and index are cut at the same offset. After a crash between two steps the log ends
-at the cut or has its old end; the next connection to the master cuts it again.
+cut, that tail is saved durably in `divergent/<begin>-<end>.log`, as whole records. Then the
+checkpoint and the watermarks are lowered, then log, queues and index are cut at the same offset.
+After a crash between two steps the log ends at the cut or has its old end; the next connection to
+the master cuts it again.
 """
 
 import errno

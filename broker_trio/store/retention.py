@@ -11,12 +11,10 @@ deleted, the oldest first, and however full the disk is, never one
 
 * whose records are not yet on disk in consume queues and index: after a crash the ends of its
   queues would be unknown, and their offsets would be assigned again;
-* that has the *anchor*: the record by whose checksum the next start recognises the log;
-* that the store's *user*, normally the broker, holds for pending work: delayed messages, retries,
-  timers, open transactions and the leases of popped messages (`user.py`).
+* that has the anchor, by whose checksum the next start recognises the log;
+* that the store's user (`user.py`) holds for pending work.
 
-The first two are checked with the watermarks on disk (the saved offsets up to which each kind of
-file is durable), not with those in memory.
+The first two are checked with the watermarks on disk, not with those in memory.
 
 With `when_disk_full = "refuse"`, a segment that has not expired also stays while a group has not
 consumed it. Producers are then refused from 0.85 on, so that the room up to 0.90 is left for the

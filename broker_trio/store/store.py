@@ -6,8 +6,7 @@
     every queue_flush_interval_ms: fsync queues and index
     every checkpoint_interval_ms: save how far they are on disk, and Apache's checkpoint
 
-To *dispatch* a record is to add it to its consume queue and the key index, so that consumers can
-read it. That happens once it is *confirmed*: written (ASYNC_FLUSH) or fsynced (SYNC_FLUSH), and not
+A record is dispatched once it is confirmed: written (ASYNC_FLUSH) or fsynced (SYNC_FLUSH), and not
 beyond `bound`, the offset up to which a synchronous pair has confirmed the log.
 
 Appends are refused while the store opens (`progress` shows how far it is) and once it stops. After

@@ -1,8 +1,7 @@
 """Declares what a store asks its user before it deletes messages or assigns an offset again.
 
 The *user* is the program that the store serves, normally a broker. Only the user knows the consumer
-groups, the other replica, and the *pending work* that still needs old records: delayed messages,
-retries, timers, open transactions and popped messages without an ack.
+groups, the other replica, and the pending work that still needs old records.
 
 A store is recovered before the broker's tables are read, so it cannot get its user through the
 constructor. It deletes nothing until `Store.attach` was called. A broker attaches `BrokerStoreUser`

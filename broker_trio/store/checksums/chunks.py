@@ -1,9 +1,6 @@
 """Reads a part of the commit log together with its checksums, and compares the two.
 
-Reads, recovery and the background check for damage all use this. Each 512-byte *sector* of the log
-has a CRC-32, and a *page* holds those of 120 consecutive sectors. A checksum is *original* if it
-was computed when its bytes were appended. A missing one can be *adopted*: computed later from the
-bytes on disk, which may have been damaged by then.
+Reads, recovery and the scrubber all use this.
 """
 
 from collections.abc import Sequence

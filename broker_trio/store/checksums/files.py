@@ -5,12 +5,11 @@
 
 An append only copies its bytes to the buffer `recent`. Their checksums are computed in bulk from
 that copy, so a faulty write to the disk cannot affect them. Readers at the log's end are served
-from `recent` too. A *page* holds the CRC-32 of each 512 bytes, for 60 KiB of the log (`pages.py`).
-`CommitLog` has the one `LogChecksums` of a store.
+from `recent` too. `CommitLog` has the one `LogChecksums` of a store.
 
 * A checksum on disk is true until the log is cut. A cut removes it durably before the next append.
 * Checksums may be missing anywhere: in an older store, after a power loss, or on a full disk. The
-  scrubber (the background check for damage) then *adopts* them: it computes them from the disk.
+  scrubber then adopts them.
 * A file here means that the store should have that segment. So retention removes it first.
 """
 

@@ -8,8 +8,8 @@
 A page fills one sector itself, so a power loss leaves it old or new. One that fails its own
 checksum counts as empty, and so damage to the checksums is never taken for damage to the log.
 
-A page is *adopted* if any of its checksums was computed from bytes that had been on the disk, not
-from those that were appended. It detects later damage, but may vouch for earlier damage.
+A page is adopted if any of its checksums is. It detects later damage, but may vouch for earlier
+damage.
 
 `@compiled` replaces a function with its C version, if that is built.
 """

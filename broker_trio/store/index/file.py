@@ -5,8 +5,7 @@
     40     slots    i32 × slots      number of the newest item of this bucket, 0 for none
     …      items    20 bytes × items i32 keyHash, i64 physicalOffset, i32 seconds, i32 previous item
 
-The file is a hash table with chaining: each key of a record is an *item*, and a *slot* leads to the
-chain of one bucket. `Index` adds keys as *rows*: packed (key hash, physical offset, store time).
+`Index` adds keys to the file as rows.
 
 Default 5,000,000 slots and 20,000,000 items: 420,000,040 bytes, sparse. Items are numbered from 1,
 item 0 is never used, and `itemCount` is the number of the next one. `seconds` count from

@@ -1,9 +1,7 @@
 """Checks that the header, the slots and the chains of one index file agree, from the device.
 
-A file of the key index is a hash table. Each *slot* has the number of its bucket's newest *item*
-(one key of a record), and each item has the number of the previous one, so they form a *chain*. The
-background check for damage calls this for a running store, and `find_index_damage` checks a stopped
-one. `@compiled` replaces a function with its C version, if that is built.
+The scrubber calls this for a running store, and `find_index_damage` checks a stopped one.
+`@compiled` replaces a function with its C version, if that is built.
 
 Following each chain would take a read for each item. But the steps of a whole chain add up to the
 number in its slot: the chain 91 → 40 → 7 → 0 has the steps 51 + 33 + 7 = 91. So two sums over the

@@ -3,10 +3,8 @@
     dispatched entries ─▶ pending rows (key hash, offset, time) ─▶ the newest file ─▶ journal
                           one for each key, packed in memory        page cache         durable
 
-The key index finds the messages that carry a key. The store's dispatcher hands `put_all` an *entry*
-for each new record, which is the record without its body. A *row* is one key of such a record. Rows
-are made at once, while their entries are in the CPU's cache, and no entry is kept. The *journal*
-logs the changes to the files' hash slots before they are written, so that they survive a crash.
+The store's dispatcher hands `put_all` an entry for each new record. Rows are made at once, while
+their entries are in the CPU's cache, and no entry is kept.
 
 When a file is full, the next key goes to a new file, even in the middle of a record. A file is
 named by the local wall time of its first record, yyyyMMddHHmmssSSS, so that a rebuilt index has the

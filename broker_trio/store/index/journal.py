@@ -1,7 +1,6 @@
 """Encodes the journal that lets the key index survive a crash: `broker_trio/index.cbor`.
 
-An index file is a hash table: a *slot* points at the newest *item* (one key of a record) of its
-bucket, and each item at the one before. `Index.flush` writes the journal, and a start replays it.
+`Index.flush` writes the journal, and a start replays it.
 
 A put changes a slot in place, anywhere in 20 MB. If these writes reached the disk in any order, a
 power loss would break the chains of buckets; Apache's broker then deletes its newest file, with the

@@ -1,8 +1,7 @@
 """Compares the items of the key index, from the device, with the records of the commit log.
 
-The scrubber (the background check for damage) gives `KeyCheck` the records of each segment. An
-*item* is one key as an index file stores it, and a *row* is the same key as computed from its
-record. Both are in log order, and mostly they match exactly. These differences are no damage:
+The scrubber gives `KeyCheck` the records of each segment. Items and rows are both in log order, and
+mostly they match exactly. These differences are no damage:
 
 * the keys of a lost record, which a placeholder has replaced in the log;
 * a record that Apache's broker has indexed twice;

@@ -5,8 +5,7 @@
     Apache's broker wrote, clean stop  the files as they are
     Apache's broker wrote, unclean     all but the newest file, less the last record
 
-The left column is what the start finds, and the right one what it keeps. The *journal* is the
-write-ahead file of the last flush: it has the files' headers and their changed hash slots.
+The left column is what the start finds, and the right one what it keeps.
 
 The last record is removed because a lost file may have begun with some of its keys. The log is
 dispatched again from that record on, so that in the end the index has the same bytes as without the

@@ -2,8 +2,7 @@
 
     a start, a put, a flush, a cut, a query, a check ─▶ Index.discard ─▶ the log is read again
 
-The *scrubber* is the store's background check for damage, and a *pass* is one run of it. Any of the
-operations above may meet damage, and then discards the index.
+Any of the operations above may meet damage, and then discards the index.
 
 The whole index is rebuilt, because a file ends wherever it is full, and only the newest one takes
 keys. Each flush saves the rebuild's position in the index's journal, so that it goes on after a

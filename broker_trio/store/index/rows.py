@@ -1,7 +1,5 @@
 """Makes the rows of the key index from dispatched records: one row for each key of a record.
 
-A *row* is a key's hash with its record's physical offset and store time, packed for an index file.
-
 The keys of a record are its UNIQ_KEY, then each word of KEYS, with the hash of `topic#key`; then
 its TAGS, with the hash of `topic#T#tags`. The topic is the stored one. ROLLBACK records are not
 indexed, PREPARED ones are. Versions up to 0.4.0 wrote no rows for TAGS.

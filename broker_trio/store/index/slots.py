@@ -1,8 +1,6 @@
 """Holds the slots of the newest index file in memory, in chunks of 16,384 slots (64 KiB).
 
-A file of the key index is a hash table. A *slot* has the number of its bucket's newest *item* (one
-key of a record). Changed slots go to a write-ahead *journal* before they go to the file. A chunk
-has:
+Changed slots go to the journal before they go to the file. A chunk has:
 
     values    the newest item of each bucket
     changed   each change since the newest journal, in order: i32 slot, i32 value

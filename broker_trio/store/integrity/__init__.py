@@ -12,7 +12,9 @@ Damage in the commit log takes this way from its discovery to its report:
 service.py runs all of it. backfill.py fetches what was deleted for space, and deleted_segments.py
 drops the oldest segments that neither replica has. peer.py is the interface to the other replica.
 
-A *pass* is one run of the scrubber over the store. A *finding* is the report of one damage, repair
-or loss. A *hole* is a zero-filled stand-in for a deleted or truncated file. To *give up* bytes is
-to declare them lost and overwrite them with placeholders.
+The *other replica* (`peer`) is this broker's master or slave, if it has one. A *finding* is the
+report of one damage, repair or loss. A *hole* is a zero-filled stand-in for a deleted or truncated
+file. Of two copies of a record, an intact one is *better* than a placeholder, and both are better
+than a damaged one. checksums/__init__.py defines sectors, pages, chunks, and original and adopted
+checksums.
 """

@@ -1,14 +1,14 @@
 """Fetches the segments that this replica deleted for space, once it has room for them again.
 
-The *replicas* of a pair are a master and its slave, which hold the same commit log. One whose disk
-was full may have deleted old segments (numbered here) that the other, its `peer`, still has:
+The replicas of a pair hold the same commit log. One whose disk was full may have deleted old
+segments (numbered here) that the other, its `peer`, still has:
 
     the other replica   | 0 | 1 | 2 | 3 | 4 |
     this one                  ◀── | 3 | 4 |       the newest first, so that the log has no gap
 
 `Backfill.run` is a task of each store in a pair. A segment is verified and on disk before it joins
-the log. After that its records are added to the *derived files* (consume queues and indexes). That
-step is repeated if a crash interrupts it.
+the log. After that its records are added to the derived files. That step is repeated if a crash
+interrupts it.
 """
 
 from collections.abc import Awaitable, Callable

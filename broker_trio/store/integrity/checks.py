@@ -1,8 +1,7 @@
 """Defines how the files beside the commit log take part in the regular search for damage.
 
-The *scrubber* reads the whole store in the background, and one such run is a *pass*. The consume
-queues and the indexes give it checks: a `SegmentCheck` sees the records of one segment of the log,
-and a `FileCheck` runs at the end of the pass.
+The consume queues and the indexes give the scrubber checks: a `SegmentCheck` sees the records of
+one segment of the log, and a `FileCheck` runs at the end of a pass.
 
 A check reads from the device, repairs what it finds, and reports that to `Findings.note`. It raises
 `OSError` if it has to leave damage, as on a full disk. It may be cancelled at any await.

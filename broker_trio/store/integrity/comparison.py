@@ -1,15 +1,13 @@
 """Compares the checksums of a log with the other replica's, and lets both take the better records.
 
-The scrubber (the background check for damage) does this for each segment that it has verified.
-The two *replicas* are a master and its slave. A *page* holds the checksums of 60 KiB of their log.
-Each replica verifies its bytes by its checksums, so equal checksums mean equal logs. They differ
-in two cases:
+The scrubber does this for each segment that it has verified. Each replica verifies its bytes by its
+checksums, so equal checksums mean equal logs. They differ in two cases:
 
-* one replica has *adopted* checksums: it computed missing ones from bytes that were damaged;
-* one has a *placeholder*, the stand-in for a lost record, where the other still has the record.
+* one replica has adopted checksums: it computed missing ones from bytes that were damaged;
+* one has a placeholder where the other still has the record.
 
-An intact record is *better* than a placeholder, and both are better than a damaged record. The logs
-are compared only up to `common_end`, beyond which they may rightly differ, as after a failover.
+The logs are compared only up to `common_end`, beyond which they may rightly differ, as after a
+failover.
 """
 
 from broker_trio.store.checksums.pages import SECTOR_BYTES, ChecksumPage

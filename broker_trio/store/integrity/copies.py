@@ -1,10 +1,7 @@
 """Grades the records in one replica's copy of a damaged segment.
 
-A repair (`salvage.py`) keeps the copy of each record that has the higher `Grade`. A *placeholder*
-stands in for lost records. Checksums are *adopted* if they were computed from the disk, and not at
-the append, so they may vouch for damage. A *page* is the 60 KiB of log whose checksums are stored
-together. A *filler* (`Blank`) pads the end of a segment, and a *head* is the offset at which a
-record begins. A *chunk* is the bytes of a page with their checksums.
+A repair (`salvage.py`) keeps the copy of each record that has the higher `Grade`. `Blank` is the
+type of a filler, and a *head* is the offset at which a record begins.
 
 Each 512-byte sector has one checksum, which does not say which of the sector's records is wrong. A
 record in a bad sector is still good if it passes its own checks, and the damage is elsewhere:

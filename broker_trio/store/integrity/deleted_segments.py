@@ -1,18 +1,17 @@
 """Lets the log begin later when an operator has deleted its oldest files on all replicas.
 
-Operators do that to make room on a full disk. repair.py then calls `drop_through`. The *replicas*
-are a master and its slave, and *placeholders* are dummy records for lost ones. For example:
+Operators do that to make room on a full disk. repair.py then calls `drop_through`. For example:
 
     this replica    | - | - | - | 3 | - | 5 |      - is a deleted file
     the other one   | - | - | 2 | 3 | - | 5 |
     the result              | 2 | 3 | p | 5 |      p has placeholders, as a log has no gaps
 
 Segments 0 and 1 are dropped as if retention had deleted them, so each group counts only its unread
-messages as skipped. Until the other replica has responded, a deleted segment is a hole (a sparse
-file of zeros), which takes no space.
+messages as skipped. Until the other replica has responded, a deleted segment is a hole, a sparse
+file that takes no space.
 
-*Pending* messages are those that the broker has yet to deliver itself: delayed messages, timers and
-open transactions. Retention keeps the log for them through *holds*.
+Retention keeps the log for pending work (delayed messages, timers and open transactions) through
+*holds*.
 """
 
 from typing import Final, final

@@ -1,10 +1,6 @@
 """Records what was found damaged, and the scrubber's progress, in `broker_trio/integrity.cbor`.
 
-A *finding* is the report of one repair or loss, which `broker-trio verify` shows. The *scrubber* is
-the background check for damage, and a *pass* is one run of it over the store. To *give up* bytes is
-to declare them lost, and to overwrite them with *placeholders*, dummy records that keep all offsets
-valid. A *hole* is a zero-filled stand-in for a deleted file. In a pair (a master and its slave),
-repairs take good bytes from the *other replica*.
+`broker-trio verify` shows the findings.
 
 The damaged bytes themselves go to `damaged/`, where the oldest make room for new ones.
 """

@@ -1,9 +1,5 @@
 """Finds out which messages lay in a damaged part of the commit log, and plans their placeholders.
 
-A *placeholder* is a record that stands in for lost ones, so that all offsets stay. A *named* one
-has the topic, queue and offset of the message that it replaces. A *unit* is a message's entry in
-its consume queue, with the position of its record.
-
 This module reads the consume queues as files, so it also works before a store is open. Those may be
 damaged too: bytes that no plausible unit accounts for become an unnamed placeholder.
 """

@@ -3,9 +3,8 @@
 The bytes are written first, and their checksums after the fsync. After a crash in between, the
 bytes fail the old checksums and are repaired again.
 
-repair.py and salvage.py write through a `SegmentPatcher`. A *segment* is one file of the commit
-log. Each of its 512-byte *sectors* has a checksum, and a *page* holds those of 60 KiB. The log's
-`openings` changes when it is *cut* (truncated), after which an offset may name another record.
+repair.py and salvage.py write through a `SegmentPatcher`. The log's `openings` changes when it is
+cut, after which an offset may name another record.
 """
 
 from typing import final

@@ -1,8 +1,8 @@
 """Defines how a store reads the other replica's copy, to repair its own damage or to compare.
 
 The store has no network of its own. The broker of a pair implements `PeerStore` with requests
-(broker/integrity/other_replica.py), and passes it to `Store`. A *page* is the 60 KiB of commit log
-(`PAGE_SPAN`) whose checksums are stored together.
+(broker/integrity/other_replica.py), and passes it to `Store`. `PAGE_SPAN` is the part of the log
+that one page of checksums covers.
 
 With three replicas, the copies of the two others count as one, which has the good parts of both.
 """

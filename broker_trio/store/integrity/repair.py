@@ -1,24 +1,20 @@
 """Repairs the suspect parts of the commit log, one step at a time.
 
-A *step* handles up to `FETCHED_BYTES_MAX`. It looks for good bytes in this order, where the *other
-replica* (`peer`) is this broker's master or slave:
+A *step* handles up to `FETCHED_BYTES_MAX`. It looks for good bytes in this order:
 
     the device's bytes ── match their checksums ──▶ nothing to do
         └─ the page cache's or the other replica's do ──▶ write those
               └─ none does, or the checksums prove nothing ──▶ salvage.py
 
-A *suspect* is a range of the log that a read, a start or the background check has reported as
-possibly damaged. As a last resort salvage.py repairs it record by record, and *gives up* what no
-copy has: it declares those records lost, and writes placeholders over them.
+As a last resort salvage.py repairs a suspect record by record, and gives up what no copy has.
 
 Nothing is given up while the other replica may have it: a suspect then stays listed, its readers
 wait, and the repair is tried again. An operator can overrule that, by a request or by starting with
 `accept_damage`. Small ranges go first, because readers wait for those.
 
-Checksums are *original* if they date from the append. Those that were computed later, from the
-disk, prove nothing, since they may cover damage. A suspect with `compares` is no known damage, but
-a range in which the replicas differ. One with `gives_up` may be declared lost without the other
-replica.
+Adopted checksums prove nothing, since they may cover damage. A suspect with `compares` is no known
+damage, but a range in which the replicas differ. One with `gives_up` may be declared lost without
+the other replica.
 """
 
 from contextlib import suppress

@@ -1,15 +1,13 @@
 """Repairs a part of a segment record by record, where no copy matches the checksums as a whole.
 
-It takes the better copy of each record, from this store or the *other replica* (its master or its
-slave). copies.py rates each copy with a `Grade`. For example:
+It takes the better copy of each record, from this store or the other replica. copies.py rates each
+copy with a `Grade`. For example:
 
     this replica    |  A  |  b  |  C  |  d  |  E  |      lower case: damaged
     the other one   |  A  |  B  |  c  |  d  |  E  |
     the result      |  A  |  B  |  C  |  -  |  E  |      a placeholder, after the loss was reported
 
-`LogRepair` runs a `Salvage` as its last resort. A *placeholder* is a record that stands in for lost
-ones, so that all offsets stay; a *named* one says which message it replaces. To *give up* records
-is to report them as lost, and to write placeholders over them. A *filler* pads a segment's end.
+`LogRepair` runs a `Salvage` as its last resort.
 
 A salvage begins and ends at a record that lies in no sector with a wrong checksum. The other
 replica is asked only if needed.

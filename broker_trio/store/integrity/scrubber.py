@@ -1,21 +1,19 @@
 """Searches the whole store for damage, by reading it from the device at a limited rate.
 
-`Scrubber.run` is a background task of each store. It checks in this order, where the *other
-replica* is this broker's master or slave, if it has one:
+`Scrubber.run` is a background task of each store. It checks in this order:
 
     for each segment:  its checksums ─▶ its bytes and records ─▶ what is derived from them
                        ─▶ the other replica's checksums ─▶ save the position
     then:              the files that belong to no segment
 
-*Derived* from the records are the consume queues and the indexes. What is damaged gets repaired.
+Whatever it finds damaged gets repaired.
 
-One such run is a *pass*. It runs every `scrub_interval_s`, and for `broker-trio verify`. After a
-restart a pass resumes at the segment that it had reached. A pass that could not repair all damage
-does not count as a verification, and runs again when that damage is gone.
+A pass runs every `scrub_interval_s`, and for `broker-trio verify`. After a restart a pass resumes
+at the segment that it had reached. A pass that could not repair all damage does not count as a
+verification, and runs again when that damage is gone.
 
 A pass `is_whole` if it began at the start of the log, and is partial otherwise. Its progress is
-saved in `findings.state`, together with the reports of repairs and losses. A *suspect* is a range
-of the log that was reported as possibly damaged.
+saved in `findings.state`, together with the reports of repairs and losses.
 """
 
 from typing import Final, final

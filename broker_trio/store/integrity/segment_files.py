@@ -1,7 +1,7 @@
 """Notices segments of the commit log whose files were deleted or truncated, and makes them again.
 
 A deleted file that is still open has lost nothing, and is copied. Otherwise the missing bytes
-become a *hole*: zeros in a file of full length. The hole is listed as damaged, so that `LogRepair`
+become a hole: zeros in a file of full length. The hole is listed as damaged, so that `LogRepair`
 fills it from the other replica, or with placeholders for the lost records.
 
 service.py and the scrubber test each file with `is_file_whole`, and repair.py calls `restore_file`.

@@ -1,12 +1,10 @@
 """Verifies one segment of the commit log from the device, and has its damage repaired.
 
-The scrubber (the background check for damage) runs a `SegmentScrub` for each segment. It hands the
-records to `checks`, which compare the consume queues and the indexes with them. Where checksums are
-missing, it *adopts* them: it computes them from bytes whose records have passed their own checks.
-*Original* checksums date from the append instead.
+The scrubber runs a `SegmentScrub` for each segment. It hands the records to `checks`, which compare
+the consume queues and the indexes with them. Where checksums are missing, it adopts them from bytes
+whose records have passed their own checks.
 
-A *suspect* is a range that may be damaged, for `LogRepair` to repair. A *chunk* is bytes of the log
-with their checksums, and a *filler* (`Blank`) pads the end of a segment.
+`LogRepair` repairs the suspects. `Blank` is the type of a filler.
 """
 
 from collections.abc import Callable, Sequence

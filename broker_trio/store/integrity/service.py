@@ -1,19 +1,17 @@
 """Creates the parts that find and repair damage in a store, runs them, and reports their state.
 
-The parts are these. The *other replica* (`peer`) is this broker's master or slave, if it has one.
+The parts are these:
 
-    scrubber   reads the whole store in the background; one such run is a *pass*
-    repair     repairs *suspects*, the ranges of the commit log that were reported as damaged
+    scrubber   reads the whole store in the background
+    repair     repairs suspects
     deleted    handles segments whose files somebody has deleted
     backfill   fetches back, once there is room, segments that this replica deleted on a full disk
 
 `Store` has one `StoreIntegrity`. `broker-trio verify` reaches it through `verify` and `report`.
 Replication calls `check_ahead` and `reconcile` when a slave connects to its master.
 
-A *finding* is the report of one repair or loss. To *give up* bytes is to declare them lost, and to
-overwrite them with *placeholders*, dummy records that keep all offsets valid. That is not final: if
-the other replica turns out to have the records, they replace the placeholders. Of two copies of a
-record, an intact one is *better* than a placeholder, and both are better than a damaged one.
+Giving up bytes is not final: if the other replica turns out to have the records, they replace the
+placeholders.
 
 A repair first checks the file of its suspect's segment, and deals with all that is missing there.
 So a suspect of one byte, the segment's first, is enough to report a deleted or truncated file.
@@ -153,9 +151,9 @@ class StoreIntegrity:
     async def find_messages(self, begin: int, end: int) -> list[LostRecord]:
         """Return the messages that begin in these bytes of the log, to name them in a finding.
 
-        The records may be unreadable, so this asks the consume queues, whose entries (*units*) are
-        first written to their files. It adds the records that still wait to be *dispatched*, which
-        means added to those queues. A record with `HIDDEN`, such as a rolled-back one, is in none.
+        The records may be unreadable, so this asks the consume queues, whose units are first
+        written to their files. It adds the records that still wait to be dispatched. A record with
+        `HIDDEN`, such as a rolled-back one, is in no queue.
         """
         waiting = [
             LostRecord(one.physical_offset, one.size, one.topic, one.queue_id, one.queue_offset)

@@ -5,21 +5,15 @@
     commits   serial → `LiteState`, checksum, the units that it added
     undo      (serial, parent id, name) → the name's row before that commit
 
-A *lite topic*, here also called a *name*, is a small ordered stream inside an ordinary topic, its
-*parent*: "chat-17" in "chats". *Lite offsets* number its messages, a *unit* locates one of them in
-the commit log, and a *cursor* is a group's consumed offset. A *position* is a commit-log offset.
+No message of a lite topic lies before its id. That is why queries compare ids with positions. The
+master expires a name that has had no send for its parent's `lite.topic.expiration`. If the name
+gets another message, that begins a new lite topic with a higher id. Groups are numbered from 1
+within each parent. `ParentTotals` has a parent's id, these group ids, and sums over its names.
 
-The *id* of a lite topic is the position of its first message, so none of its messages lies before
-its id. That is why queries compare ids with positions. The master deletes (*expires*) a name that
-has had no send for its parent's `lite.topic.expiration`. If the name gets another message, that
-begins a new lite topic with a higher id. A parent's id is the position of its first lite message.
-Groups are numbered from 1 within each parent. `ParentTotals` has a parent's id, these group ids,
-and sums over its names.
-
-`LiteFollower` saves its changes as *commits*. Each has a `LiteState`: the last record that the
-index had applied, and all `ParentTotals`. The newest commit describes the file's present rows. If
-the log is cut, as after a failover, the commits beyond its new end are undone. A commit's *serial*
-is the encoded size of all commits up to it, so that the history for undo can be limited in bytes.
+Each commit of `LiteFollower` has a `LiteState`: the last record that the index had applied, and all
+`ParentTotals`. The newest commit describes the file's present rows. If the log is cut, as after a
+failover, the commits beyond its new end are undone. A commit's *serial* is the encoded size of all
+commits up to it, so that the history for undo can be limited in bytes.
 
 The units of an expired name stay until retention deletes their records, so an undo never has to
 restore one. Everything here is derived from the log, which also has records for cursors and

@@ -1,9 +1,5 @@
 """Keeps the index of lite topics in step with the commit log.
 
-A *name* is one lite topic: a small ordered stream inside an ordinary topic, its *parent*. An
-*event* is a record that changes names: a message, a group's new offset, an expiry or a deletion.
-The *table* holds the recent names in memory, and the SQLite *file* all of them.
-
     dispatcher ──┬─▶ waiting events ──all their names in memory──▶ table ──every 5 s──▶ file
     scan of the log ┘       └── a name is missing: load it from the file
 

@@ -1,8 +1,7 @@
 """Finds out why a lite topic has no message at an offset, before its reader skips that offset.
 
-A lite topic is a small ordered stream inside an ordinary topic. Its index has a *unit* for each
-message: the position and size of its record. `LiteReader` calls `explain_unit` if a unit leads to
-no valid record, and `explain_hole` if offsets have no unit.
+`LiteReader` calls `explain_unit` if a unit leads to no valid record, and `explain_hole` if offsets
+have no unit.
 
 Units have no checksum, so only the commit log can tell a lost message from a damaged index. If the
 index is damaged, these functions start its rebuild and raise `Refused`.
@@ -77,8 +76,8 @@ async def explain_hole(
     an offset for a dead letter. So there are three outcomes:
 
     * The log has a message with one of these offsets: the index is damaged.
-    * It has damage there, or a placeholder (a stand-in for lost records) that may be for the parent
-      topic, `key[0]`: a gap with `damaged_at`, which the reader counts as damaged messages.
+    * It has damage there, or a placeholder that may be for the parent topic, `key[0]`: a gap with
+      `damaged_at`, which the reader counts as damaged messages.
     * It has neither: a gap without `damaged_at`, which the reader just skips.
     """
     if not hole:

@@ -4,9 +4,8 @@
                               ▲            └──the file is damaged──▶ it is deleted ──┐
                               └──────────────────────────────────────────────────────┘
 
-A *lite topic*, here also called a *name*, is a small ordered stream inside an ordinary topic, its
-*parent*: "chat-17" in "chats". The index has each one's offsets, and the positions of its messages
-in the commit log. Its *follower* applies the log's records to it, in memory and in an SQLite file.
+The index has each lite topic's offsets, and the positions of its messages in the commit log. Its
+follower applies the log's records to it, in memory and in an SQLite file.
 
 Until `start` there is no file, no task and no listener, so a store without lite topics pays
 nothing. The store does not wait for the index: requests for lite topics do, while it catches up.

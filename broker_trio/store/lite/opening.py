@@ -1,8 +1,7 @@
 """Finds the newest commit of the index of lite topics that the commit log agrees with.
 
-A lite topic is a small ordered stream inside an ordinary topic, its *parent*. `LiteIndex` calls
-this whenever it opens its SQLite file, whose recent transactions (*commits*) can be undone. Each
-commit has an *anchor*: a fingerprint of the last record that the index had applied.
+`LiteIndex` calls this whenever it opens its SQLite file, whose recent commits can be undone. Each
+commit has an anchor (log_scan.py).
 
     the log has its anchor, dispatched     continue after the anchor
     retention has deleted its anchor       continue at the log's first record

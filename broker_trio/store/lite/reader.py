@@ -1,12 +1,8 @@
 """Reads the messages of a lite topic by lite offset or by time, and lists the names of a parent.
 
-A *lite topic*, here also called a *name*, is a small ordered stream inside an ordinary topic, its
-*parent*: "chat-17" in "chats". *Lite offsets* number its messages, a *unit* locates one of them in
-the commit log, and a *cursor* is a group's consumed offset. The broker reads through `LiteReader`
-for consumers and for administrative requests.
+The broker reads through `LiteReader` for consumers and for administrative requests.
 
-A name that expires and gets another message begins again at offset 0, as a new lite topic. Its
-*id*, the commit-log offset of its first message, tells it from the old one. Units are found by id.
+The id tells a new lite topic from an expired one of the same name. Units are found by id.
 
 Every record is verified, and compared with the name and the offset that it is read for. An intact
 record of another name shows that the index is damaged. Before an offset is skipped, `gaps.py` finds

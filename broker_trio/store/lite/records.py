@@ -1,8 +1,6 @@
 """Encodes and decodes the events of lite topics in the commit log. No I/O.
 
-A *lite topic*, here also called a *name*, is a small ordered stream inside an ordinary topic, its
-*parent*. A *cursor* is a group's consumed offset in it. An *event* is a record that changes lite
-topics, and their index is built by applying the events in log order.
+The index of lite topics is built by applying the events in log order.
 
 A message is an event if it has the two *inner properties*, in which the master has stored its lite
 topic and its offset there. The other events are records of a system topic. Each is JSON in a

@@ -4,9 +4,7 @@
     with each segment          every lite message must have its unit, since units have no checksum
     at the end                 the names and the newest commit must match their checksums
 
-The *scrubber* is the store's background check for damage, and a *pass* is one run of it. The index
-is an SQLite file with a row for each lite topic (a *name*), and a *unit* for each message: the
-position of its record in the commit log. Its *follower* keeps it in step with the log.
+The index is an SQLite file with a row for each lite topic and a unit for each message.
 
 On damage, `LiteFile` starts a rebuild and raises `Refused`. It also raises that after a cut of the
 log.

@@ -3,10 +3,8 @@
     0 ........ origin ........... first ........... cursor ........... end
     never here  deleted by retention   consumed         waiting         the next message
 
-A *lite topic*, here also called a *name*, is a small ordered stream inside an ordinary topic, its
-*parent*: "chat-17" in "chats". The drawing shows its offsets; a *cursor* is the offset up to which
-one group has consumed it. An idle name may *expire*, which deletes it with its cursors. The index
-of lite topics holds these structs in memory, and saves them in its SQLite file.
+The drawing shows the offsets of a lite topic. The index of lite topics holds these structs in
+memory, and saves them in its SQLite file.
 
 Each total is a sum over names. A change takes the name's share out of the totals, changes the name,
 and adds its share again, so nothing ever scans the names.

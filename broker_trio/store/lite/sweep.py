@@ -1,11 +1,11 @@
 """Updates the index of lite topics after retention has deleted segments of the commit log.
 
-This task of `LiteIndex` moves the first offset of each lite topic (a *name*), and deletes the rows
-that nothing needs any more, such as the *units* that located deleted messages.
+This task of `LiteIndex` moves the first offset of each lite topic, and deletes the rows that
+nothing needs any more, such as the units that located deleted messages.
 
-A name stays when retention has deleted all its messages, so that its offsets go on. Its *cursors*,
-the groups' consumed offsets, stay too. They need no new record in the log: a cursor's record comes
-after every message that it has consumed, so an index that lacks the record also lacks those.
+A name stays when retention has deleted all its messages, so that its offsets go on. Its cursors
+stay too. They need no new record in the log: a cursor's record comes after every message that it
+has consumed, so an index that lacks the record also lacks those.
 
 The index's state has three commit-log offsets that say how far it has followed retention:
 

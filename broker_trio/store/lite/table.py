@@ -2,14 +2,10 @@
 
     the file ──load──▶ clean ──an event──▶ dirty ──a commit begins──▶ saving ──it ends──▶ clean
 
-A *lite topic*, here also called a *name*, is a small ordered stream inside an ordinary topic, its
-*parent*. An *event* is a record that changes names: a message, a group's new offset (its *cursor*),
-an expiry or a deletion. The table is a write-back cache of the index's SQLite file, and
-`LiteFollower` loads and commits it.
+The table is a write-back cache of the index's SQLite file, and `LiteFollower` loads and commits it.
 
-A *position* is a commit-log offset, and a *unit* gives the position of one message. The *id* of a
-lite topic, or of a parent, is the position of its first lite message. A name that expires and gets
-another message is a new lite topic, and the messages before its id belong to the old one.
+A name that expires and gets another message is a new lite topic, and the messages before its id
+belong to the old one.
 
 An event is applied only when all its names are in memory. A name that does not exist is held too,
 as None. Only clean names are evicted, so the file is right about every name that is not here.

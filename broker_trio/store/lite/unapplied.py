@@ -1,10 +1,9 @@
 """Remembers what a master has appended and the index of lite topics still lacks. No I/O.
 
-A lite topic (a *name*) is a small ordered stream inside an ordinary topic (its *parent*). The index
-applies a record only once consumers may see it, which can take an fsync and replication. Two things
-cannot wait for that. A message takes its offset in the lite topic when it is appended. And a lite
-topic must be hidden as soon as its expiry is appended, or one of its messages could be popped
-again.
+The index applies a record only once consumers may see it, which can take an fsync and replication.
+Two things cannot wait for that. A message takes its offset in the lite topic when it is appended.
+And a lite topic must be hidden as soon as its expiry is appended, or one of its messages could be
+popped again.
 """
 
 from typing import NamedTuple, final

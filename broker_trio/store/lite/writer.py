@@ -1,9 +1,7 @@
 """Appends the messages and the other events of lite topics to the commit log, on a master.
 
-A *lite topic*, here also called a *name*, is a small ordered stream inside an ordinary topic, its
-*parent*. Each message gets its name and its *lite offset* as two *inner properties*. The other
-events are new *cursors* (the groups' consumed offsets), expiries and deletions. A *draft* is a
-record that is not appended yet.
+Each message gets its name and its lite offset as two inner properties (records.py). The other
+events are new cursors, expiries and deletions. A *draft* is a record that is not appended yet.
 
 As for any record, the caller gets the `Appender` from `Admission.admit`, which decides whether the
 broker may append. The caller also has the log written to the page cache afterwards.

@@ -11,8 +11,6 @@ An append has two steps, so that its caller can encode a record without a copy:
 A segment ends in a filler of at least 8 bytes, `i32 bytes left, i32 0xCBD43194`, because a record
 is only placed where it leaves 8 bytes after it: no record and no batch straddles two segments.
 
-To *cut* the log is to remove its end, after a crash or a failover.
-
 Invariants:
 
 * `place` allocates disk space (`File.reserve`) and creates the next segment before a byte is

@@ -1,4 +1,4 @@
-"""Selects the records of one pull from the entries (*units*) of a consume queue. No I/O.
+"""Selects the records of one pull from the units of a consume queue. No I/O.
 
 The rules are those of Apache's broker, checked for each unit in this order:
 

@@ -10,10 +10,9 @@ whether it is in memory (40 % of the RAM); here the read itself finds out. `get`
 64 KiB at a time, so that other tasks run in between.
 
 Records are returned as stored. The log's checksums cover their bytes, and each is compared with its
-*unit*, its entry in the consume queue (`verify.py`). At the first doubt `get_nowait` gives up, and
-`get` reads one message at a time, waiting for the repair of its unit or its record. Only a
-placeholder (the stand-in for a lost record), or a record that nothing will repair, is skipped,
-counted and logged, so that it is never delivered and does not stop the queue.
+unit (`verify.py`). At the first doubt `get_nowait` gives up, and `get` reads one message at a time,
+waiting for the repair of its unit or its record. Only a placeholder or a record that nothing will
+repair is skipped, counted and logged, so that it is never delivered and does not stop the queue.
 
 A *tags code* is the hash of a message's tag, which its unit stores for tag filters. An SQL92 filter
 needs the properties, so `sift` reads every record and tests it with a `Sieve`.

@@ -4,7 +4,7 @@
     |record|record|record|filler| |record| X ........ |record|record| .... zeros
                                   next     ^ the first bytes that are no record of this offset
 
-Recovery uses this to find the log's end. A *filler* pads a segment after its last record.
+Recovery uses this to find the log's end.
 
 `scan` reads one record after the other and checks magic, lengths, physical offset and checksums.
 `find_later` searches beyond the end for a record with the right physical offset. After a power loss

@@ -1,8 +1,8 @@
 """Selects the records of one pull by their properties. Reads nothing itself.
 
 This serves SQL92 filters. Properties are only in the commit log, so every record of the queue has
-to be read. `StoreReader.sift` gives a `Sieve` the queue's entries (*units*), and does the reads
-that it asks for. The bytes of one read are a *window*, which may hold many records.
+to be read. `StoreReader.sift` gives a `Sieve` the queue's units, and does the reads that it asks
+for. A window (window.py) may hold many records.
 
 A pull ends when its response has enough records or bytes, or when it has done `WORK_MAX`. Work is
 counted and not timed, so that simulated runs repeat. One operator applied to one byte of properties

@@ -1,8 +1,8 @@
 """Lists the parts of the commit log that may be damaged, and lets readers wait for their repair.
 
-A read that meets damage adds its range (a *suspect*), and the task of `LogRepair` works through the
-list. A range is *decided* once it is repaired or *given up*, which means declared lost, or once it
-is clear that no repair will come.
+A read that meets damage adds its range as a suspect, and the task of `LogRepair` works through the
+list. A range is *decided* once it is repaired or given up, or once it is clear that no repair will
+come.
 
 A request waits for `REQUEST_WAIT_S`, and is then refused, so that its client asks again. The
 broker's own tasks, such as the delivery of timers, have nobody to ask again for them, and go on

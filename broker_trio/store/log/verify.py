@@ -5,8 +5,7 @@
                                     (+ 12 before the body length for each IPv6 address)
 
 `all_good` makes the checks of `record.check_record`, and compares topic, queue and offset with
-those of the consume queue. So it also finds a wrong *unit* (an entry of the consume queue), and a
-placeholder that stands in for a lost record.
+those of the consume queue. So it also finds a wrong unit, and a placeholder.
 
 `@compiled` replaces a function with its C version, if that is built.
 """

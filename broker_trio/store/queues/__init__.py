@@ -10,4 +10,11 @@ units.py           the 20 bytes that a queue has for each message
 marks.py           the ends of all queues, saved for the next start (opening.py)
 losses.py          the units of messages whose records are lost
 repair/            checks units against the log, and rebuilds them
+
+A *mark* is a queue's min and max offset, as saved for the next start; one file has all marks. A
+queue's *min offset* is that of its first readable message. A *pre-blank* is a unit that only pads a
+file before the queue's first message. A *dead* record belongs to a topic that Apache's broker has
+deleted.
+
+store/log/placeholders.py has the queue ids and offsets of named and unnamed placeholders.
 """

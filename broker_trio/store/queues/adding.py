@@ -1,8 +1,6 @@
-"""Adds the entries (*units*) of records that continue their consume queues, as nearly all do.
+"""Adds the units of records that continue their consume queues, as nearly all do.
 
-This is the fast path of `ConsumeQueues.put_all`, which handles the other records itself. An `Entry`
-is a record without its body. A *placeholder* stands in for lost records. A *named* one keeps its
-message's topic and queue offset, and has -1 - id as its queue id.
+This is the fast path of `ConsumeQueues.put_all`, which handles the other records itself.
 
 `@compiled` replaces a function with its C version, if that is built.
 """

@@ -1,4 +1,4 @@
-"""Limits the entries (*units*) that consume queues hold in memory, and writes them to files."""
+"""Limits the units that consume queues hold in memory, and writes them to files."""
 
 from itertools import islice
 from typing import Final, final

@@ -3,9 +3,8 @@
     unit    0 …… min_offset ………………… written_offset ……… max_offset
             expired   in files             buffered, readable too
 
-A *unit* has the position (*physical offset*) and size of a message's record in the commit log, and
-the hash of its tag. A *pre-blank* is a unit that only pads a file before the queue's first message.
-A unit with `LOST_CODE` stands for a message whose record was lost to damage.
+A unit has the position and size of a message's record in the commit log, and the hash of its tag. A
+unit with `LOST_CODE` stands for a message whose record was lost to damage.
 
 `put` only fills the buffer; `write_out` brings it to the page cache with one write per file.
 

@@ -2,10 +2,10 @@
 
     `store.delay_levels_s`  ─▶ else  those taken from Apache's broker  ─▶ else  the usual 18
 
-A delayed message waits in that system topic, and its *unit* (its entry in the consume queue) has
-the time at which it is due. Its record has only the number of its level. So a broker that replaces
-Apache's must use the same delays, or it delivers waiting messages at other times, and gives clients
-other delays than before. The delays taken from Apache are saved in `broker_trio/delay_levels.cbor`.
+A delayed message waits in that system topic, and its unit has the time at which it is due. Its
+record has only the number of its level. So a broker that replaces Apache's must use the same
+delays, or it delivers waiting messages at other times, and gives clients other delays than before.
+The delays taken from Apache are saved in `broker_trio/delay_levels.cbor`.
 """
 
 from collections.abc import Sequence

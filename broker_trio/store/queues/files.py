@@ -1,13 +1,12 @@
-"""Stores the 20-byte entries (*units*) of one consume queue in segment files of equal length.
+"""Stores the 20-byte units of one consume queue in segment files of equal length.
 
     consumequeue/<topic>/<queue id>/00000000000000000000   …/00000000000006000000
                                     the first segment      the last segment
 
 A segment has its full length from the start (sparse) and is named by the byte offset of its first
 unit, 20 digits. There are no gaps. If a queue's first message is inside the first segment,
-padding units (*pre-blanks*) come before it. After the last unit the last segment is zero, so
-that neither this broker nor Apache's reads units that were cut off: `cut` shortens the file and
-extends it again.
+pre-blanks come before it. After the last unit the last segment is zero, so that neither this broker
+nor Apache's reads units that were cut off: `cut` shortens the file and extends it again.
 
 `load` reads only names and lengths, and repairs the traces of a crash or of deleted files: it
 extends a short file, and removes empty files and every file after a short one, an empty one or a

@@ -1,9 +1,7 @@
 """Makes the consume queues durable: first their units, then the marks, then the deletions.
 
-*Units* are the entries of a queue, one for each record of the commit log. They are buffered in
-memory when the record is *dispatched*. The *marks* (marks.py) are a checkpoint of the ends of all
-queues, for the next start. The *deletions* give, for each deleted topic, the commit-log offset
-before which its records no longer count.
+A unit is buffered in memory when its record is dispatched. The *deletions* give, for each deleted
+topic, the commit-log offset before which its records no longer count.
 
 store/recovery/durability.py calls `QueueFlusher.flush` regularly and at a clean stop. Changes such
 as a topic's deletion or a truncation of the log flush too. A flush writes once for each queue with
@@ -147,7 +145,7 @@ class QueueFlusher:
           count these records and others do not. Their units are written too, so that no mark is
           ahead of its file. `complete_to`, the offset up to which the marks count every record,
           keeps the earlier value.
-        * A *cut* removes or hides units, as when a slave truncates its log after a failover. The
+        * A cut removes or hides units, as when a slave truncates its log after a failover. The
           offset and the marks may then cover units that are gone, so the work begins again.
         """
         while True:

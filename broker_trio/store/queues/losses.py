@@ -1,8 +1,4 @@
-"""Gives lost messages their entries (*units*) in the consume queues, so that readers count them.
-
-In the log a *placeholder* stands in for lost records. A *named* one says which message it replaces:
-it has that message's topic and queue offset, and -1 - id as its queue id. An *unnamed* one has a
-negative queue offset.
+"""Gives lost messages their units in the consume queues, so that readers count them.
 
     log     A:4   named A:5   A:6   unnamed   A:9
     queue    4        5        6     7  8      9       a reader counts 5, 7 and 8 as damaged

@@ -6,10 +6,9 @@
                           deleted_ends: map { topic → physical offset } } ]
 
 `queues` has a row (a mark) for each queue: its offsets at a time when the units of all records
-below `physical_end` were on disk. (A *unit* is a queue's entry for one record, and *physical*
-offsets are those of the commit log.) After a clean stop these are its final offsets, so that a
-store with ten thousand queues opens without opening their files. After a crash they show which
-queues lost units: files that end before the mark, or that are missing.
+below `physical_end` were on disk. After a clean stop these are its final offsets, so that a store
+with ten thousand queues opens without opening their files. After a crash they show which queues
+lost units: files that end before the mark, or that are missing.
 
 Other tasks run while the rows are collected. If records were dispatched meanwhile, some rows are
 older than others. `physical_end` is then set to one byte before the end of the last record: no log

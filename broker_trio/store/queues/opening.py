@@ -4,9 +4,6 @@
     recover   finds each queue's end; returns the physical offset to dispatch the log from
     settle    after that: a queue without messages in the log continues at its old next offset
 
-A *unit* is a queue's entry for one record of the commit log, and to *dispatch* the log is to make
-the units of its records. A *mark* is a queue's min and max offset, as the last run saved them.
-
 After a clean stop the ends come from the marks, and no file is opened. After a crash each queue is
 cut back to the units that were certainly on disk, and the others are written again by dispatching
 their records: a page that can be read need not be on disk.

@@ -1,8 +1,6 @@
 """Keeps all consume queues of a store in step with its commit log.
 
-A *unit* is a queue's entry for one record, and to *dispatch* a record is to add its unit. A message
-gets its queue offset when it is appended, and is dispatched later, once it is confirmed. The
-*marks* are the ends of all queues, saved in one file for the next start.
+A message gets its queue offset when it is appended, and is dispatched later, once it is confirmed.
 
     max_offset          of a queue: the offset after its last dispatched message
     next_offset         of a queue: the offset for the next append; at least `max_offset`
@@ -23,8 +21,8 @@ deletion, which the shared `QueueTable` remembers:
   raised past them (`hide_before_deletion`). Once the files are removed, the topic is also in
   `deleted`: its queues stay, empty, so that a new topic of that name continues at their offsets.
   A slave may have only raised the min offsets, and then the topic is not in `deleted`.
-* By Apache's broker, whose log this store has taken over or copied. Such records are *dead*, and
-  get no units. `deletions.living` filters them out, and none lies at or after `dead_end`.
+* By Apache's broker, whose log this store has taken over or copied. Such records are dead, and get
+  no units. `deletions.living` filters them out, and none lies at or after `dead_end`.
 
 So a queue's offsets normally never go back, even if its topic is deleted and created again. They do
 in three cases:
@@ -272,8 +270,8 @@ class ConsumeQueues:
     def _put_unusual(self, entry: Entry) -> bool:
         """Put a record that does not simply continue its queue; return whether it got a unit.
 
-        * A placeholder, the stand-in for lost records, gets the unit of the message that it names.
-          One that names none gets no unit, and is remembered to explain later holes.
+        * A placeholder gets the unit of the message that it names. One that names none gets no
+          unit, and is remembered to explain later holes.
         * The first record of an unknown queue creates that queue.
         * A new message under an offset that was used makes its queue begin again.
         * A record that skips offsets leaves a hole. If remembered placeholders explain it, it is

@@ -12,8 +12,7 @@ topic of that name continues (table.py). The shared `QueueTable` has a deletion 
 
 To *hide* a topic's records is to raise its queues' min offsets past them.
 
-A *unit* is a queue's entry for one message. A *dead* record belongs to a topic that Apache's broker
-has deleted. The *marks* are the file that has the queues' durable ends and the deleted topics.
+The file of the marks also lists the deleted topics.
 """
 
 from collections.abc import Callable, Container, Iterable, Mapping

@@ -11,8 +11,7 @@ deleted topic: it has the log offsets before which those no longer count. It lis
 our brokers (`deletions.topics`) apart from those by Apache's broker. A topic stays listed there
 when it is created again, so `is_deleted` also checks its queues for later messages.
 
-`ConsumeQueues` and its parts share one `QueueTable`. A *unit* is a queue's entry for one record.
-The *marks* are the offsets of all queues, as they are saved for the next start.
+`ConsumeQueues` and its parts share one `QueueTable`.
 """
 
 from collections.abc import Collection, Iterator

@@ -6,8 +6,8 @@
     12  i64   tagsCode            Java hash of TAGS; in SCHEDULE_TOPIC_XXXX the time of delivery
 
 The layout is that of Apache's SimpleCQ. If the first message of a queue is not at the beginning of
-a file, *pre-blanks* fill the file before it, units (0, 0x7FFFFFFF, 0). They count as older than
-every record: no record has that size.
+a file, pre-blanks fill the file before it, units (0, 0x7FFFFFFF, 0). They count as older than every
+record: no record has that size.
 
 The searches are generators: they yield the offset of the unit to read, are sent its bytes (empty if
 it cannot be read) and return an offset. So recovery can run them with blocking reads, and retention

@@ -1,7 +1,6 @@
 """Preserves what only Apache's consume queue files record, before recovery rebuilds them.
 
-This runs when the store was last used by Apache's broker. A *unit* is a consume queue's entry for
-one record. Two facts are not in the commit log:
+This runs when the store was last used by Apache's broker. Two facts are not in the commit log:
 
     a record without a queue    its topic was deleted, if its unit had certainly been on disk
     due time − store time       the delay of a level, from the newest unit of its queue

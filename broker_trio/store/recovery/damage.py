@@ -7,13 +7,11 @@
     no oldest files         the same, unless both lack them      goes on without them
     a torn end              asks the other replica once          is cut
 
-A hole is a zero-filled stand-in for missing bytes. A torn end is a last write that a power loss
-interrupted. To give up records is to report them as lost, and to write placeholders over them.
+store/integrity/ defines holes. A torn end is a last write that a power loss interrupted.
 `accept_damage` is an operator's consent to start without messages that had been on disk.
 
-The *watermarks* are the saved offsets up to which the files were on disk. They are up to a second
-old, and damage after them may look like a torn end, which is why the other replica is asked about a
-torn end too.
+The watermarks are up to a second old, and damage after them may look like a torn end, which is why
+the other replica is asked about a torn end too.
 """
 
 from typing import Final, final

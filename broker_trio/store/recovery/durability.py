@@ -2,9 +2,8 @@
 
     units, index ──fsync──▶ queues_durable, indexed_durable ──▶ watermarks.cbor, checkpoint
 
-A *watermark* is the commit-log offset up to which one kind of file is on disk: the log itself, the
-entries (*units*) of the consume queues, or the key index. After a crash, recovery reads the log
-only from the lowest one on. `checkpoint` is Apache's file for the same purpose, with times.
+After a crash, recovery reads the log only from the lowest watermark on. `checkpoint` is Apache's
+counterpart of the watermarks, with times.
 
 A watermark moves only after the fsync that it stands for, and the files with the watermarks are
 replaced after that. So a crash at any time leaves watermarks that are old, but true.
@@ -107,8 +106,7 @@ class DerivedFlush:
     def needed_from(self) -> int:
         """The first offset of the log that a start after a crash now would read.
 
-        It scans from the lowest watermark on disk. It also reads the watermarks' *anchor*, the
-        newest flushed record, whose checksum shows that they belong to this log.
+        It scans from the lowest watermark on disk. It also reads the watermarks' anchor.
         """
         marks = self._marks
         return (

@@ -2,9 +2,8 @@
 
     facts ──▶ begin_at ──▶ (scan of the log) ──▶ make_plan ──▶ RecoveryPlan
 
-`Recovery` gathers the facts, and carries out the plan. The *watermarks* (`marks`) are our saved
-offsets up to which log, queues and index were on disk. The *checkpoint* is Apache's file for the
-same purpose, with store times in place of offsets.
+`Recovery` gathers the facts, and carries out the plan. `marks` are the watermarks. The *checkpoint*
+is Apache's file for the same purpose, with store times in place of offsets.
 
 The scan begins (`begin_at`)
 

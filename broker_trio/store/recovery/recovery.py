@@ -4,10 +4,6 @@
        ─▶ lower the watermarks ─▶ drop segments ─▶ cut ─▶ write the tail again ─▶ fsync
        ─▶ queues and index to the same end ─▶ fsync ─▶ watermarks, checkpoint ─▶ open
 
-The *watermarks* are the saved offsets up to which log, queues and index were on disk. Their
-*anchor* is the checksum of the newest flushed record, which shows that they belong to this log. To
-*dispatch* a record is to add its entry (*unit*) to its consume queue, and its keys to the index.
-
 * Unless the watermarks vouch for the log, a first scan only reads it, so that a refused start
   changes no file. What Apache's broker left in its queues is saved next (`adoption.py`).
 * A store restored from a backup has only its log, so it needs no such first scan. The log is read

@@ -1,9 +1,8 @@
-"""Checks an entry (*unit*) of a consume queue against the log. It yields the reads it needs.
+"""Checks a unit of a consume queue against the log. It yields the reads it needs.
 
 A unit is right if the record that it points at has its topic, queue, offset and size. For a lost
-message that record is a *placeholder*, which stands in for the original. A *named* one has the
-message's queue offset, and -1 - id as its queue id. An *unnamed* one has -1 for both, and may stand
-for many messages, whose units have `LOST_CODE` as their tags code.
+message that record is a placeholder. An unnamed one may stand for many messages, whose units have
+`LOST_CODE` as their tags code.
 
 A check is a generator that does no I/O: `QueueRepair` sends it the bytes that it asks for. So the
 same steps run from memory, with reads that wait, and with reads that block. They read the log

@@ -2,9 +2,8 @@
 
     deletions of the other replica ─▶ units below the min offsets ─▶ fsync ─▶ min offsets ─▶ marks
 
-In both cases the commit log has records that lie before the first readable message (the *min
-offset*) of their consume queues. This module writes their queue entries (*units*), lowers the min
-offsets, and saves these in the *marks*, the file with the bounds of all queues.
+In both cases the commit log has records that lie before the min offsets of their consume queues.
+This module writes their units, lowers the min offsets, and saves these in the marks.
 
 A deleted topic's records stay in the log. `deletions.topics` has the log's end at each deletion,
 and the topic's records before that offset stay unreadable unless the deletion is undone.

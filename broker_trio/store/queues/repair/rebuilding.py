@@ -1,13 +1,12 @@
-"""Rebuilds a consume queue's entries (*units*) around a wrong one from the commit log. No I/O.
+"""Rebuilds a consume queue's units around a wrong one from the commit log. No I/O.
 
     queue   … right │ ?  ?  wrong  ? │ right …      at most one file at a time
     log         └──────── scanned ───────┘
 
 The rebuild is a generator that yields the reads it needs, and `QueueRepair` runs it.
 
-A *placeholder* stands in for lost records, and an *unnamed* one does not say for which. Where the
-log has no record for an offset, the unit refers to the unnamed placeholder that lies there. Without
-one a plausible unit stays, since a repair of the log needs it to name the message.
+Where the log has no record for an offset, the unit refers to the unnamed placeholder that lies
+there. Without one a plausible unit stays, since a repair of the log needs it to name the message.
 """
 
 from typing import Final, final
@@ -62,8 +61,8 @@ class UnitRebuild:
         """Find a right unit on each side of `offset`, and scan the log between their records.
 
         Without a right unit before it, the scan begins at the log's beginning. Without one after
-        it, the scan ends with the queue's last record. If the one after it is a *pre-blank*, which
-        only pads the file before the queue's first message, there is nothing to scan.
+        it, the scan ends with the queue's last record. If the one after it is a pre-blank, there is
+        nothing to scan.
         """
         queue = self._queue
         stored = range(queue.first_unit, queue.written_offset)

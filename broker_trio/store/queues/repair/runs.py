@@ -1,10 +1,10 @@
-"""Derives consume-queue entries (*units*) from records, and compares the stored ones. No I/O.
+"""Derives consume-queue units from records, and compares the stored ones. No I/O.
 
 A caller feeds `UnitRuns` a part of the commit log, and takes out the units that each queue should
 have. scrub.py and stopped.py compare those with the files, and extending.py writes them.
 
-Records with `HIDDEN`, such as rolled-back ones, are in no queue. A *placeholder*, the stand-in for
-a lost record, gets a unit here only if it names its message. That unit has `LOST_CODE`.
+Records with `HIDDEN`, such as rolled-back ones, are in no queue. A placeholder gets a unit here
+only if it names its message. That unit has `LOST_CODE`.
 """
 
 from collections.abc import Iterator

@@ -1,8 +1,8 @@
 """Compares the consume queues on the device with the records of a segment, and corrects them.
 
-The scrubber (the store's background check for damage) makes a `QueueScrub` for each segment of the
-commit log, and gives it the records through `take`. From those it computes the entries (*units*)
-that the queues should have, and overwrites the stored ones that differ.
+The scrubber makes a `QueueScrub` for each segment of the commit log, and gives it the records
+through `take`. From those it computes the units that the queues should have, and overwrites the
+stored ones that differ.
 """
 
 from typing import final

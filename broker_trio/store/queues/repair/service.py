@@ -1,4 +1,4 @@
-"""Checks the entries (*units*) of consume queues for their readers, and rebuilds wrong ones.
+"""Checks the units of consume queues for their readers, and rebuilds wrong ones.
 
 A rebuild may scan much of the log, so it has a task of its own, which outlives the request that
 waits for it. A start and a cut cannot wait, and rebuild with blocking reads.

@@ -1,8 +1,8 @@
 """Compares the consume queues of a stopped store, or of a backup, with its log. Changes nothing.
 
 ops/integrity/stopped.py reads the commit log, and gives its records to `StoppedQueuesCheck`. Each
-should have its entry (*unit*) in a queue. Two small files say which units had reached the disk: the
-*marks* have the bounds of each queue, and the *watermarks* the log offset that the queues covered.
+should have its unit in a queue. Two small files say which units had reached the disk: the marks
+have the bounds of each queue, and the watermarks the log offset that the queues covered.
 """
 
 from typing import final
