@@ -1,7 +1,6 @@
 """Defines the events of a server's timeline, and LIST_EVENTS and RECORD_RUN (both ours).
 
-The *timeline* is a server's history of starts, failovers, repairs and operators' changes.
-LIST_EVENTS reads it, and RECORD_RUN adds the run of a playbook or a drill to it.
+LIST_EVENTS reads the timeline, and RECORD_RUN adds the run of a playbook or a drill to it.
 
 An event is JSON, in a server's file and in a response, whatever the request's serialisation.
 """

@@ -3,8 +3,8 @@
     26010 INTEGRITY   no body          ─▶ IntegrityReport
     26011 VERIFY      VerifyRequest    ─▶ IntegrityReport, from before the pass
 
-A *pass* is one run of the scrubber, which reads the store and verifies it. Bodies are CBOR maps.
-Positions in the commit log are offsets of the log, not of a segment's file.
+store/__init__.py defines a pass. Bodies are CBOR maps. Positions in the commit log are offsets of
+the log, not of a segment's file.
 """
 
 from typing import Annotated, Final, Literal, TypeVar

@@ -1,8 +1,8 @@
 """Defines the bodies of our requests that change settings at run time and free disk space.
 
 Both can delete the oldest segments of the commit log, so a broker first says what would be lost
-(`DeletionLoss`) and what still needs those segments (`RetentionHold`). A *dismissed* dead letter is
-one that an operator has chosen not to send back.
+(`DeletionLoss`) and what still needs those segments (`RetentionHold`). dismissals.py defines
+dismissed dead letters.
 """
 
 from collections.abc import Collection

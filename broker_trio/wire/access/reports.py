@@ -1,7 +1,6 @@
 """Bodies of our own queries about accounts and their rights.
 
-A server in the mode `enforcing` refuses a request that lacks a right. In the mode `permissive` it
-serves the request, and notes a *would-be denial*. `wire/bodies/coding/codec.py` encodes the bodies.
+access/__init__.py defines would-be denials. `wire/bodies/coding/codec.py` encodes the bodies.
 
 26202 ACCESS          AccessQuery ─▶ AccessAnswer   who the sender is; whether a right is given
 26203 ACCESS_REPORT   no body        ─▶ AccessReport   whom `enforcing` refuses, or would refuse

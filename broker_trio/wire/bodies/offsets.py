@@ -63,8 +63,8 @@ class ReturnedRuns(msgspec.Struct, frozen=True):
     """Response to LIST_RETURNED (ours), in ascending order: each run's first offset and end.
 
     A master sends it to an admin client that reads the state of a dead-letter queue. The runs are
-    dead letters that an operator has *sent back* to their group for another try, or has *dismissed*
-    as needing no action. A dismissed run may include letters that were sent back, before or since.
+    dead letters that an operator has sent back to their group, or has dismissed
+    (wire/dismissals.py). A dismissed run may include letters that were sent back, before or since.
     """
 
     begins: list[int] = []

@@ -7,14 +7,12 @@
     26004 PAIR_ORDER    CLI, master  replica              PairAction      MemberStatus
     26005 PAIR_ADOPT    CLI          nameserver           Adoption        MemberStatus
 
-A *pair* is a master and its slave, the two *replicas*. A *store id* is the random name of a
-replica's data directory. An *epoch record* names a pair's master and its in-sync replicas. Each
-change of these makes a new record with a higher *epoch*, which is a counter and the master's store
-id. Replicas and nameservers both keep the records.
+An epoch is a counter and the master's store id (model/pair.py). Replicas and nameservers both keep
+the epoch records.
 
-A master accepts sends only while it has a *lease*, which its in-sync slave or a majority of the
-nameservers renews by confirming its epoch. Despite its name, `MemberStatus` (model/pair.py) is the
-status of a nameserver as well as that of a replica.
+A master's in-sync slave, or a majority of the nameservers, renews its lease by confirming its
+epoch. Despite its name, `MemberStatus` (model/pair.py) is the status of a nameserver as well as
+that of a replica.
 
 Bodies are CBOR maps, whatever the encoding of the frame's header, since only our own servers send
 them. A `malformed` epoch record raises `RemoteProtocolError`.

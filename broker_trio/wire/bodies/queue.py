@@ -1,4 +1,4 @@
-"""Bodies about the entries (*units*) of consume queues: a range (321), corrected offsets (308).
+"""Bodies about the units of consume queues: a range (321), corrected offsets (308).
 
 {"maxQueueIndex":9,"minQueueIndex":0,"queueData":[{"physicOffset":0,"physicSize":170,"tagsCode":0,
 "eval":true}],"subscriptionData":{…},"filterData":"…"} · {"correctionOffsets":{0:5}}

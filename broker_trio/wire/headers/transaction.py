@@ -1,7 +1,7 @@
 """Headers of the requests that decide, check, resume and list transactions, and the list's body.
 
-A *half message* is the stored but invisible message of an undecided transaction. The broker
-*checks* it by asking a producer for the decision, and *gives it up* after too many checks.
+The broker *checks* a half message by asking a producer for the decision, and *gives it up* after
+too many checks.
 """
 
 import msgspec

@@ -1,12 +1,10 @@
 """Bodies of the request that subscribes to lite topics, and of the responses that describe them.
 
-A *lite topic* is a small ordered queue inside a *parent* topic; Apache's field names call it an
-LMQ. A group is *bound* to the one parent whose lite topics its clients subscribe to.
+Apache's field names call a lite topic an LMQ.
 
-The broker keeps a *set* of subscribed lite topics for each client. A consumer, or the gRPC proxy on
-its behalf, changes that set with LITE_SUBSCRIPTION_CTL (request code 200071). The clients of a
-*wildcard* group get all lite topics of the parent without naming any. In an *exclusive* group a
-lite topic has only one subscriber at a time.
+A consumer, or the gRPC proxy on its behalf, changes its set with LITE_SUBSCRIPTION_CTL (request
+code 200071). The clients of a *wildcard* group get all lite topics of the parent without naming
+any.
 
 The other bodies are a broker's responses to admin tools, and to consumers that ask for their lag.
 """

@@ -1,10 +1,7 @@
 """Typed headers of the requests that pop and describe lite topics.
 
-A *lite topic* is a small ordered queue inside a *parent* topic, with offsets of its own.
-The broker keeps a *set* of subscribed lite topics for each client. A client regularly sends its
-*complete set*, which replaces the known one. In an *exclusive* group a lite topic has only one
-subscriber at a time. A pop *leases* messages: hides them until their ack or their invisible time's
-end. A lease has *lapsed* if it ran out without an ack or a reported failure.
+A lite topic has offsets of its own. A client regularly sends its *complete set*, which replaces the
+known one. wire/pop/headers.py says when a lease has lapsed.
 
 Fields that are marked as ours are optional, and Apache's broker ignores them.
 """

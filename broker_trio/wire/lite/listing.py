@@ -1,7 +1,6 @@
 """Header and response of LIST_LITE_TOPICS (ours): one page of a parent's lite topics.
 
-A *lite topic* is a small ordered queue inside a *parent* topic. A *lease* is a message of it that a
-group has popped and not yet acknowledged.
+The leases of a lite topic are its messages that a group has popped and not yet acknowledged.
 """
 
 from typing import Final, Literal

@@ -1,7 +1,6 @@
 """Decodes the response to a lite pop: each message with its lite topic and its handle.
 
-A *lite topic* is a small ordered queue inside a parent topic, and the records are those of the
-parent's queues. A *handle*, which the consumer sends back with its ack, names queue 0 and the
+The records are those of the parent's queues. A handle (wire/pop/handles.py) names queue 0 and the
 offset within the lite topic instead.
 """
 

@@ -1,11 +1,10 @@
 """Typed headers of the requests that pop, acknowledge and wait for messages.
 
-A pop *leases* a message: hides it from the group's other members until it is acknowledged or its
-invisible time ends. A lease has *lapsed* if it ran out without an ack or a reported failure.
+A lease has *lapsed* if it ran out without an ack or a reported failure.
 
 Fields that are marked as ours are optional, and Apache's broker ignores them. A request with
-`lite_topic`, a small queue inside a parent topic, names the parent as its topic, queue 0, and the
-offset within the lite topic.
+`lite_topic` names that lite topic's parent as its topic, queue 0, and the offset within the lite
+topic.
 """
 
 from typing import Final

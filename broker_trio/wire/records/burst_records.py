@@ -1,4 +1,4 @@
-"""Encodes the commit-log records of many sends that arrived together (a *burst*) in one pass.
+"""Encodes the commit-log records of a burst in one pass.
 
 store/log/appender.py calls `burst_size` to learn the room that they need, and then `burst_records`.
 
