@@ -3,6 +3,10 @@
     client ──▶ grpc/ HTTP/2, TLS ──▶ calls/ one handler a method ──▶ cluster/ ──▶ masters
 
 It keeps only connections and caches. It needs the packages of the extra `proxy`.
+
+A *worker* is one process of a proxy. A *tenant* is an account, or an address where accounts are not
+enforced; each call uses its tenant's share of the limits. A call is *lost* when no response can
+reach its client any more. wire/lite/ defines a client's set of lite topics.
 """
 
 from importlib import metadata

@@ -3,9 +3,9 @@
     start   listen for gRPC -> listen for HTTP -> started; ready once a nameserver has responded
     stop    not ready -> end waiting receives and Telemetry -> GOAWAY -> finish the other calls
 
-The proxy translates the gRPC calls of RocketMQ 5's clients into remoting requests to the brokers. A
-*worker* is one of its processes; several may share the gRPC port. `broker-trio proxy` runs a
-`ProxyApp` in each. The first worker also serves HTTP, with the metrics and readiness of all.
+The proxy translates the gRPC calls of RocketMQ 5's clients into remoting requests to the brokers.
+Several workers may share the gRPC port. `broker-trio proxy` runs a `ProxyApp` in each. The first
+worker also serves HTTP, with the metrics and readiness of all.
 """
 
 import sys

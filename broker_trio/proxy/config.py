@@ -1,7 +1,6 @@
 """Defines the settings of a proxy: the file of `broker-trio proxy --config FILE`.
 
-A proxy serves RocketMQ's gRPC clients. A *worker* is one of its processes, and the limits of
-`[grpc]` apply to each worker.
+A proxy serves RocketMQ's gRPC clients. The limits of `[grpc]` apply to each worker.
 """
 
 from typing import Final, Self

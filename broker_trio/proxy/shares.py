@@ -1,8 +1,7 @@
 """Shares a limit of a proxy process, such as that on open calls, so that no tenant uses all of it.
 
-A *tenant* is an account, or an address where accounts are not enforced. It may take more while it
-holds less than four times what is still free. One alone gets 80 % of the limit, the next 80 % of
-the rest, and so on; nobody has to know how many tenants there are.
+A tenant may take more while it holds less than four times what is still free. One alone gets 80 %
+of the limit, the next 80 % of the rest, and so on; nobody has to know how many tenants there are.
 """
 
 from typing import Final, final

@@ -1,4 +1,4 @@
-"""Counts what one process (a *worker*) of a proxy does, and turns the counts into metric samples.
+"""Counts what one worker of a proxy does, and turns the counts into metric samples.
 
 `summed` adds up the samples of several workers for `/metrics`. The gauges of open calls and
 buffered bytes also serve to enforce the limits of `[grpc]`.

@@ -3,9 +3,9 @@
     stdout ─▶ a line of JSON twice a second: why the worker is not ready, and its samples
     stdin  ─▶ never written: at its end the worker stops, so that none outlives the first
 
-A *worker* is one process of a proxy, and the setting `workers` says how many there are. The first
-runs `ProxyWorkers`, which starts the others and collects their reports for `/readyz` and
-`/metrics`. Each of the others runs `report_to_first`.
+The setting `workers` says how many workers there are. The first runs `ProxyWorkers`, which starts
+the others and collects their reports for `/readyz` and `/metrics`. Each of the others runs
+`report_to_first`.
 
 A worker that exits is started again. Its counters stay in the sums, or they would seem to restart.
 """

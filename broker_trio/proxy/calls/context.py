@@ -1,7 +1,7 @@
 """Holds what the proxy's gRPC handlers share, and reads the fields that several requests have.
 
-Each proxy process (a *worker*) has one `CallContext`, which all handlers get. The `read_…`
-functions validate a name or a filter. `succeed` and `finish_entries` send a response.
+Each worker has one `CallContext`, which all handlers get. The `read_…` functions validate a name or
+a filter. `succeed` and `finish_entries` send a response.
 """
 
 from dataclasses import dataclass

@@ -1,6 +1,6 @@
 """Responds to a ReceiveMessage call with popped messages, and gives back those that never arrive.
 
-receive.py calls `MessageDelivery.respond`. A response is *lost* if the client resets the call or
+receive.py calls `MessageDelivery.respond`. A response is lost if the client resets the call or
 disconnects before it has provably read the response. The proxy then *gives back* its messages: the
 broker makes them visible again at once, and counts no attempt.
 

@@ -1,9 +1,8 @@
 """Handles AckMessage, ChangeInvisibleDuration and ForwardMessageToDeadLetterQueue.
 
-These gRPC calls end or change a *lease*: the time for which a broker hides a received message from
-the group's other consumers. The client names the lease by the *receipt handle* that came with the
-message. A master gets the matching request of the pop protocol. All three can be repeated without
-harm, so they wait out a failover.
+These gRPC calls end or change the lease of a received message, which the client names by its
+receipt handle. A master gets the matching request of the pop protocol. All three can be repeated
+without harm, so they wait out a failover.
 
 Clients acknowledge each message by a call of its own. The acks that come in one socket read go to a
 master as one request.

@@ -1,8 +1,8 @@
 """Handles SyncLiteSubscription, and checks that a consumer is of the kind that its group serves.
 
-A lite topic is a small ordered queue inside a *parent* topic. With this gRPC call, a *lite
-consumer* adds to, removes from or replaces the set of lite topics that it subscribes to. Its group
-must be *bound* to that parent, and such a group serves no plain consumer.
+With this gRPC call, a *lite consumer* adds to, removes from or replaces the set of lite topics that
+it subscribes to. Its group must be bound to their parent, and such a group serves no plain
+consumer.
 """
 
 import shlex

@@ -4,14 +4,12 @@
             ▲                └─ no ─▶ wait at all masters ─▶ time is up: MESSAGE_NOT_FOUND
             └── at the one that has a message ◀──┘
 
-A *pop* fetches messages and *leases* them: the broker hides them from the group's other consumers.
 gRPC clients have two kinds of consumer. A *push consumer* (`auto_renew`) keeps its leases while it
 is alive, and receives from the broker that it names. A *simple consumer* chooses how long its
 leases last. It names one queue after the other, and would wait at an empty one while another has
 messages, so the proxy receives from all brokers for it.
 
-For a lite group, which consumes small ordered queues (*lite topics*) inside one parent topic, the
-same steps pop the lite topics that the client subscribes to.
+For a lite group, the same steps pop the lite topics that the client subscribes to.
 """
 
 from contextlib import suppress
@@ -226,10 +224,10 @@ class ReceiveCalls:
     ) -> list[PoppedMessage]:
         """Pop from the client's lite topics.
 
-        A master keeps the client's *set* of lite topics only in memory. If this worker has the
-        whole set, it sends it first to a master that has missed a change (`outdated_at`). It also
-        asks the master to refuse the pop if it has no set (`needs_subscription`), and then sends
-        the set and pops again. A worker without the whole set just pops.
+        A master keeps the client's set of lite topics only in memory. If this worker has the whole
+        set, it sends it first to a master that has missed a change (`outdated_at`). It also asks
+        the master to refuse the pop if it has no set (`needs_subscription`), and then sends the set
+        and pops again. A worker without the whole set just pops.
         """
         code = RequestCode.POP_LITE_MESSAGE
         lite_sets = self._context.lite_sets

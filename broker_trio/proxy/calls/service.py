@@ -4,7 +4,7 @@
 A handler gets the call, its sender and the request. It finishes the call or raises `CallRefused`. A
 coroutine runs in a task; a plain function runs at once, while the connection's bytes are decoded.
 
-`open` also sets the call's *tenant*: the account or address whose share of the limits it uses.
+`open` also sets the call's tenant.
 """
 
 from collections.abc import Awaitable, Callable

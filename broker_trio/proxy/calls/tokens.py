@@ -4,9 +4,9 @@
     of a lite topic  2 lite_topic p|s retry queue offset attempt pop_time broker
     transaction id   1 offset position broker
 
-A gRPC client gets a *receipt handle* with each received message, and passes it back to acknowledge
-that message. It gets a *transaction id* with each half message, and passes it back to commit or
-roll back. Proxies store neither, so the second call may go to another proxy.
+A gRPC client gets a *transaction id* with each half message, and passes it back to commit or roll
+back. Proxies store neither this id nor a receipt handle, so the second call may go to another
+proxy.
 
 Neither is signed. A broker looks a lease up under the group and the topic of the request, and
 checks that a half message is of that topic and has that id. So a forged one gives no access.

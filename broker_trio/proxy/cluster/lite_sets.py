@@ -1,7 +1,6 @@
 """Remembers the lite topics of each gRPC client, and keeps the same set at every master.
 
-A lite topic is a small ordered queue inside a *parent* topic. A client's *set* is the lite topics
-that it subscribes to, and proxy/calls/lite.py passes its changes here.
+proxy/calls/lite.py passes the changes of a client's set here.
 
 A master has the sets only in memory, and clients repeat theirs only every 30 s. So the proxy
 repeats a set for its client: when a master refuses a pop because it lacks the set, and when the

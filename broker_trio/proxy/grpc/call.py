@@ -2,7 +2,7 @@
 
 A connection (`CallCarrier`, implemented in connection.py) makes a `GrpcCall` for each HTTP/2
 stream, and passes it to the `GrpcService` (proxy/calls/service.py). A handler responds with `send`,
-`finish` or `fail`. A call's *tenant* is the account or address whose share of the limits it uses.
+`finish` or `fail`.
 """
 
 import re
@@ -47,8 +47,7 @@ class CallCarrier(Protocol):
 class GrpcCall:
     """One gRPC call, through which its handler responds.
 
-    A call is *lost* when no response can reach the client any more. Even then the call counts
-    against the limits until its handler has finished it.
+    Even a lost call counts against the limits until its handler has finished it.
 
     `on_lost` is called once if the client resets the call or its connection ends. For a stream it
     is also called after the client's last message, and after an unreadable message has finished

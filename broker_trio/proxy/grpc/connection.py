@@ -12,9 +12,9 @@ CPU time is shared by turns (turns.py), whatever a client sends and however its 
 *flood* is also read slowly (`pause_s`): a long run of bytes in which no call begins, moves or ends,
 or a client that resets its calls as it makes them, and has hardly ever waited for a response.
 
-A call is *lost* when no response can reach its client. A response with received messages is
-followed by a PING, whose ack proves that the client has read it. If the connection ends before that
-ack, the call's `on_lost` runs, and gives the messages back to the broker.
+A response with received messages is followed by a PING, whose ack proves that the client has read
+it. If the connection ends before that ack, the call's `on_lost` runs, and gives the messages back
+to the broker.
 """
 
 from collections.abc import Callable
@@ -207,8 +207,8 @@ class GrpcConnection:
         """Begin a call whose headers have arrived.
 
         On a connection that is closing or has too many calls, the stream is reset. A request that
-        is not gRPC or names an unknown method fails. A call is refused if its *tenant* (its account
-        or address) has used up its share of `grpc.calls_max`.
+        is not gRPC or names an unknown method fails. A call is refused if its tenant has used up
+        its share of `grpc.calls_max`.
         """
         stats = self._stats
         limits = self._limits

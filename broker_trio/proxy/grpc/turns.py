@@ -1,8 +1,8 @@
 """Decodes the bytes of a gRPC connection in turns, so that busy connections cannot starve others.
 
-A *turn* is one connection's share of a loop iteration, which `FairScheduler` gives in units of
-work. server.py adds each socket read here. `take_turn` passes the bytes on in slices, and charges
-work for each slice, and for the calls, Telemetry messages and control frames in it.
+`FairScheduler` gives each connection its turn in units of work. server.py adds each socket read
+here. `take_turn` passes the bytes on in slices, and charges work for each slice, and for the calls,
+Telemetry messages and control frames in it.
 
 Handling requests is most of a proxy's work, so this is where its clients compete. A connection is
 not read while a full read waits here, so TCP slows the clients that need more than their share.
