@@ -4,4 +4,6 @@
 `Dispatcher` finds the handler of each request. `RemotingClient` opens connections and sends
 requests; bridge.py lets it use a server's `Network`. wire/ has the format of the frames. http/
 serves HTTP.
+
+The bursts of a round are stored together as its *batch*.
 """

@@ -5,10 +5,8 @@
     later responses: held pulls, confirmed sends, tasks ─────────────────────┘
 
 `RemotingServer` runs one `Connection` for each client of a broker or nameserver. Its requests are
-handled in its *turn*: its share of a *round*, the part of a loop iteration that handles requests.
-The scheduler (`turns/scheduler.py`) decides when a connection has its turn, and for how much work.
-The sends of one turn are a *burst*, and the bursts of a round are stored together as its *batch*. A
-request is *parked* while it waits without a task, as a held pull does.
+handled in its turn. The scheduler (`turns/scheduler.py`) decides when a connection has its turn,
+and for how much work. A request is *parked* while it waits without a task, as a held pull does.
 
 One socket write carries all responses of a loop iteration (`outgoing.py`). A task is needed only
 for what the kernel does not take at once. Turns and reading pause meanwhile, so TCP slows the peer.

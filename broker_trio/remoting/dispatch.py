@@ -13,9 +13,7 @@ A handler sees the connection only as a `Session`. One-way requests have the sam
 connection drops their responses. A `Route` ties a request code to its handler, and is unrelated to
 a topic's route.
 
-A broker stores ordinary sends in bulk, without calling a handler for each. A *round* is the part of
-a loop iteration that handles requests, and a *turn* is one connection's share of it. The sends of a
-turn are a *burst*, and the bursts of a round are its *batch*.
+A broker stores ordinary sends in bulk, without calling a handler for each.
 """
 
 from collections.abc import Awaitable, Callable, Iterable

@@ -1,7 +1,6 @@
 """Shares a server's event loop among its connections, and keeps each iteration short.
 
-A *round* is the part of a loop iteration that handles requests. A *turn* is one connection's part
-of a round.
+Turns are measured in units of *work*: the cost of one small send.
 
     scheduler.py   decides whose requests are handled next
     intake.py      handles the requests of one turn

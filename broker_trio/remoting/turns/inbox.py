@@ -1,7 +1,6 @@
 """Holds the bytes that a server has read from one connection until they are handled; no I/O.
 
-The scheduler gives each connection a *turn*: a share of a loop iteration, in which its requests are
-handled. `RequestIntake` adds each socket read here, and takes the reads out in those turns.
+`RequestIntake` adds each socket read here, and takes the reads out in the connection's turns.
 
 When an inbox is full, reading pauses. The kernels' buffers then fill, and TCP slows the sender.
 """

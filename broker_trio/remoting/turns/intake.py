@@ -4,11 +4,8 @@
                 ├─ an ordinary send ───────────────────────▶ the batch of the round
                 └─ anything else ──────────────────────────▶ its handler
 
-Each `Connection` has one `RequestIntake`, whose *inbox* holds the bytes that were read. A *round*
-is the part of a loop iteration that handles requests, and a *turn* is one connection's share of it,
-measured in units of *work*: the cost of one small send. The ordinary sends of a turn are a *burst*,
-and the bursts of all connections are the round's *batch*. A broker is *congested* while its disk or
-its slave is behind.
+Each `Connection` has one `RequestIntake`, whose inbox holds the bytes that were read. Only ordinary
+sends join a burst. A broker is *congested* while its disk or its slave is behind.
 
 No send is refused for the time that it has waited: most clients do not repeat a refused send, and
 only they know their timeouts.

@@ -4,17 +4,16 @@
           │     ▲ └─▶ stalled: heavy senders, while disk or slave are behind   ├─▶ a round
           └─▶ readers of a backlog, one after the other ─▶ up to BACKLOG_WORK ─┘
 
-Each broker, nameserver and proxy process has a `FairScheduler`. A *round* is the part of a loop
-iteration that handles requests, and a *turn* is one connection's share of it. A round is bounded
-however many connections wait, so replication, leases and scrapes run between any two rounds.
+Each broker, nameserver and proxy process has a `FairScheduler`. A round is bounded however many
+connections wait, so replication, leases and scrapes run between any two rounds.
 
 A *reader of a backlog* is a connection whose last turn read messages far behind the end of a queue.
 Such readers yield to all other connections with requests, which are the *live* ones.
 
-Work is counted in units of one small send. Each connection has a *level*, which its work raises,
-and the lowest level goes first (start-time fair queueing). The *mark* follows the levels of the
-connections that are served. One that needs less than its share falls behind the mark, by at most
-`CREDIT`, and is thus served ahead of all that need more.
+Each connection has a *level*, which its work raises, and the lowest level goes first (start-time
+fair queueing). The *mark* follows the levels of the connections that are served. One that needs
+less than its share falls behind the mark, by at most `CREDIT`, and is thus served ahead of all that
+need more.
 
 Work is counted and not timed, because the system may suspend the process in anybody's turn. The
 clock only makes rounds shorter, on a slow machine.
