@@ -1,7 +1,7 @@
 """Counts the results of access checks, notes the would-be denials, and logs the refusals.
 
-A *would-be denial* is a request that the mode `enforcing` refuses. It is noted under `permissive`
-too, so that `account gaps` can list the missing rights before they are enforced.
+A would-be denial is noted under `permissive` too, so that `account gaps` can list the missing
+rights before they are enforced.
 
 The first refusal of an account at a host is logged at once, as `audit.refused`. Further ones are
 summed up in one line a minute.

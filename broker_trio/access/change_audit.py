@@ -1,9 +1,8 @@
 """Writes each administrative request to the audit log and the timeline, with or without accounts.
 
-The *timeline* is the server's list of recent events, which `broker-trio events` shows. A *route*
-ties a request code to its handler, and its `Effect` says whether the request changes something and
-so comes here. This module finds the sender, the names and the outcome itself. The handler only adds
-the values before and after the change to `request.notes`.
+A *route* ties a request code to its handler, and its `Effect` says whether the request changes
+something and so comes here. This module finds the sender, the names and the outcome itself. The
+handler only adds the values before and after the change to `request.notes`.
 
 `by_unproven` is the operator for whom a sender claims to act. Nothing verifies that name.
 """

@@ -1,8 +1,7 @@
 """Lists the events that an account may see, and records the runs of playbooks and drills.
 
-Each broker and nameserver keeps a *timeline* of recent events, such as a change to a topic.
-`broker-trio events` reads it page by page (LIST_EVENTS). `broker-trio record-run` adds the run of a
-playbook or of a drill, a deliberate fault (RECORD_RUN).
+`broker-trio events` reads the timeline of a broker or nameserver page by page (LIST_EVENTS).
+`broker-trio record-run` adds the run of a playbook or of a drill (RECORD_RUN).
 """
 
 from typing import Any, Final, final

@@ -5,8 +5,7 @@
 
 There is no login: each request names its account, and is signed with that account's secret. A
 *sign-in* is the check of that signature. Unsigned requests run as the account `anonymous`, if it
-exists. A `Need` is one right that a request requires, such as Pub on a topic. A request that fails
-a check is a *would-be denial*: the mode `enforcing` refuses it, and `permissive` only notes it.
+exists. A `Need` is one right that a request requires, such as Pub on a topic.
 
 A refused sign-in gets only "not allowed", a second late to slow down guessing. A server
 without accounts has no gate.
@@ -232,8 +231,7 @@ class AccessGate:
     def check_burst(self, session: Session, sends: Sequence[DecodedSend]) -> str | None:
         """Return the account of a burst if each send is signed by it and allowed.
 
-        A *burst* is several sends that arrived together on one connection. After None each send
-        must pass `check_request`, which finds and records the cause.
+        After None each send must pass `check_request`, which finds and records the cause.
         """
         permit = self._find_permit(session, sends[0])
         if permit is None:

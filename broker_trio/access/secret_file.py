@@ -1,8 +1,7 @@
 """Signs a server's own requests with the secret in a file, which may change while it runs.
 
-The servers of a cluster authenticate to each other with the *cluster secret*, whose file is the
-setting `auth.inner_file`. During a rotation that file has several secrets: the first one signs, and
-all are accepted.
+The cluster secret's file is the setting `auth.inner_file`. During a rotation that file has several
+secrets: the first one signs, and all are accepted.
 """
 
 from typing import Final, final

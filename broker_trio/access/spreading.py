@@ -5,8 +5,7 @@
                                      ◀──    digests, the rows of some buckets that differ
     digests, the rows that it lacked ──▶    and so on, until the digests are equal
 
-Each account and each policy entry is a *row* with a timestamp. Rows are hashed into *buckets*, and
-each bucket has a *digest*, so that only the buckets that differ are sent.
+Each bucket of rows has a digest, so that only the buckets that differ are sent.
 
 A change reaches the nameservers at once, and every other server at its next request. A new server
 does not know whether its table has all the cluster's accounts. The table becomes *complete*

@@ -1,8 +1,7 @@
 """Holds all accounts of a cluster in a table that merges with others in any order. Does no I/O.
 
-Each account and each entry of a policy is a *row* with a timestamp. A deletion is a row as well (a
-tombstone), so that an older table cannot bring back what was deleted. Rows are hashed into
-*buckets* with a digest each, so that two servers send each other only the buckets that differ.
+Each row has a timestamp. A deletion is a row as well (a tombstone), so that an older table cannot
+bring back what was deleted.
 """
 
 from collections.abc import Iterable, Mapping
