@@ -8,10 +8,9 @@
       record   {A,B} min 2  {A} min 1      {A,D} min 2        each change of master or of copies
       floor    1            2 = its own    3 = its own        is a new record, never an edit
 
-A *pair* is a master and its slave. A, B and D above are *store ids*, random names of the replicas'
-data directories. `min` is the number of copies that an acknowledgement needs, so the master of
-epoch 2 runs degraded. Replicas and nameservers both keep the records. A master's *lease* is its
-time-limited permission to accept sends.
+A, B and D above are *store ids*, random names of the replicas' data directories. `min` is the
+number of copies that an acknowledgement needs, so the master of epoch 2 runs degraded. Replicas and
+nameservers both keep the records.
 
 A replica has *proposed* a record that it made and that is not yet in force. It has *settled* a
 record that is in force for it. *Promised* is the highest epoch that it has accepted or made.
@@ -374,7 +373,7 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ProbeReport(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds the results of a nameserver's *probes*, its attempts to connect to both replicas.
+    """Holds the results of a nameserver's probes of both replicas (namesrv/pairs/probing.py).
 
     It is a part of the nameserver's `MemberStatus`, also for a pair without automatic failover.
     Masters before release 0.13 read it in the response to their lease requests.
