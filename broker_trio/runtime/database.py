@@ -1,7 +1,5 @@
 """Defines the Database seam: one SQLite file, whose statements run outside the event loop.
 
-A *seam* is an interface to the operating system that has a real and a simulated version.
-
 `Disk.open_database` returns one. The simulator's version runs the same statements in memory.
 
 A thread needs the GIL again for each row that it reads or writes, and waits for it

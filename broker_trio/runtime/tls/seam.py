@@ -1,4 +1,4 @@
-"""Defines `Tls`, an interface that the simulator can replace (a *seam*). It does no I/O.
+"""Defines `Tls`, the seam for TLS. It does no I/O.
 
 It is a seam because OpenSSL draws its own random numbers and reads the real clock, so that no seed
 could repeat a run with it.
