@@ -1,8 +1,7 @@
 """Stores the epoch records of pairs, serves requests about them, and recovers a lost file.
 
-An *epoch record* names a pair's master and the replicas that are in sync. The nameservers keep the
-newest one of each pair, so that a majority of them can decide who the master is. In settings, file
-names and logs, this role of a nameserver is called `witness`.
+The nameservers keep the newest epoch record of each pair, so that a majority of them can decide who
+the master is. In settings, file names and logs, this role of a nameserver is called `witness`.
 
     26001 PAIR_CONFIRM   a master asks for its lease: granted if its epoch is the one on disk
     26002 PAIR_RECORD    a replica sends a new record: checked, written and fsynced

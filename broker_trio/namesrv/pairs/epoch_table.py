@@ -3,9 +3,9 @@
     start ──file──▶ knows ──────────────────────────▶ accepts (rule 1), confirms, shows the master
       └──no file──▶ forgot ──wait──▶ relearn from others ──▶ knows
 
-An *epoch record* names a pair's master and the replicas that are in sync. A nameserver holds one
-for each broker name, and confirms only that record's epoch. A master that acknowledges sends
-without its slave needs this confirmation from a majority of the nameservers: that is its *lease*.
+A nameserver holds one epoch record for each broker name, and confirms only that record's epoch. A
+master that acknowledges sends without its slave needs this confirmation from a majority of the
+nameservers: that is its lease.
 
 So a nameserver that has lost its file (`forgot`) confirms nothing until every lease that it may
 have granted has expired, and then reads the records of the others (rule 15). A lost file looks the

@@ -1,1 +1,5 @@
-"""The route table: registered brokers, their topics, and the requests about them."""
+"""The route table: registered brokers, their topics, and the requests about them.
+
+A long change of the table is cut into *slices*. A slice is the work between two `yield`s, at which
+other tasks may run.
+"""

@@ -3,8 +3,6 @@
     body ──▶ some topics at a time ──▶ checked and hashed QueueData
                                             └──▶ RouteTable.take: all topics in one task step
 
-A *slice* is the work between two `yield`s, at which other tasks may run.
-
 A broker with 10,000 topics sends 2 MB. Reading and checking them takes 50 ms; between the slices
 clients get their routes. Putting them into the table takes about 5 ms. Topics that the table has
 already are not checked and hashed again, and only one slice of topic configurations is in memory.

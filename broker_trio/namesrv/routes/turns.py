@@ -1,7 +1,7 @@
 """Orders changes of the route table: short ones at once, long ones in slices.
 
-A long change, such as a registration of thousands of topics, runs in a task. It is cut into
-*slices*, between which other requests are served, so a later request could overtake it.
+A long change, such as a registration of thousands of topics, runs in a task. Other requests are
+served between its slices, so a later request could overtake it.
 
 Changes of one connection happen in the order of its requests: a broker that registers 10,000 topics
 and unregisters right after is gone, however long reading its topics took. Connections do not wait
