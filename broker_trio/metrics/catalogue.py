@@ -1,6 +1,5 @@
 """Lists every metric family of broker_trio: for the exposition, the dashboards' lint and the docs.
 
-A *family* is one metric name with all its series.
 `rocketmq_*` are RocketMQ 5.3's own families, with the same names and labels, so that existing
 dashboards work. We never add a name with that prefix, because RocketMQ may use the name later.
 `brokertrio_*` are the metrics that RocketMQ lacks, in base units. `process_*` and `python_gc_*`

@@ -1,7 +1,7 @@
 """Describes one metric family: its name, type, labels and the servers that expose it.
 
-A *family* is one metric name with all its series. catalogue.py and modules such as families_pair.py
-declare each with a call of `counter`, `gauge` or `histogram`, and group them with `table`.
+catalogue.py and modules such as families_pair.py declare each family with a call of `counter`,
+`gauge` or `histogram`, and group them with `table`.
 """
 
 from collections.abc import Iterable
