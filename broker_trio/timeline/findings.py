@@ -1,7 +1,7 @@
 """Records a store's repairs and losses as events of the timeline that `broker-trio events` shows.
 
-The broker registers `record_finding` with its store, which calls it for each *finding*: a report of
-damaged data, and of whether it was repaired or lost.
+The broker registers `record_finding` with its store, which calls it for each finding
+(store/integrity/).
 """
 
 from broker_trio.timeline.recorder import record_event
