@@ -3,8 +3,7 @@
 The hook is a process of its own that polls the broker, because a broker never starts a command. The
 command comes from this process's arguments, and only the epoch's number comes from the network.
 
-An *epoch* is a number that grows with each change of the pair's master or in-sync replicas. Its
-*epoch record* names that master and the previous epoch.
+An epoch's record names its master and the previous epoch.
 """
 
 import contextlib

@@ -1,7 +1,7 @@
 """Selects a group's dead letters, plans how they are sent back, and sends them at a set rate.
 
-This is the engine of `dlq send-back` and `dlq export`. A dead letter is *waiting* until it has been
-sent back or dismissed. After that it stays stored, and only `everything` selects it.
+This is the engine of `dlq send-back` and `dlq export`. A dead letter that has been sent back or
+dismissed stays stored, and only `everything` selects it.
 """
 
 import shlex

@@ -1,7 +1,7 @@
 """Plans which of a group's dead letters are dismissed, and dismisses exactly those.
 
-A dead letter is *waiting* until an operator sends it back or dismisses it with `dlq dismiss`. A
-dismissed one stays stored and readable.
+A dead letter that an operator dismisses with `dlq dismiss` no longer waits (client/admin/), but
+stays stored and readable.
 """
 
 from collections.abc import Callable

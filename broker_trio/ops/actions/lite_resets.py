@@ -1,8 +1,7 @@
 """Plans and applies the offset reset of a group that consumes lite topics.
 
-A lite topic is a small ordered queue inside a *parent* topic. A group that consumes them has an
-offset in each lite topic instead of each of the parent's queues, so offsets.py delegates to this
-module. A `Place` is the target of a reset: "first", "last", an offset or a time.
+Such a group has an offset in each lite topic instead of each of the parent's queues, so offsets.py
+delegates to this module. A `Place` is the target of a reset: "first", "last", an offset or a time.
 """
 
 from collections.abc import Mapping

@@ -1,7 +1,4 @@
-"""Creates or updates a topic for `topic create`, and describes the result as JSON and text.
-
-A *parent* is a topic that holds lite topics: small ordered queues that producers create by name.
-"""
+"""Creates or updates a topic for `topic create`, and describes the result as JSON and text."""
 
 import shlex
 from contextlib import suppress

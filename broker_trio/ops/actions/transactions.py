@@ -1,7 +1,7 @@
 """Plans and applies an operator's commit or rollback of a transaction that its broker has given up.
 
 A broker asks the producer group about an undecided transaction only a limited number of times. Then
-the transaction is *given up*: its half message stays undelivered until an operator decides.
+the transaction is given up, and its half message stays undelivered until an operator decides.
 """
 
 import shlex

@@ -1,7 +1,7 @@
 """Reads the files of a running broker, and checks each byte before it goes into a backup.
 
 Every backup reads the tables (topics, groups, offsets) with `read_tables`. A backup to a bucket
-also reads the commit log with `LiveStore`, in *pieces*: ranges that consist of whole records.
+also reads the commit log with `LiveStore`, in pieces that consist of whole records.
 
 No file stays open between two calls, so a slow bucket never keeps a deleted segment on the disk.
 """

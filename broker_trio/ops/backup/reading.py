@@ -1,7 +1,6 @@
 """Defines how backups are listed and read, in a directory or a bucket, and restores one as a store.
 
 `Backups` is the interface that both kinds of storage implement, and `Backup` is one open backup.
-Its manifest lists its files: the broker's tables, and the commit log in ranges called *pieces*.
 """
 
 from collections import deque
@@ -54,8 +53,8 @@ class OtherCluster(Failure):
 class BackupEntry(msgspec.Struct, frozen=True, kw_only=True):
     """One complete backup in a listing.
 
-    `begin` and `end` are offsets of the commit log. They are comparable only within a *lineage*: in
-    a bucket, the series of one pair's backups between two recoveries. In a directory it is 0.
+    `begin` and `end` are offsets of the commit log. They are comparable only within a lineage. In a
+    directory the lineage is 0.
     """
 
     broker: str

@@ -1,7 +1,6 @@
 """Chooses the backup that a recovery restores, and says what that loses.
 
-A recovery rebuilds a lost cluster from its backups in a bucket. There each recovery begins a new,
-numbered series of backups, a *lineage*. A *piece* is an object with one range of the commit log.
+A recovery rebuilds a lost cluster from its backups in a bucket.
 """
 
 import msgspec

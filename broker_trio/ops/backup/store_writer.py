@@ -1,9 +1,9 @@
 """Writes the files of a backup as a store, and keeps what an interrupted run has written.
 
-A backup holds the commit log in ranges called *pieces*, which are written into segment files here.
-The store grows in a directory of its own, and is moved into place when it is complete. A later run
-reads back the pieces that are there and keeps those that match their hashes, so it needs no
-journal, and may even restore another backup of the same log.
+A backup's pieces are written into segment files here. The store grows in a directory of its own,
+and is moved into place when it is complete. A later run reads back the pieces that are there and
+keeps those that match their hashes, so it needs no journal, and may even restore another backup of
+the same log.
 """
 
 import errno

@@ -1,11 +1,11 @@
 """Sends to one master at a fixed rate, and consumes the messages: one step of `bench capacity`.
 
 `bench capacity` searches a running cluster for the highest rate that each master carries within a
-latency limit. run.py calls `PacedLoad.run_step` for each rate that it tries; such a *step* lasts a
-few seconds. The load is that of ordinary services: single sends on several connections, with a
-long-polling consumer. Sends are built and signed in advance, so that a message costs this process
-less than it costs the master. They leave when they are due, whether earlier ones have their
-responses or not, and their latency counts from that time.
+latency limit. run.py calls `PacedLoad.run_step` for each rate that it tries. The load is that of
+ordinary services: single sends on several connections, with a long-polling consumer. Sends are
+built and signed in advance, so that a message costs this process less than it costs the master.
+They leave when they are due, whether earlier ones have their responses or not, and their latency
+counts from that time.
 """
 
 from collections.abc import AsyncGenerator

@@ -1,10 +1,8 @@
 """Draws the latency of each pair over its rates as one SVG file, without scripts.
 
-This is the plot of `bench capacity`, which searches for the highest rate that each *pair* (a master
-and its slave) carries within a limit on the p99 of a send. Each dot is a *step*: one rate, held for
-a few seconds. One line marks that limit, and another the rate to *plan with*, 70 % of the highest
-that passed. The latency's axis is logarithmic, because a step beyond the limit is many times
-slower.
+This is the plot of `bench capacity`. Each dot is a step. One line marks the limit on the p99 of a
+send, and another the rate to plan with. The latency's axis is logarithmic, because a step beyond
+the limit is many times slower.
 """
 
 import math

@@ -1,9 +1,9 @@
 """Finds the gRPC proxies for `bench capacity`, and reads the CPU time of their worker processes.
 
-`bench capacity` raises a load through each proxy in *steps* of a few seconds, to work out how many
-workers a rate needs. run.py calls `find_proxies` when it plans the run, and `read_proxy_metrics`
-before and after each step. A `ProxyView` is what the nameservers know of a proxy from its
-heartbeats. `NAME` names the benchmark's temporary topic, group and account.
+`bench capacity` raises a load through each proxy in steps, to work out how many workers a rate
+needs. run.py calls `find_proxies` when it plans the run, and `read_proxy_metrics` before and after
+each step. A `ProxyView` is what the nameservers know of a proxy from its heartbeats. `NAME` names
+the benchmark's temporary topic, group and account.
 """
 
 from collections.abc import Sequence

@@ -6,7 +6,6 @@ names the temporary topic and group, and `StepMeter` counts a step's sends and l
 
 It calls as the official clients do: each send and each ack is a call, and a client's calls share
 one connection. As in load.py, a send leaves when it is due, and its latency counts from that time.
-A *step* holds one rate for a few seconds.
 """
 
 from collections.abc import AsyncIterator

@@ -2,10 +2,9 @@
 
 `bench capacity` raises a load through each proxy to one master/slave pair, and this module
 evaluates that *search* afterwards. It is judged like a search on the pair alone, hence the type
-`PairCapacity`. A *step* of it holds one rate for a few seconds, and passes if its latency is within
-the limit. The highest step that passed gives the CPU time of a message, and so the rate of a whole
-core. The load generator seldom saturates a proxy, so that rate is often extrapolated, and the
-report says so.
+`PairCapacity`. A step of it passes if its latency is within the limit. The highest step that passed
+gives the CPU time of a message, and so the rate of a whole core. The load generator seldom
+saturates a proxy, so that rate is often extrapolated, and the report says so.
 """
 
 import math

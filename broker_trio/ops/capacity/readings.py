@@ -1,9 +1,8 @@
 """Turns two metrics pages of a server, from before and after a step, into that step's figures.
 
-`bench capacity` searches for the highest rate of sends that a cluster carries. Each *step* holds
-one rate for a few seconds, and run.py reads the Prometheus pages of the replicas or the proxy
-around it. The differences (CPU time, event loop lag, waits for the disk and the slave) let
-verdict.py name the bottleneck.
+`bench capacity` searches for the highest rate of sends that a cluster carries. run.py reads the
+Prometheus pages of the replicas or the proxy around each step. The differences (CPU time, event
+loop lag, waits for the disk and the slave) let verdict.py name the bottleneck.
 """
 
 import math

@@ -1,9 +1,8 @@
 """Turns the plan and the measurements of `bench capacity` into lines for people and into JSON.
 
-An operator runs that command to find the highest rate that each *pair* (a master and its slave)
-carries. It prints the plan before the load begins, a line for each step, and a summary. A *step*
-holds one rate of sends for a few seconds. It passes if the p99 is within the limit, no send fails,
-and nothing falls behind. The *planned* rate is 70 % of the highest that passed.
+An operator runs that command to find the highest rate that each pair carries. It prints the plan
+before the load begins, a line for each step, and a summary. The planned rate is the rate to plan
+with.
 """
 
 import math

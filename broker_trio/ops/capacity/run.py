@@ -1,13 +1,12 @@
 """Runs `bench capacity`: measures each pair and then each proxy, on a temporary topic.
 
-An operator runs the command against a live cluster, to learn how many messages a second each *pair*
-(a master and its slave) carries. It calls `make_plan`, which changes nothing, and after a
-confirmation `CapacityRun.run`. `NAME` names the temporary topic and group.
+An operator runs the command against a live cluster, to learn how many messages a second each pair
+carries. It calls `make_plan`, which changes nothing, and after a confirmation `CapacityRun.run`.
+`NAME` names the temporary topic and group.
 
-A measurement is a search for the highest rate within the latency limit. It consists of *steps*,
-each of which holds one rate for a few seconds. A step begins only if it fits into the remaining
-time and bytes, and the disks are watched while it runs. Pairs are measured one at a time, because
-one process could not saturate several.
+A measurement is a search for the highest rate within the latency limit. A step begins only if it
+fits into the remaining time and bytes, and the disks are watched while it runs. Pairs are measured
+one at a time, because one process could not saturate several.
 """
 
 import shlex
@@ -287,9 +286,6 @@ class CapacityRun:
         """Raise `Failure` if a replica's disk has lost more than half of its room.
 
         The load itself takes at most half, so this happens only if others write too.
-
-        A disk's *room* is the space left until it nears the level at which unread messages are
-        deleted.
         """
         while True:
             for replica in pair.replicas:

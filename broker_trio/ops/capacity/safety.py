@@ -1,10 +1,10 @@
 """Finds out whether `bench capacity` may run, how much it may write, and who would notice.
 
-That command loads each *pair* (a master and its slave) of a live cluster until its latency exceeds
-a limit. run.py calls these checks when it plans the run, and repeats some during the load. They
-refuse an unhealthy pair, a broker that is too old to withstand an overload, and a disk without
-room. A disk's *limit* is the usage at which its broker deletes unread messages. `NAME` is the
-benchmark's temporary topic and group.
+That command loads each pair of a live cluster until its latency exceeds a limit. run.py calls these
+checks when it plans the run, and repeats some during the load. They refuse an unhealthy pair, a
+broker that is too old to withstand an overload, and a disk without room. A disk's *limit* is the
+usage at which its broker deletes unread messages. `NAME` is the benchmark's temporary topic and
+group.
 """
 
 import shlex
@@ -57,7 +57,7 @@ class LoadedPair:
 
 
 def compute_room(facts: HostFacts) -> int:
-    """Return a disk's *room*: the bytes left until `DISK_MARGIN_RATIO` below its limit."""
+    """Return a disk's room: the bytes left until `DISK_MARGIN_RATIO` below its limit."""
     allowed = int(facts.disk_total * (facts.disk_limit_ratio - DISK_MARGIN_RATIO))
     return max(allowed - (facts.disk_total - facts.disk_free), 0)
 

@@ -1,4 +1,4 @@
-"""Holds what `bench capacity` has measured at one rate (a *step*), and chooses the next. No I/O.
+"""Holds what `bench capacity` has measured in one step, and chooses the next rate. No I/O.
 
 `bench capacity` searches for the highest rate of sends that a master and its slave carry with a p99
 of at most `p99_ms_max`. run.py holds each rate for a few seconds, and then calls

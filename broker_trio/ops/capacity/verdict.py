@@ -1,8 +1,8 @@
 """Says why `bench capacity` could not hold a rate, from the figures of that step alone. No I/O.
 
 `bench capacity` raises the rate of sends to a master and its slave until the latency exceeds a
-limit. Each *step* holds one rate for a few seconds, and report.py passes the lowest one that failed
-to `judge_step`. A send is delayed in four places, and each is measured on its own:
+limit. report.py passes the lowest step that failed to `judge_step`. A send is delayed in four
+places, and each is measured on its own:
 
     load generator   its event loop is late when it sends, and again when it reads the response
     CPU              the master's event loop is late in the same two ways
@@ -11,10 +11,9 @@ to `judge_step`. A send is delayed in four places, and each is measured on its o
 
 If these delays make up half of the latency, the largest is the cause. Otherwise the sends have
 queued in front of the master, which either was saturated or held them back for its disk or slave.
-*Saturation* is the master's own measure of its load, which is 1 at its limit.
-High CPU usage alone proves nothing, because a master uses a whole core long before its limit.
-Nor does a late event loop: a master that is late while it has time to spare has stalled, as it does
-on a busy host.
+The master's saturation (ops/doctor/load.py) is 1 at its limit. High CPU usage alone proves nothing,
+because a master uses a whole core long before its limit. Nor does a late event loop: a master that
+is late while it has time to spare has stalled, as it does on a busy host.
 
 A proxy is a fifth place. It reports no saturation, so its CPU usage has to stand in for that.
 """

@@ -11,18 +11,14 @@ those of one stage:
     4  refusals   only if nobody is online or a queue is stuck
        damage     only if messages wait
 
-A *report* is a member's own description of its queues, a *lease* is a popped message without an
-ack, and a *balance* is a broker's count of a topic's messages by their state in the group.
-
 Every step reads a limited amount. A request that fails becomes a line of `GroupFacts.unchecked`
 instead of an error, because a diagnosis is wanted most when something is broken.
 
 A queue's `progress` has its end (`broker_offset`), the committed `consumer_offset`, and how far the
 group has fetched (`pull_offset`). Only our brokers add `lag`, and `stalled_ms`, the time for which
 the next message has been the same. For a popped queue they add the leases that are `in_flight` or
-`waiting` for a retry. A queue is *stuck* after `stuck_s` without progress, and its *head* is the
-group's next message in it. `ask_each` runs requests concurrently, and returns `answers` and
-`problems` by key.
+`waiting` for a retry. `ask_each` runs requests concurrently, and returns `answers` and `problems`
+by key.
 """
 
 from collections import Counter

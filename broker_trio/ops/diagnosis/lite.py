@@ -1,15 +1,12 @@
 """Finds out for `group why` what holds up a consumer group that consumes lite topics.
 
-A lite topic is a small ordered queue inside a *parent* topic, to which the group is *bound*. Each
-lite topic can stall on its own, and there may be very many. So `gather_lite` fetches a sample of
-those most likely stuck, and `lite_topics` yields the causes that it shows. A *balance* is a
-broker's count of the parent's messages by their state in the group.
+Each lite topic can stall on its own, and there may be very many. So `gather_lite` fetches a sample
+of those most likely stuck, and `lite_topics` yields the causes that it shows.
 
 `group why` tells an operator why a group gets no messages. gather.py calls `gather_lite`, and
 judge.py calls `lite_topics`. A `GroupCause` has a kind, a level, a sentence, lines of evidence and
-the next command. Members *pop* a lite topic, and the message that one holds without an ack is its
-*lease*. A sample's state is one of those in ops/views/lite.py, such as "ready" (a message could be
-popped) or "in_flight". *Recent* means within the time after which a queue counts as stuck.
+the next command. A sample's state is one of those in ops/views/lite.py, such as "ready" (a message
+could be popped) or "in_flight". *Recent* means within the time after which a queue counts as stuck.
 """
 
 from collections.abc import Iterator

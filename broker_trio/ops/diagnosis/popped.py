@@ -1,9 +1,9 @@
 """Finds out for `group why` what holds up the queues that a group pops.
 
 `group why` tells an operator why a consumer group gets no messages. With pop, members share the
-messages of all queues, so no member can be blamed for a queue. The evidence is a queue's *leases*:
-the messages that are delivered and not yet acknowledged. A lease is either in flight, or *waiting*
-for its retry. `facts.leases` has the oldest one of some queues.
+messages of all queues, so no member can be blamed for a queue. The evidence is a queue's leases. A
+lease is either in flight, or *waiting* for its retry. `facts.leases` has the oldest one of some
+queues.
 
 judge.py calls `popped_queues` and `idle_poppers`. They yield `GroupCause`s, each with a kind, a
 level, a sentence, lines of evidence and the next command.

@@ -1,10 +1,9 @@
 """Collects what `doctor` needs from every server of a cluster, and tries every port.
 
 `broker-trio doctor` checks a running cluster for problems, and calls `gather_facts` first. That
-returns it all as a `ClusterSeen`, which judge.py turns into findings. A server's *facts* are its
-report on its host and process: clock, disk, open files, load and so on. A *pair* is a master and
-its slave, and its *epoch record* says who is master and who is in sync. A *drained* broker is one
-that an operator has taken out of producers' routes. This is collected:
+returns it all as a `ClusterSeen`, which judge.py turns into findings. A server's facts
+(client/admin/hosts.py) cover its host and process: clock, disk, open files, load and so on. A
+*drained* broker is one that an operator has taken out of producers' routes. This is collected:
 
     nameservers   each one's brokers and topics, its facts, and its HTTP port
     brokers       each one's statistics, settings and facts; its VIP, HTTP and replication ports

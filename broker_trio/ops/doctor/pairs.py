@@ -4,16 +4,12 @@
 the check's name, the subject, a text and advice. The advice names variables of the Ansible
 inventory (`broker_…`), and `site`, the playbook that applies them.
 
-The health is the *verdict* that `pair status` derives from a `PairView`, the statuses of the pair's
+The health is the verdict that `pair status` derives from a `PairView`, the statuses of the pair's
 replicas and nameservers. A healthy pair is `ok`. A problem that is not urgent, such as a replica
 that is forbidden to become master, is `warn`; any other is `fail`.
 
-Released names: `owner` is the master, `whole` means healthy, `witnesses` are the nameservers,
-`takeover` is automatic failover, and `alone` means degraded (acknowledging with one copy).
-
-A *lease* is a master's time-limited permission to accept sends, and an *epoch record* says who is
-master and who is in sync. A *pair address* is a floating IP address or a load balancer that always
-leads to the master. With one, Java clients need no new route after a failover.
+A *pair address* is a floating IP address or a load balancer that always leads to the master. With
+one, Java clients need no new route after a failover.
 """
 
 import shlex

@@ -1,7 +1,7 @@
 """Reports for `doctor` the stores that are damaged, were repaired, or are overdue for a check.
 
 `broker-trio doctor` checks a running cluster, and judge.py calls `judge_stores` with the brokers
-that responded. Each broker verifies its store in periodic background *passes*, and reports the
+that responded. Each broker verifies its store in periodic background passes, and reports the
 results:
 
  verified_ms the end of the last full pass that left no damage; 0 without one

@@ -1,10 +1,9 @@
 """Lists all drills as data: the steps of each, and the requirements that it must meet.
 
 An operator runs a drill, with `broker-trio drill run` or a playbook, to inject a fault into a
-running *pair* (a master and its slave) or the servers around it, and to measure the recovery.
-Meanwhile a test client, the *ledger*, sends numbered messages to prove that none is lost.
-conductor/sequence.py takes the steps, on a local cluster and on hosts (a *fleet*). A step is an
-action and its target, such as `Step("kill", "master")`.
+running pair or the servers around it, and to measure the recovery. conductor/sequence.py takes the
+steps, on a local cluster and on hosts. A step is an action and its target, such as
+`Step("kill", "master")`.
 
 The actions in `BREAKS` inject a fault, and `heal` reverts all faults. The less obvious actions:
 
@@ -23,8 +22,8 @@ failover. For automatic failover, modes.py drops the commands, and adds `await` 
 wait for a replica to act.
 
 `whole` waits until the slave is in sync again and every nameserver shows the pair. `page` waits
-until the alert of the canary, a monitoring client that keeps sending test messages, fires.
-`step_in` waits until the learner, the third replica, is in sync and could take over by itself.
+until the alert of the canary fires. `step_in` waits until the learner is in sync and could take
+over by itself.
 """
 
 from dataclasses import dataclass

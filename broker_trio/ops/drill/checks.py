@@ -1,8 +1,6 @@
 """Defines the pass/fail checks in a drill's report, and the text that the report shows for each.
 
-A drill injects a fault into a running master/slave pair, while a test client sends numbered
-messages that are read back at the end. A check passes, fails, or is *not proved* because the
-drill's records lack the evidence.
+A check passes, fails, or is *not proved* because the drill's records lack the evidence.
 
 verdict.py makes a `Check` for each requirement of a drill, such as "no message is lost". The keys
 of `CHECK_TEXTS` are the checks' released names in report.json, and the titles say what they mean.

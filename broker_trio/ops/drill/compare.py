@@ -1,8 +1,8 @@
 """Compares a drill with the last run of the same drill: which figures are better or worse.
 
-A drill injects a fault into a running cluster and measures the recovery. When its reports are
-written, run/directories.py passes the report.json of both runs to `compare`, and the Markdown and
-HTML reports show the result as a table. These keys of report.json are read:
+When a drill's reports are written, run/directories.py passes the report.json of both runs to
+`compare`, and the Markdown and HTML reports show the result as a table. These keys of report.json
+are read:
 
     rto_s, after_heal_s   seconds until sends recovered: from the fault, and from its revert
     gap_s                 the longest time without an acknowledged send

@@ -1,9 +1,8 @@
 """Lists the failover actions taken during a drill, with who took each, when and why. No I/O.
 
-A drill injects a fault into a running master/slave pair, and its report shows who reacted: a
-replica by itself, the drill in place of an operator, or the person in a practice drill. While the
-drill runs, each action is recorded as a *mark*, a named and timestamped event. `decisions_in` reads
-them afterwards:
+A drill's report shows who reacted: a replica by itself, the drill in place of an operator, or the
+person in a practice drill. While the drill runs, each action is recorded as a mark. `decisions_in`
+reads them afterwards:
 
 statuses of replicas ─▶ ActionWatch ─▶ marks `automatic` ┐
 the drill's own actions, a person's ─▶ marks `decided`   ┴─▶ decisions_in

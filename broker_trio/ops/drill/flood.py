@@ -4,8 +4,8 @@ That drill proves on a running cluster that load alone causes no failover. run/o
 `SendFlood`, and watches the master and its slave meanwhile.
 
 A block of sends is encoded and signed once. Each connection writes it, reads its responses, and
-writes it again. So a send costs this process far less than it costs the master. The drill's test
-client (the *ledger*) runs in the same process, and its sends must succeed throughout the flood.
+writes it again. So a send costs this process far less than it costs the master. The drill's ledger
+runs in the same process, and its sends must succeed throughout the flood.
 """
 
 from contextlib import aclosing

@@ -1,6 +1,5 @@
 """Adapts a drill's steps and requirements to its pair's kind of failover. No I/O.
 
-A drill injects a fault into a running *pair*, a master and its slave, and measures the recovery.
 catalogue.py has each drill's steps for manual failover. `mode_of` is called before a drill begins,
 and `drill_of` wherever its steps or requirements are needed. A run has one of three modes, which is
 stored as `DrillRun.takeover`:
@@ -12,7 +11,7 @@ paused   the pair is automatic, but is paused for the drill, which then runs as 
 In mode `auto`, `Drill.automatic` names the action that is demanded: "takeover" (the slave promotes
 itself), "handover" (a switchover that the master asks for) or "degrade" (the master acknowledges
 with one copy). The step `await` waits for a replica to act. Unless `run.goes_on_alone`, no replica
-may run degraded by itself, so sends recover only after the fault is reverted (*healed*).
+may run degraded by itself, so sends recover only after the fault is healed.
 """
 
 from dataclasses import replace

@@ -1,7 +1,7 @@
 """Renders the report of a drill as one HTML page without other files, to mail and to keep.
 
-A drill injects a fault into a running cluster and measures the recovery. When it has been judged,
-run/directories.py saves this page, from templates/report.html, in the drill's directory.
+When a drill has been judged, run/directories.py saves this page, from templates/report.html, in the
+drill's directory.
 
 The page begins with what a manager asks: what was tested, what happened, and whether it passed. The
 plot, the timeline and the checks follow, and last the details with which an engineer can repeat it.

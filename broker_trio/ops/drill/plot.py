@@ -1,11 +1,10 @@
 """Draws the plot of a drill as SVG, without scripts and other files.
 
-A drill injects a fault into a running master/slave pair while a test client sends messages. page.py
-puts this plot into the HTML report, and series.py prepares its data.
+page.py puts this plot into the HTML report, and series.py prepares its data.
 
 The plot is a stack of *strips*, small charts that share one time axis. Their bars are one *bucket*
-of time wide. A *band* is a row that shows a server's state over time, and a *moment* is a milestone
-such as the fault. The sketch shows them from top to bottom:
+of time wide. A *band* is a row that shows a server's state over time. timeline.py defines the
+moments, such as the fault. The sketch shows the plot from top to bottom:
 
   │fault    │sends recovered   │in sync  moments, marked through all strips
   │▇▇▇▇▇▇▇▇▇│                  │         the flood, in the drill `overload`

@@ -1,9 +1,6 @@
 """Defines the records in a drill's directory, from which its reports are made.
 
-In a drill, an operator has a fault injected into a running *pair* (a master and its slave) or the
-servers around it, to measure the recovery. Meanwhile one process sends numbered messages, and reads
-them back at the end. Its record of both is the *ledger*. These files are written while the drill
-runs:
+These files are written while the drill runs:
 
     run.json        DrillRun      plan, options, and the state before
     marks.jsonl     DrillMark     the drill's steps and the pair's own actions, with their times
@@ -85,7 +82,7 @@ class DrillRun(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DrillMark(msgspec.Struct, frozen=True, kw_only=True):
-    """A *mark*: a named event of a drill, such as `fault`, `promoted` or `healed` (reverted).
+    """A mark of a drill, such as `fault`, `promoted` or `healed`.
 
     The mark of a step that failed has the prefix `not_`, as in `not_promoted`. Two marks use
     further fields. The mark `hit` says that a fault has taken effect on another host, at
@@ -106,8 +103,7 @@ class StatusSample(msgspec.Struct, frozen=True, kw_only=True):
     """The state of one replica or nameserver at one poll, or the result of one test read.
 
     `state` is a replica's `PairState`, "up" for a nameserver, or "silent" without a response. The
-    fields from `epoch` to `obstacle` are set only for a replica. An *epoch* is a number that grows
-    with each change of the pair's master or in-sync replicas.
+    fields from `epoch` to `obstacle` are set only for a replica.
     """
 
     at_ms: int

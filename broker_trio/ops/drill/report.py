@@ -1,10 +1,8 @@
 """Writes a drill's outcome as JSON for programs, as Markdown for tickets, and as metrics.
 
-A drill injects a fault into a running master/slave pair, while a test client sends numbered
-messages and reads them back (the *ledger*). `DrillRun` is its plan, and `DrillOutcome` the verdict
-with its figures. RTO is the time from the fault until sends recovered, and RPO the number of
-acknowledged messages that were lost. run/directories.py calls this module after each drill and for
-`drill report`, and saves these files:
+`DrillRun` is the drill's plan, and `DrillOutcome` the verdict with its figures. RTO is the time
+from the fault until sends recovered, and RPO the number of acknowledged messages that were lost.
+run/directories.py calls this module after each drill and for `drill report`, and saves these files:
 
 outcome_of ─▶ document ─┬─▶ report.json      compared with the last run's
                         ├─▶ report.md

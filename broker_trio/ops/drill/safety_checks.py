@@ -1,13 +1,11 @@
 """Decides from the cluster's state whether it is safe to run a drill. No I/O.
 
-A drill injects a fault into a running *pair*, a master and its slave, so the cluster must be able
-to survive that fault. run/preconditions.py collects the `StateBefore` and calls `safety_checks_of`,
-both for `drill plan` and at the start of a drill.
+The cluster must be able to survive the drill's fault. run/preconditions.py collects the
+`StateBefore` and calls `safety_checks_of`, both for `drill plan` and at the start of a drill.
 
 Each safety check has a name, a result, and the fact that was found. One that fails refuses the
-drill (exit code 3) before anything is changed. The *ledger* is the drill's test client, a replica
-is named NAME/ID, as in `broker-a/1`, and a *freeze* is a time window in which the operator allows
-no drills.
+drill (exit code 3) before anything is changed. A replica is named NAME/ID, as in `broker-a/1`, and
+a *freeze* is a time window in which the operator allows no drills.
 """
 
 from collections.abc import Sequence

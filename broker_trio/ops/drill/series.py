@@ -1,13 +1,11 @@
 """Prepares the data of a drill's plot: sends by time and outcome, and the states of the pair.
 
-A drill injects a fault into a running master/slave pair while a test client sends messages.
-`series_of` is called afterwards, for the HTML report. The drill's time is cut into buckets of equal
-width, and times are seconds since the fault. The inputs are the servers' polled states (*samples*)
-and the test client's sends (`Evidence`). plot.py draws the resulting `Series`.
+`series_of` is called after the drill, for the HTML report. The drill's time is cut into buckets of
+equal width, and times are seconds since the fault. The inputs are the samples and the test client's
+sends (`Evidence`). plot.py draws the resulting `Series`.
 
-In `Evidence`, a *writer* is one run of the test client, and an outcome's `how` is "ok" for an
-acknowledged send. The *flood* is the extra load of the drill `overload`, and the *reader* makes
-test reads of the drill's topic.
+In `Evidence`, an outcome's `how` is "ok" for an acknowledged send. The *flood* is the extra load of
+the drill `overload`, and the *reader* makes test reads of the drill's topic.
 """
 
 from collections import Counter

@@ -1,14 +1,11 @@
 """Judges a running drill by the newest samples of its replicas and nameservers.
 
-A drill injects a fault into a running master/slave pair and measures the recovery. The tasks that
-watch it (run/observer.py, run/watchers.py, run/human.py) call these functions again and again. A
-*sample* is the state that a server reported at one poll, and is keyed by a replica's name or a
-nameserver's address. The functions here do no I/O. They say whether the pair is healthy, an
-operator has acted, or the fault has spread to other servers.
+The tasks that watch the drill (run/observer.py, run/watchers.py, run/human.py) call these functions
+again and again. A sample is keyed by a replica's name or a nameserver's address. The functions here
+do no I/O. They say whether the pair is healthy, an operator has acted, or the fault has spread to
+other servers.
 
-An *epoch record* says who is the pair's master and who is in sync. Each change of that makes a
-record with a higher *epoch*. Nameservers keep these records too, and one that `forgot` has lost
-them.
+A nameserver that `forgot` has lost its epoch records.
 """
 
 from collections.abc import Mapping

@@ -1,8 +1,7 @@
 """Describes a drill's outcome in plain words, for the terminal and the Markdown and HTML reports.
 
-A drill injects a fault into a running master/slave pair while a test client sends numbered
-messages. report.py and page.py call this module once verdict.py has judged the run. Its input is
-the plan (`DrillRun`) and a `DrillOutcome`, with these parts:
+report.py and page.py call this module once verdict.py has judged the run. Its input is the plan
+(`DrillRun`) and a `DrillOutcome`, with these parts:
 
     checks      the requirements, by their names in checks.py; "whole again" is a healthy pair
     ledger      the counts of the test client's messages: acknowledged, failed, lost and so on

@@ -1,10 +1,8 @@
 """Finds the nine moments of a drill in its recorded events, server states and sends. Pure.
 
-A drill injects a fault into a running master/slave pair, reverts it later (the mark `healed`), and
-waits for a healthy pair (the mark `whole`). Its milestones are the *moments* T0 to T8 below. The
-verdict and the report compute the recovery times from these moments. The inputs are *marks* (the
-drill's timestamped events), *samples* (the servers' polled states) and `Evidence` (the test
-client's sends).
+The fault is reverted at the mark `healed`, and the drill then waits for the mark `whole`. Its
+milestones are the *moments* T0 to T8 below. The verdict and the report compute the recovery times
+from these moments. The inputs are marks, samples and `Evidence` (the test client's sends).
 
     T0 fault            something was broken        T5 sends recovered  they succeed for good
     T1 first failure    of a send                   T6 fault reverted
@@ -16,9 +14,8 @@ T5 is the first acknowledgement after T1 that five seconds without a failure fol
 failed, T5 equals T0. Not every drill has every moment: the loss of a nameserver needs no action and
 so has no T2, and T3 and T4 exist only if the other replica became the master.
 
-The last three functions check that the pair never had two masters. They use *epochs*, numbers that
-grow with each change of the pair's master or in-sync replicas, and the *lease*, a master's
-time-limited permission to accept sends. A *writer* is one run of the test client.
+The last three functions check that the pair never had two masters. They use epochs and the master's
+lease.
 """
 
 from collections.abc import Iterable, Sequence

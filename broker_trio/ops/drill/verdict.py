@@ -1,19 +1,15 @@
 """Judges a drill by the files in its directory: pass, fail or inconclusive, with the reasons. Pure.
 
-A drill injects a fault into a running master/slave pair and measures the recovery. `outcome_of` is
-called at its end, and again for `drill report`. It makes a `Check` for each requirement, whose `ok`
-is True, False, or None for "not proved". The checks' names, such as "whole again", are explained in
-checks.py by their titles. RTO is the time until sends recovered, and RPO the number of acknowledged
-messages that were lost. The outcome has three sources:
+`outcome_of` is called at the end of a drill, and again for `drill report`. It makes a `Check` for
+each requirement, whose `ok` is True, False, or None for "not proved". The checks' names, such as
+"whole again", are explained in checks.py by their titles. RTO is the time until sends recovered,
+and RPO the number of acknowledged messages that were lost. The outcome has three sources:
 
     ledger ─▶ lost, doubled, out of order  ┐
     marks, samples ─▶ T0 … T8              ├─▶ DrillOutcome: verdict, reasons, RTO, RPO, moments
     drill ─▶ its demands                   ┘
 
-The *ledger* records the numbered messages that were sent and read back. *Marks* are the drill's
-timestamped events, such as `healed` (the fault was reverted) and `whole` (the pair is healthy).
-*Samples* are the servers' polled states. T0 to T8 are the moments from the fault until the pair is
-in sync again, which timeline.py lists.
+T0 to T8 are the moments from the fault until the pair is in sync again, which timeline.py lists.
 
 A violated requirement fails the drill. Missing proof leaves it inconclusive: no fault was recorded,
 sends were not steady before it, the drill was aborted, or not all queues were read.

@@ -1,10 +1,9 @@
 """Puts the servers, steps, actions and times of a drill into words. Pure.
 
-A drill injects a fault into a running master/slave pair and measures the recovery. Its printed
-plan, its lines of progress and its reports all use these texts, so that they agree. A `Step` is an
-action (`do`) with a target (`whom`), such as "kill" and "master". `DrillRun` says which servers
-these are in this run, and whether they are on real hosts (a *fleet*) or in a local cluster of
-`broker-trio up`.
+A drill's printed plan, its lines of progress and its reports all use these texts, so that they
+agree. A `Step` is an action (`do`) with a target (`whom`), such as "kill" and "master". `DrillRun`
+says which servers these are in this run, and whether they are on real hosts or in a local cluster
+of `broker-trio up`.
 """
 
 from typing import Final

@@ -1,8 +1,8 @@
 """Verifies a backup: its files by their hashes, and its log by the checks of each record.
 
-This is `verify --dir` for a backup in a directory (ops/backup/directory), which holds the commit
-log in files called *pieces*. The manifest's hashes show what has changed since the backup was
-taken. The records' own checks show what was already damaged then.
+This is `verify --dir` for a backup in a directory (ops/backup/directory). The manifest's hashes
+show what has changed since the backup was taken. The records' own checks show what was already
+damaged then.
 """
 
 import hashlib

@@ -1,6 +1,6 @@
 """Formats a store's integrity report as text, for `verify`, `doctor`, `pair status` and others.
 
-A *pass* is one verification of a store, and a *finding* is one damaged range or file.
+A *finding* is one damaged range or file.
 """
 
 from collections.abc import Sequence

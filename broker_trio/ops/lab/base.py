@@ -1,12 +1,9 @@
-"""Lists the packages and steps that make the root file system (*base*) of `lab`'s test hosts.
-
-`broker-trio lab` boots Debian containers on this machine, as hosts on which to try the playbooks
-and to inject faults. The base is the directory *tree* that debootstrap fills for them.
+"""Lists the packages and steps that make the base of `lab`'s test hosts.
 
 The hosts have no network access outside the lab, so the base must have every package that they will
 need. The packages' services are installed but disabled, as in an image that is built once for all
-roles. Hosts share the base read-only. base_cache.py builds it, and caches it under the digest of
-these lists (the *recipe*), so a change here leads to a new build.
+roles. base_cache.py builds the base, and caches it under the digest of the recipe, so a change here
+leads to a new build.
 """
 
 from typing import Final

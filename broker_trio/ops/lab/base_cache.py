@@ -1,9 +1,7 @@
 """Builds each root file system for the test hosts of `lab` once, under a lock, and caches it.
 
-`broker-trio lab` boots Debian containers on this machine, as hosts on which to try the playbooks.
-They share one read-only directory *tree*, the *base*, which `ensure_base` provides before a host
-boots. Its name has Debian's suite and a digest of the *recipe*, the lists of packages and steps in
-base.py. The cache looks like this:
+`ensure_base` provides the base before a host boots. Its name has Debian's suite and a digest of the
+recipe. The cache looks like this:
 
 $XDG_CACHE_HOME/broker-trio/lab/
   lock                              one builder at a time

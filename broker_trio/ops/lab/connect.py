@@ -1,7 +1,6 @@
 """Connects ssh to a test host of `lab`: opens a socket in the lab's network, and hands it to ssh.
 
-`broker-trio lab` boots hosts on this machine on which to try the playbooks. They are containers in
-a network namespace of their own, which the lab's process 1 (the *holder*) keeps alive. The
+The hosts are containers in a network namespace of their own, which the holder keeps alive. The
 ssh_config in the lab's directory (DIR) runs this file for each connection:
 
     ssh -F DIR/ssh_config broker-a1

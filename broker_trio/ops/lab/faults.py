@@ -1,8 +1,7 @@
-"""Injects faults into the test hosts of `broker-trio lab`, and undoes (*heals*) them.
+"""Injects faults into the test hosts of `broker-trio lab`, and heals them.
 
-A *lab* is a set of Debian containers on this machine, joined by a network bridge, on which to try
-the playbooks and drills. The subcommands in cli/lab/harm.py call `Faults`. The table gives each
-fault's method, where it acts, and what it simulates:
+The subcommands in cli/lab/harm.py call `Faults`. The table gives each fault's method, where it
+acts, and what it simulates:
 
     cut, lose, limit   on the bridge        a broken or slow network, both ways or one way
     stall              control group        a machine that is reachable and does nothing

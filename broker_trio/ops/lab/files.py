@@ -1,8 +1,7 @@
 """Composes the files of a test host of `lab`, and those for reaching it by ssh and Ansible.
 
-`broker-trio lab` boots Debian containers on this machine (the *controller*), as hosts on which to
-try the playbooks. The functions here only return texts and commands. machines.py has them written
-or run when it boots a host.
+The functions here only return texts and commands. machines.py has them written or run when it boots
+a host.
 
 A host differs from the shared root file system only by its name, keys, address, mounts and limits,
 so Ansible finds a bare Debian.

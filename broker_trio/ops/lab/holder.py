@@ -1,7 +1,5 @@
 """Process 1 of a lab: holds its namespaces, so that the whole lab ends with it.
 
-A *lab* is the fleet of test hosts that `broker-trio lab` boots as containers on this machine.
-
 `lab up` runs this file by its path, with only the standard library. It gets new network, mount and
 process namespaces, in which the hosts (ns1, ns2, …) then boot:
 

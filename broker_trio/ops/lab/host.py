@@ -1,6 +1,5 @@
 """Boots one test host of `lab`: mounts its disks, writes its files, and runs systemd-nspawn.
 
-`broker-trio lab` boots Debian containers on this machine, as hosts on which to try the playbooks.
 machines.py runs this file by its path for each boot, with only the standard library. It runs below
 holder.py, the process that keeps the lab's namespaces alive:
 

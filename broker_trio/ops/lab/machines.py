@@ -1,8 +1,6 @@
 """Boots the hosts of a lab, switches them off and on, runs programs in them, and ends the lab.
 
-A *lab* is the fleet of test hosts that `broker-trio lab` boots as containers on this machine (the
-*controller*), to try the playbooks and drills on. That command and the tests control it through
-`Lab`. Its hosts share a read-only root file system, the *base*. Each lab has a directory:
+`broker-trio lab` and the tests control a lab through `Lab`. Each lab has a directory:
 
     $XDG_STATE_HOME/broker-trio/labs/NAME/
       plan.json              hosts and disks
@@ -16,8 +14,7 @@ Everything in the kernel (mounts, network, processes) is in the namespaces of pr
 and is reached through `nsenter`, or by path below /proc/PID/root. So only the directory and the
 control groups can be left behind, and `down` removes both, however far an `up` had come.
 
-That process is the *holder*, and a host's own process 1 is its *leader*. A host's *parts* are its
-system disk and its volumes.
+A host's *parts* are its system disk and its volumes.
 """
 
 import contextlib

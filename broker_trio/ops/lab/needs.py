@@ -1,8 +1,7 @@
 """Lists what this machine lacks to boot the test hosts of `lab`, and the packages that have it.
 
-`broker-trio lab` boots Debian containers on which to try the playbooks. `lab needs` shows this
-list, and `lab up` checks it first. Nothing is installed here: that is up to the machine's
-administrator.
+`lab needs` shows this list, and `lab up` checks it first. Nothing is installed here: that is up to
+the machine's administrator.
 
 The module also locates the control groups (*groups*) in which hosts are measured and frozen.
 """

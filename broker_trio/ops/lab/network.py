@@ -1,8 +1,7 @@
 """Translates network faults between the test hosts of `lab` into nftables rules and tc commands.
 
-`broker-trio lab` boots Debian containers on this machine (the *controller*), on which to try
-playbooks and faults. The functions here only build commands and parse their output; faults.py and
-holder.py run them. Each host has a virtual cable to one bridge, where the rules apply:
+The functions here only build commands and parse their output; faults.py and holder.py run them.
+Each host has a virtual cable to one bridge, where the rules apply:
 
       broker-a0 ──vb-broker-a0──┐
                                 ├── br0 (bridge, rules) ── controller

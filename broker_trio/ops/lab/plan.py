@@ -1,9 +1,7 @@
 """Plans the test hosts that `broker-trio lab` boots: names, groups, addresses, disks and mounts.
 
-A *lab* is a set of Debian containers on this machine, on which to try the playbooks and drills.
 `lab up` makes a `LabPlan` from its options, and machines.py saves and boots it. A host's *group* is
-its Ansible inventory group, and a *pair* is the two hosts of a master and its slave. Addresses are
-given out like this:
+its Ansible inventory group, and a pair has two hosts. Addresses are given out like this:
 
     10.86.0.0/24, in a network namespace of the lab's own, with no way out
       .1    the controller: this machine, as the hosts see it

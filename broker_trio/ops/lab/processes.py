@@ -1,8 +1,7 @@
 """Runs commands, finds and kills processes, and polls for conditions, for `broker-trio lab`.
 
-That command boots Debian containers on this machine, as test *hosts*. machines.py and faults.py use
-these blocking helpers to control them. A pid "as seen from outside" is that in this machine's
-namespace, not in a container's.
+machines.py and faults.py use these blocking helpers to control the hosts. A pid "as seen from
+outside" is that in this machine's namespace, not in a container's.
 """
 
 import contextlib

@@ -1,9 +1,7 @@
 """Collects the records from which `ledger check` and drills find lost or duplicated messages.
 
-Each file (a *ledger*) lists the numbered messages that a process has sent or read back, typically
-while a drill injects a fault into the cluster. A *writer* is one run that sent, and a *reading* one
-that read the topic back. Each run's records begin with a *heading*, `WritingBegun` or `Reading`.
-file.py passes the records to `Evidence`, which sorts them by run for judge.py:
+Each run's records begin with a *heading*, `WritingBegun` or `Reading`. file.py passes the records
+to `Evidence`, which sorts them by run for judge.py:
 
     file 1 ─ WritingBegun w1 … Ended ┐          writers   w1, w2: attempts with their outcomes
     file 2 ─ WritingBegun w2 …       ├─ add ─▶  readings  r1: queues, and the messages in them

@@ -1,9 +1,7 @@
 """Writes a ledger's records to a file as they happen, and reads them back.
 
-A *ledger* lists the numbered messages that were sent or read back, to prove that none was lost.
-`ledger write`, `ledger read` and drills (scripted faults) append to a `LedgerFile`. To judge them,
-`load_paths` later collects the records of several files as `Evidence`. A record becomes durable in
-two stages:
+`ledger write`, `ledger read` and drills append to a `LedgerFile`. `load_paths` later collects the
+records of several files for judging, as `Evidence`. A record becomes durable in two stages:
 
     add(record)    writes to the page cache at once, so the record survives a kill -9
     keep_flushed   calls fdatasync once a second, so a power cut loses at most that second

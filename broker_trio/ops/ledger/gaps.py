@@ -1,13 +1,12 @@
 """Finds the gaps between acknowledged sends, on the clocks of the writers.
 
-`ledger check` and drills (scripted faults) use this to say for how long a cluster accepted no
-messages. In the sketch, time runs to the right:
+`ledger check` and drills use this to say for how long a cluster accepted no messages. In the
+sketch, time runs to the right:
 
     ack ack ack │············ 4.2 s ·············│ ack ack ack
                 the last before                  the first after          a gap
 
-A *writer* is one run of `ledger write` or of a drill's test client, which records each send. An
-outcome's `how` is "ok" if the send was acknowledged, and `t` is its time on the writer's clock.
+An outcome's `how` is "ok" if the send was acknowledged, and `t` is its time on the writer's clock.
 
 The longest gap is the recovery time as a client saw it (RTO). It is measured on each writer's
 monotonic clock, so that no step of a wall clock makes or hides one; of several writers the longest

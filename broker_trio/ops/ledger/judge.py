@@ -1,17 +1,15 @@
 """Compares the numbered messages that were sent with those read back, for `ledger check`. Pure.
 
-`ledger write` and `ledger read` record these messages in files called *ledgers*, to prove that a
-fault lost none. Drills are judged here too. `judge` takes the ledgers' records (`Evidence`) and the
-user's limits (`Demands`), and classifies each message by its send's outcome ("ok", "fail" or
-"unknown") and by whether it was found:
+`ledger write` and `ledger read` record these messages in ledgers, to prove that a fault lost none.
+Drills are judged here too. `judge` takes the ledgers' records (`Evidence`) and the user's limits
+(`Demands`), and classifies each message by its send's outcome ("ok", "fail" or "unknown") and by
+whether it was found:
 
                         read back                   not read back
     acknowledged        fine                        lost
     refused             stored though refused       fine
     unknown outcome     fine, counted apart         fine, counted apart
     never sent          phantom                     –
-
-A *writer* is one run that sent messages, and a *reading* is one run that read the topic back.
 
 A message that was read back at two offsets is duplicated, and one whose bytes changed is damaged.
 A message is out of order if its queue has it behind one that was sent only after it was

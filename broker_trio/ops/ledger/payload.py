@@ -4,8 +4,8 @@
     ....................................................
 
 This example has the marker, the writer (the random id of one sending run), the message's number,
-the body's size and a CRC-32. `ledger write` and drills (scripted faults) send such messages, and
-read them back to prove that none was lost.
+the body's size and a CRC-32. `ledger write` and drills send such messages, and read them back to
+prove that none was lost.
 
 A body is one line of ASCII, readable with `message peek`, then padding up to the size. The first
 five characters mark a ledger's message; the checksum covers all other bytes. The message's key

@@ -3,9 +3,9 @@
     queue ─ bounds ─▶ pull, pull, … ─▶ FoundMessage │ Damaged │ foreign │ hole ─▶ QueueRead
 
 As sketched, each offset of a queue turns out to be one of four things, and a `QueueRead` record
-sums the queue up. This is `ledger read`, and the end of a drill (a scripted fault). `ledger write`
-or the drill has sent numbered messages before. `LedgerReader` records those that it finds in a file
-(a *ledger*), which judge.py compares with what was sent. Other messages are *foreign*.
+sums the queue up. This is `ledger read`, and the end of a drill. `ledger write` or the drill has
+sent numbered messages before. `LedgerReader` records those that it finds in a ledger, which
+judge.py compares with what was sent. Other messages are *foreign*.
 
 No offset is committed: the result depends on the store alone, and reading twice does no harm. A
 queue's end is taken when its reading begins. If a broker is silent for `patience_s`, the queue is

@@ -1,9 +1,7 @@
 """Defines the records in a ledger's file, of programs that wrote messages or read them back.
 
-A *writer* (`ledger write`, or the test client of a drill that injects a fault) sends numbered
-messages to a topic, and a *reader* reads the topic back. Each logs what it does in a file, its
-*ledger*. `ledger check` and drills compare these files to prove that no acknowledged message was
-lost. A writer's and a reader's records follow each other like this:
+`ledger check` and drills compare ledgers to prove that no acknowledged message was lost. A writer's
+and a reader's records follow each other like this:
 
     WritingBegun ─ Attempt 1 ─ Attempt 2 ─ SendOutcome 2 ─ SendOutcome 1 ─ … ─ Ended
     Reading ─ FoundMessage ─ Damaged ─ QueueRead ─ FoundMessage ─ … ─ QueueRead ─ Ended

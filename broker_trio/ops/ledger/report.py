@@ -1,7 +1,6 @@
 """Defines the limits and the report of `ledger check`, which looks for lost messages.
 
-A *writer* sends numbered messages and records each outcome in a file (a *ledger*), and the topic is
-read back later. judge.py compares the two, within the `Demands`, and fills a `Report`.
+judge.py compares what was sent with what was read back, within the `Demands`, and fills a `Report`.
 
     Demands   the user's limits: how many messages may be lost, the longest gap between acks, …
     Report    counts, examples as text, gaps, and the verdict

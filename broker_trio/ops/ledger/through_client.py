@@ -1,8 +1,8 @@
 """Sends and reads the numbered messages of `ledger` and of drills, by the ordinary client.
 
-`broker-trio ledger` and drills (scripted faults) send such messages and read them back, to prove
-that none was lost. write.py and read.py do that without knowing a client; `open_writer` and
-`open_reader` connect them to the Python client.
+`broker-trio ledger` and drills send such messages and read them back, to prove that none was lost.
+write.py and read.py do that without knowing a client; `open_writer` and `open_reader` connect them
+to the Python client.
 
 Each send is recorded with one of three outcomes. `ok` must be read back later, `fail` must not, and
 `unknown` may be. The response decides which:

@@ -3,15 +3,13 @@
     N tasks:   wait until a send is due ─▶ record Attempt n ─▶ send ─▶ record SendOutcome n ─▶ …
 
 Each of N concurrent tasks runs the loop above. This is `ledger write`, and the test client of a
-drill (a scripted fault). A *writer* is one such run, and has a random id. The records go to a file
-(a *ledger*), which judge.py compares with what was read back, to prove that no acknowledged message
-was lost.
+drill. Each writer has a random id. The records go to a ledger, which judge.py compares with what
+was read back, to prove that no acknowledged message was lost.
 
 The numbers of one run rise in the order of the attempts. A task sends one message at a time, so
 that at most N are in flight. `Send` returns how a send ended, even if the cluster fails: "ok"
-(acknowledged), "fail" (certainly not stored) or "unknown". A *gap* is a time without any
-acknowledgement. A send that is cancelled leaves an attempt without an outcome, which is the truth:
-it is unknown.
+(acknowledged), "fail" (certainly not stored) or "unknown". A send that is cancelled leaves an
+attempt without an outcome, which is the truth: it is unknown.
 """
 
 from collections import Counter

@@ -2,9 +2,8 @@
 
 run.py calls this module after it has read the backups, and before it sends anything. A missing
 topic is created with the settings that the backups have, and an existing one must be able to take
-the messages. Messages that it already has are not sent again. A *survey* sums up what one broker's
-backups hold of the topic, and the *selection* lists the messages to send by a hash of their
-content. Lite topics are small queues inside a topic, which must be set up as their *parent*.
+the messages. Messages that it already has are not sent again. For messages of lite topics, the
+topic must be set up as their parent.
 """
 
 from typing import NamedTuple

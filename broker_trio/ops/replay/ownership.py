@@ -3,8 +3,8 @@
 `topic replay` checks this for backups in a directory, before it sends their messages to the
 cluster.
 
-Each backup names the *stores* (replicas' data directories) that have had its log. Backups with a
-store in common form a *family*. A family other than the running broker's is a *rival* if it was
+Each backup names the stores that have had its log. Backups with a store in common form a family
+(ops/backup/directory/listing.py). A family other than the running broker's is a *rival* if it was
 still backed up after the running broker's stores were created: it must be of another cluster, and
 the replay is refused. Otherwise it is *earlier*, as after a restore, which gives only a warning.
 """

@@ -1,13 +1,12 @@
 """Runs `topic replay`: resends a topic's messages from backups, and accounts for each of them.
 
 An operator runs the command against a live cluster, for example after a topic was deleted by
-mistake. `replay_topic` first reads each broker's backups (a *survey*), and lists the topic's
-messages by a hash of their content (the *selection*). It drops those that the destination topic
-already has, creates that topic if needed, and gives its groups offsets. Then it reads the backups
-again, and sends the rest.
+mistake. `replay_topic` first surveys each broker's backups, and lists the topic's messages in the
+selection. It drops those that the destination topic already has, creates that topic if needed, and
+gives its groups offsets. Then it reads the backups again, and sends the rest.
 
-`SavedLog` is one broker's commit log as its backups have it, a *span* is a range of offsets in that
-log, and `wait_for_backups` runs a blocking read of it in a thread.
+`SavedLog` is one broker's commit log as its backups have it, and `wait_for_backups` runs a blocking
+read of it in a thread.
 """
 
 from functools import partial

@@ -6,8 +6,7 @@
 
 `topic replay` sends a topic's messages from backups again, and `backup drill` uses this module to
 check a trial restore. Each backup (`entry`) has the log that the broker had then, so what retention
-has deleted is in older ones. As sketched, each range of offsets (*span*) is read from the newest
-backup that has it. A backup stores the log in ranges called *pieces*, which its manifest lists.
+has deleted is in older ones. As sketched, each span is read from the newest backup that has it.
 Only one manifest and one piece are in memory at a time. An entry's `lineage` is 0 for a backup in a
 directory, and positive for one in a bucket.
 """

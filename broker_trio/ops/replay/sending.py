@@ -2,8 +2,7 @@
 
 `topic replay` refills a topic of a running cluster, for example after it was deleted. run.py reads
 the missing messages from the backups, and gives a *copy* of each to a `CopySender`, which collects
-them into batches. The messages keep the order of each queue and of each lite topic (a small ordered
-queue inside a topic).
+them into batches. The messages keep the order of each queue and of each lite topic.
 
 Queues are served concurrently, but each has only one batch in flight. So wherever a replay is
 interrupted, each queue has a prefix of its messages, and the next run can append the rest.

@@ -1,11 +1,11 @@
 """Finds the messages of a topic and a time range in one broker's backups.
 
-This *survey* is the first step of `topic replay`, which then sends them to the running cluster.
+This survey is the first step of `topic replay`, which then sends them to the running cluster.
 
 The messages go into a `ReplaySelection`, a temporary list keyed by a hash of their content.
-`SavedLog` is the broker's commit log as its backups have it, and a *span* is a range of its
-offsets. A record with a negative queue id is a placeholder, which a repair wrote over a damaged
-one; its topic is `UNNAMED_TOPIC` if the original's is unknown.
+`SavedLog` is the broker's commit log as its backups have it. A record with a negative queue id is a
+placeholder, which a repair wrote over a damaged one; its topic is `UNNAMED_TOPIC` if the original's
+is unknown.
 """
 
 from dataclasses import dataclass

@@ -1,7 +1,4 @@
-"""Collects the servers' reports on accounts and TLS, and merges their would-be denials.
-
-A *would-be denial* is a request that is refused once rights are enforced.
-"""
+"""Collects the servers' reports on accounts and TLS, and merges their would-be denials."""
 
 from collections.abc import Mapping
 from typing import Any

@@ -1,8 +1,7 @@
 """Lists lite topics and their parents, and turns them into JSON and into words.
 
-A lite topic is a small ordered queue inside a *parent* topic. A consumer group that is *bound* to
-the parent has a `LiteProgress` in each: its offset, its subscribers, and its *lease*, which is the
-delivered message that is not acknowledged yet.
+A consumer group that is bound to a parent has a `LiteProgress` in each of its lite topics: its
+offset, its subscribers, and its lease, which is the delivered message that is not acknowledged yet.
 """
 
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple

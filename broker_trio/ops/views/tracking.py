@@ -1,9 +1,9 @@
 """Finds a message by any of its ids, and follows it from its producer to each group.
 
-This serves `message get` and `message track`. An *offset id* names a message's position at a
-broker. The producer's id, its *unique key*, can be looked up only within a topic. A *trace* is what
-clients with tracing have reported about the message, in *steps* such as its send and each delivery.
-A *verdict* is its state in one group, such as "consumed".
+This serves `message get` and `message track`. client/admin/messages.py defines a message's offset
+id and its unique key. The unique key can be looked up only within a topic. A *trace* is what
+clients with tracing have reported about the message, in steps such as its send and each delivery. A
+*verdict* is its state in one group, such as "consumed".
 """
 
 import shlex

@@ -6,9 +6,8 @@
     BROKER/000001/log/OFFSET-begun              the slave has begun a large piece there
     BROKER/000001/tables/DAY/CONTENT            any other file, shared by the backups of that day
 
-A *piece* is one range of the commit log, and a *manifest* lists the files of one backup. STORE is
-the id of a replica's data directory. A *lineage* is the series of backups of one pair. A restored
-pair begins the next lineage, which shares no object with the others.
+STORE is the id of a replica's data directory. A restored pair begins the next lineage, which shares
+no object with the others.
 
 A name never gets another content, so two writers cannot harm each other. The names alone show which
 objects the backups from a given day on still need.

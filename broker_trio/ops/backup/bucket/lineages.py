@@ -1,10 +1,9 @@
 """Decides which stores may write a broker's backups, and deletes expired backups.
 
-A *store* is a replica's data directory, known by its id. A *lineage* is the series of backups of
-one pair (layout.py). Only the stores of the newest lineage write or delete, and a replica that
-joins their pair is added to that lineage. Other stores, such as empty ones on new hosts, need
-`backup claim`, which begins the next lineage. So an old site that comes back after a recovery
-cannot damage the backups of the new one.
+Only the stores of the newest lineage write or delete, and a replica that joins their pair is added
+to that lineage. Other stores, such as empty ones on new hosts, need `backup claim`, which begins
+the next lineage. So an old site that comes back after a recovery cannot damage the backups of the
+new one.
 """
 
 from itertools import takewhile

@@ -1,9 +1,9 @@
-"""Uploads incremental backups to a pair's series of backups (its *lineage*) in the bucket.
+"""Uploads incremental backups to a pair's lineage in the bucket.
 
     pieces of the log   [ a list ][ a list ][ named by the manifest ][ new ]
 
-A *piece* is an object with one range of the commit log, and a backup's *manifest* lists its files.
-To keep the manifest small, older pieces are named in chained lists, which backups share.
+Each piece is one object. To keep a backup's manifest small, older pieces are named in chained
+lists, which backups share.
 
 A *round* takes one backup; shipping.py runs one at each interval. It compares the last pieces with
 the store, which shows whether a failover has rewritten the log's end. It then uploads the new

@@ -2,7 +2,7 @@
 
 Each backup is a subdirectory BROKER-TIME, whose manifest lists its files with their hashes. Two
 clusters may even have the same name. They are told apart by their *families*: a family is a set of
-stores (replicas' data directories) that have had the same log (origins.py).
+stores that have had the same log (origins.py).
 """
 
 import hashlib

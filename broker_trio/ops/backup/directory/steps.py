@@ -1,8 +1,7 @@
 """Does the work of the playbooks' module rmq_backup, whose page describes requests and results.
 
-A backup shares the unchanged ranges of the log (*pieces*) with the previous one, its *base*. If
-backups are fetched to Ansible's controller, the base is there while the store is on a host. So the
-work is split into steps, which a request's `state` selects:
+If backups are fetched to Ansible's controller, a new backup's base is there while the store is on a
+host. So the work is split into steps, which a request's `state` selects:
 
     latest      find the base
     taken       copy what the base lacks from the store

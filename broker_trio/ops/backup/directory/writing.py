@@ -1,7 +1,7 @@
 """Copies the log of a running broker into a directory.
 
-The log is stored in *pieces*, files with one range each. A backup is incremental and still
-complete: a piece that the previous backup (the *base*) has becomes a hard link to that file.
+Each piece is a file. A backup is incremental and still complete: a piece that the base has becomes
+a hard link to that file.
 
 The replica first verifies and repairs what is to be copied, and the manifest records how many
 repairs the replica has made so far. If that count has changed since the base, the base may have a

@@ -1,9 +1,6 @@
 """Takes the steps of a drill, the same on a local cluster and on hosts.
 
-A drill injects a fault into a running cluster, reverts it, and measures the recovery. The code that
-takes these steps is the *conductor*. Beside it runs the *ledger*, which sends numbered messages to
-prove that none is lost. *Marks* are named, timestamped events in a file that both share. The
-conductor has two ways to inject faults, and reads the cluster's state from the marks:
+The conductor has two ways to inject faults, and reads the cluster's state from the marks:
 
                  ┌─ faults ─▶ local_cluster.py      signals to the processes of `up`
     sequence.py ─┤        or  playbook.py    requests to the playbook, which has root on the hosts

@@ -1,7 +1,6 @@
-"""Packs the code that takes a drill's steps (the *conductor*) as a zip application.
+"""Packs a drill's conductor as a zip application.
 
-A drill injects a fault into a running cluster and measures the recovery. For a drill on real hosts,
-a playbook calls `pack_conductor` on the Ansible controller (through
+For a drill on real hosts, a playbook calls `pack_conductor` on the Ansible controller (through
 playbooks/plugins/plugin_utils/rmq_inventory/drills.py). It then runs the archive on the host that
 sends the drill's test messages.
 

@@ -1,9 +1,7 @@
 """Appends to and reads a drill's marks.jsonl, which several processes share.
 
-A drill injects a fault into a running cluster and measures the recovery. A *mark* is a named,
-timestamped event in it, such as `fault` or `healed` (the fault was reverted). The code that takes
-the drill's steps and the code that watches the cluster signal each other with marks, and the report
-takes its times from them.
+The code that takes the drill's steps and the code that watches the cluster signal each other with
+marks, and the report takes its times from them.
 """
 
 from pathlib import Path

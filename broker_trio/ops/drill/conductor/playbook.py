@@ -1,9 +1,7 @@
 """Takes the steps of a drill on a fleet, and has the playbook inject and undo its faults.
 
-A drill injects a fault into a running cluster and measures the recovery, and a *fleet* is a cluster
-on real hosts. The drill's playbook starts this process, the *conductor*, from the zip that
-archive.py packs. It runs on the same host as the *ledger*, which sends the drill's numbered
-messages. It talks to the playbook through two files:
+The drill's playbook starts this process, the conductor, from the zip that archive.py packs. It runs
+on the same host as the ledger. It talks to the playbook through two files:
 
     conductor ─▶ DIRECTORY/.request ─▶ playbooks/drills/tasks/serve.yml ─▶ fault.sh on the hosts
               ◀─ DIRECTORY/.reply   ◀─

@@ -1,14 +1,12 @@
 """Takes the steps of a drill: waits for steady sends, injects the faults, and undoes them.
 
-A drill injects a fault into a running master/slave pair and measures the recovery. This module is
-used by `drill run` on a local cluster, and by playbook.py on real hosts. catalogue.py lists each
-drill's steps. To *heal* is to undo the faults. The *revert* is a timer that does so even if the
-drill is killed.
+This module is used by `drill run` on a local cluster, and by playbook.py on real hosts.
+catalogue.py lists each drill's steps. The *revert* is a timer that heals even if the drill is
+killed.
 
 The `Conductor` does not poll the cluster itself. The *watchers* (ops/drill/run/watchers.py) do,
-beside the *ledger*, a test client that sends numbered messages. Conductor and watchers signal each
-other with *marks*: named, timestamped events in a shared file, such as `fault`, `ready` (sends are
-steady), `whole` (the pair is healthy) and `beyond` (a server is down that the drill did not break).
+beside the ledger. Conductor and watchers signal each other with marks, such as `fault`, `ready`
+(sends are steady), `whole` and `beyond` (a server is down that the drill did not break).
 
 In a practice drill (`run.human`) the fault is kept secret, and the steps `promote` and `page`
 instead wait until an operator has recovered the pair.

@@ -1,9 +1,9 @@
 """Keeps the directories of drills, and writes the reports of each.
 
-A drill injects a fault into a running cluster and measures the recovery. Each run gets a directory,
-with the records that it writes meanwhile. `write_report` judges these and adds the reports, at the
-end of the run and again for `drill report`. In this module, `keep` is the directory of all runs
-(DRILLS below), and `textfile` a node exporter's directory:
+Each run of a drill gets a directory, with the records that it writes meanwhile. `write_report`
+judges these and adds the reports, at the end of the run and again for `drill report`. In this
+module, `keep` is the directory of all runs (DRILLS below), and `textfile` a node exporter's
+directory:
 
 DRILLS/                       $XDG_DATA_HOME/broker-trio/drills, or --keep
   20261123T131502-kill_master/  run.json marks.jsonl samples.jsonl alerts.jsonl flood.jsonl

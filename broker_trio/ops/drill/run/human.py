@@ -6,10 +6,9 @@ The practice drill goes like this:
 
 With `drill run --human` or playbooks/drills/human.yml, a fault is injected into a master/slave pair
 without saying which. watchers.py then runs a `Game`, beside the `Observer` that sends test messages
-and records events (*marks*) for the report.
+and records marks for the report.
 
-An *epoch* is a number that grows with each change of the pair's master or in-sync replicas. So a
-new epoch shows that the operator has run a failover command. Pressing Enter gives the next hint.
+A new epoch shows that the operator has run a failover command. Pressing Enter gives the next hint.
 Hints are counted, and the one that helps most is last.
 """
 

@@ -12,8 +12,8 @@ faults:
     restart     SIGTERM; `up` starts it again
 
 A nameserver that is to be lost is stalled here: that is harder on clients than a closed connection.
-To *heal* is to undo the faults. Before the first fault a separate process is started that heals
-after a while, even if the drill is killed; healing twice does no harm.
+Before the first fault a separate process is started that heals after a while, even if the drill is
+killed; healing twice does no harm.
 """
 
 import functools

@@ -1,8 +1,7 @@
 """Asks Prometheus for firing alerts, and draws a drill into Grafana's dashboards.
 
-A drill injects a fault into a running cluster and measures the recovery. `firing` is called before
-it, because a firing alert forbids the drill, and during it, to record alerts for the report. `drill
-run` calls `annotate` at the end.
+`firing` is called before a drill, because a firing alert forbids the drill, and during it, to
+record alerts for the report. `drill run` calls `annotate` at the end.
 
 Both servers are optional. If Prometheus does not respond, `firing` returns None, so that callers do
 not mistake that for "no alerts".

@@ -1,7 +1,6 @@
 """Records a drill: sends numbered messages, and samples the state of replicas and nameservers.
 
-A drill injects a fault into a running master/slave pair and measures the recovery. session.py keeps
-one `Observer` running from before the fault until after it is reverted (*healed*). Each of its
+session.py keeps one `Observer` running from before the fault until after it is healed. Each of its
 tasks, on the left, writes a file:
 
     writer ────────────▶ written.cbor     numbered sends, from before the fault to after the healing
@@ -13,7 +12,7 @@ tasks, on the left, writes a file:
     then: reader ──────▶ read.cbor        every queue to its end
 
 These files are in the drill's directory, and the report is made from them. The two `.cbor` files
-are the *ledger*, which shows whether a message was lost. A *mark* is a named, timestamped event.
+are the ledger, which shows whether a message was lost.
 
 Each server is polled by its own task, so a silent one delays no other. Nothing here injects or
 reverts a fault.

@@ -2,15 +2,15 @@
 
 That drill proves on a running cluster that load alone causes no failover, lost route or failed
 health check. watchers.py runs `flood_on_request` throughout every drill. The results are recorded
-as *marks*, named events in the drill's directory, from which the drill is judged:
+as marks, from which the drill is judged:
 
     overloaded, not_overloaded   whether the master reported for long enough that it was saturated
     disturbed                    the pair was not healthy, or a nameserver did not show its master
     not_ready                    a replica failed its health check
     flooded, not_flooded         the reply to the conductor's `flood`
 
-The *conductor*, which takes the drill's steps, requests the flood with the mark `flood`. The flood
-runs in the process of the drill's test client (the *ledger*), so it cannot outlast the drill.
+The conductor requests the flood with the mark `flood`. The flood runs in the process of the drill's
+ledger, so it cannot outlast the drill.
 """
 
 from collections.abc import Mapping

@@ -1,9 +1,8 @@
 """Pauses a pair's automatic failover during a drill that tests manual recovery.
 
-A drill injects a fault into a running master/slave pair and measures the recovery. If an operator
-or the drill's own commands are to recover the pair, it must not fail over by itself first. Such a
-run has `takeover == "paused"`. session.py wraps every drill in `paused`, which does nothing for the
-other runs.
+If an operator or the drill's own commands are to recover the pair, it must not fail over by itself
+first. Such a run has `takeover == "paused"`. session.py wraps every drill in `paused`, which does
+nothing for the other runs.
 """
 
 import shlex

@@ -1,9 +1,8 @@
 """Prints the plan and safety checks of a drill, and refuses it where a safety check fails.
 
-A drill injects a fault into a running master/slave pair and measures the recovery. `drill plan`
-prints this text and stops, while `drill run` and `drill observe` print it before they break
-anything. `what` is the drill as the catalogue defines it, and `run` has this run's servers and
-options. A *fleet* is a cluster on real hosts; any other is a local one of `broker-trio up`.
+`drill plan` prints this text and stops, while `drill run` and `drill observe` print it before they
+break anything. `what` is the drill as the catalogue defines it, and `run` has this run's servers
+and options.
 """
 
 import shlex

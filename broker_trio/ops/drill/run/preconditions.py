@@ -1,8 +1,8 @@
 """Reads the cluster's state before a drill, for the drill's safety checks and for its report.
 
-A drill injects a fault into a running master/slave pair and measures the recovery. session.py calls
-`before` for `drill plan`, and again at the start of a drill. It returns two things: the safety
-checks, any of which may refuse the drill, and the `DrillRun`, which is saved as run.json.
+session.py calls `before` for `drill plan`, and again at the start of a drill. It returns two
+things: the safety checks, any of which may refuse the drill, and the `DrillRun`, which is saved as
+run.json.
 
 before ─▶ StateBefore ─▶ checks   status of both replicas, the master at each nameserver, alerts
        └▶ DrillRun                roles, versions, settings, durability

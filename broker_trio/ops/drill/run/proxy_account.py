@@ -1,9 +1,7 @@
 """Gives a drill a temporary account for its sends through gRPC proxies.
 
-A drill is an operator's test of a running cluster: it injects a fault while a test client sends
-numbered messages, and checks that none is lost. In the drill `kill_proxy` these messages go through
-the proxies. session.py enters `proxy_account` before the first send of every drill; for one without
-proxies it does nothing.
+In the drill `kill_proxy` the ledger's messages go through the proxies. session.py enters
+`proxy_account` before the first send of every drill; for one without proxies it does nothing.
 
 On a host of the cluster, the drill's command signs its requests with the cluster secret, by which
 servers authenticate to each other. Proxies refuse that secret. So wherever the command runs, the

@@ -1,8 +1,7 @@
 """Reads the drill's topic throughout a drill, to check that reads succeed during the fault.
 
-A drill injects a fault into a running cluster while a test client sends to that topic. observer.py
-runs a `ProbeReader` beside the sends. Drills whose fault must not disturb consumers, such as a full
-disk, are judged by its results.
+observer.py runs a `ProbeReader` beside the ledger's sends to that topic. Drills whose fault must
+not disturb consumers, such as a full disk, are judged by its results.
 
 Each poll reads one message, from the queues in rotation. It asks for the newest message that an
 earlier poll has seen, which must therefore exist. The result is recorded as a `StatusSample`, whose

@@ -4,8 +4,7 @@ That drill flips a bit of one stored message on the disk of a running master, wh
 it from its slave. `prove_repair` runs in the process that observes the drill. POSITION below is the
 message's offset in the commit log.
 
-The *conductor*, which takes the drill's steps and damages the message, requests this work with
-*marks*: named events in a shared file. The replies are marks too.
+The conductor, which damages the message, requests this work with marks. The replies are marks too.
 
 request               reply
 verify                verified POSITION, or not_verified

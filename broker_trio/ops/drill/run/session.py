@@ -1,14 +1,12 @@
 """Runs one drill from its safety checks to its report, for `drill run` and `drill observe`.
 
-A drill injects a fault into a running master/slave pair, while a test client sends numbered
-messages to a topic of its own. They are read back at the end, to prove that none was lost. These
-are the stages of a `DrillSession`:
+A drill's ledger sends to a topic of its own. These are the stages of a `DrillSession`:
 
 lock ─▶ state, checks ─▶ directory ─▶ topic ─▶ conduct │ wait for SIGTERM ─▶ read back ─▶ report
 
-To *conduct* is to take the drill's steps, which inject and revert its faults. `drill run` does that
-itself, on a local cluster of `broker-trio up`. On a cluster of hosts (a *fleet*) a playbook's
-process conducts, and `drill observe` only sends messages and records until it is signalled.
+`drill run` conducts the drill itself, on a local cluster of `broker-trio up`. On a fleet a
+playbook's process conducts, and `drill observe` only sends messages and records until it is
+signalled.
 
 In the arguments, `what` is the drill from the catalogue, and `asked` the command's options. `keep`
 is the directory for the results of all drills, and `textfile` a node exporter's directory. With

@@ -1,9 +1,8 @@
 """Tells the code that takes a drill's steps what state the cluster has reached.
 
-A drill injects a fault into a running master/slave pair and measures the recovery. session.py runs
-the tasks of `watched` from before the fault to the end. They read the `Observer`, which sends test
-messages and polls the servers. The steps may be taken in another process, so the tasks report with
-these *marks*, which are named events in a shared file:
+session.py runs the tasks of `watched` from before the fault to the end. They read the `Observer`,
+which sends test messages and polls the servers. The steps may be taken in another process, so the
+tasks report with these marks:
 
     ready, unsteady      sends have been steady; one has failed since
     beyond               a server is down that the drill does not break
