@@ -5,8 +5,7 @@ responses are merged by client id.
 
 `tracks` judges whether a group has consumed a message. It uses the group's committed offset, the
 subscriptions of its members, and the copies that a failed message leaves: in a delay level, in the
-retry topic, or among the dead letters. For a group that pops, it also reads the message's *lease*:
-the broker's note that the message was delivered and is not acknowledged yet.
+retry topic, or among the dead letters. For a group that pops, it also reads the message's lease.
 
 An offset beyond a message does not prove its delivery, and today's filter may not be the one that
 read it. So "consumed" also needs that the broker has recorded no skip or filter that covers it.

@@ -4,8 +4,7 @@
                    sent back     ▲ committed offset   ▲ end when a send-back began
                                  └── of group TOOLS_CONSUMER, moved after each message
 
-`DeadLetters` is `mq.admin.dead_letters`. A dead letter *waits* until an operator sends it back, or
-*dismisses* it: marks it as needing no attention. A dismissed one stays stored, and counts as dead.
+`DeadLetters` is `mq.admin.dead_letters`. A dismissed dead letter counts as dead.
 
 All messages below the committed offset were sent back. Each one is sent first, and the offset is
 moved afterwards, so that an interrupted run repeats at most one message and loses none. The offset

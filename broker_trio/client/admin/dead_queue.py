@@ -1,8 +1,6 @@
 """Reads which dead letters of one queue wait, were sent back, or were dismissed.
 
-A dead letter *waits* until an operator sends it back for consumption, or *dismisses* it: marks it
-as needing no attention. It stays stored in both cases. dead_letters.py lists and sends by this
-state, and loss/counting.py counts by it.
+dead_letters.py lists and sends dead letters by this state, and loss/counting.py counts by it.
 """
 
 from typing import NamedTuple

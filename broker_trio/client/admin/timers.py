@@ -1,7 +1,6 @@
 """Counts, lists and cancels the timers that wait at the masters; it is `mq.admin.timers`.
 
-A *timer* is a message that a producer has sent for delivery at a later time. To *recall* one is to
-cancel it before it is due. Apache's brokers do not list their timers.
+client/produce/timers.py defines timers and their recall. Apache's brokers do not list their timers.
 """
 
 from collections.abc import Awaitable, Callable

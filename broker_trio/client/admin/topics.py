@@ -6,8 +6,7 @@ order the next registration would bring the topic back. Every step may be repeat
 
 A change that would lose messages is refused without `accept_loss` (guard.py). A topic may have a
 retention of its own, which it gets by being placed only on brokers that keep messages that long. A
-*reserved* broker takes only such topics. A change that would break the topic's retention is always
-refused (loss/placement.py).
+change that would break the topic's retention is always refused (loss/placement.py).
 """
 
 from collections.abc import Collection, Iterable, Mapping

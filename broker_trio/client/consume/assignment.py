@@ -3,7 +3,7 @@
     each topic:  route                      ──▶ queues ─┐
                  GET_CONSUMER_LIST_BY_GROUP ──▶ members ┴─ strategy ──▶ own queues
 
-A subscription calls `poll` at each rebalance. A *member* is one client in a consumer group.
+A subscription calls `poll` at each rebalance.
 
 In the modes broadcast and pop every member reads all queues. All members ask the first broker in
 alphabetical order before the others, so that they calculate with the same list. While a topic has

@@ -6,8 +6,8 @@ Subscription ─┬─ QueuePuller    one for each queue: pulls it              
               ├─ Returns        failed messages, sent back to a broker    │
               └─ Assignment     the queues of this member                 ┘
 
-A *member* is one client in one consumer group, so each subscription has one `Membership`. Its parts
-also wake each other through it: one calls `changed`, and those in `wait` check their state again.
+Each subscription has one `Membership`. Its parts also wake each other through it: one calls
+`changed`, and those in `wait` check their state again.
 """
 
 from typing import Final, final

@@ -5,10 +5,9 @@
             rebalance every 20 s, when a broker reports a change of members, on each new route
     leave   stop reading ─▶ wait for handlers ─▶ commit ─▶ unlock ─▶ unregister
 
-`mq.subscribe` returns one. `PulledQueues` fetches the messages into the *inbox*. A message is
-*handed out* when the application gets it, and *settled* when the application has acknowledged,
-retried or rejected it. In mode pop a member has all queues, `Pollers` fetch the messages, and
-leaving gives the unsettled ones back to the brokers.
+`mq.subscribe` returns one. `PulledQueues` fetches the messages into the inbox. In mode pop a member
+has all queues, `Pollers` fetch the messages, and leaving gives the unsettled ones back to the
+brokers.
 
 Closing the client ends its subscriptions in the same way, from another task: loops over messages
 end, and a subscription that is just being entered hands out none. After a cancellation a

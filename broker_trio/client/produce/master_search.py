@@ -1,7 +1,7 @@
 """Finds the new master of a pair soon after a send has failed or was forwarded.
 
-A former master *forwards* sends to the new one, and marks the response. So both cases suggest that
-the client's route is outdated, and the producer calls `search`.
+A former master marks the response to a send that it forwards. Both a failure and that mark suggest
+that the client's route is outdated, and the producer calls `search`.
 
 One task for each topic asks for the route, however many sends wait. It asks ten times a second at
 first, when a failover is likely, and slows down to once a second in a long outage.

@@ -4,9 +4,9 @@
                                     ├─ raises ────▶ rollback
                                     └─ cancelled, or the process dies ─▶ a broker's check decides
 
-This implements `mq.transaction` and `mq.answer_checks`. A *half message* is stored, but hidden from
-consumers until the *decision*: a commit or a rollback. In a *check*, a broker asks a producer of
-the group for the decision on a half message that has none.
+This implements `mq.transaction` and `mq.answer_checks`. A half message is hidden from consumers
+until the *decision*: a commit or a rollback. In a *check*, a broker asks a producer of the group
+for the decision on a half message that has none.
 
 A block's decision is repeated for as long as a send would be, so that later sends do not overtake
 it. Apache's broker would deliver a repeated commit twice, so there only a decision that cannot have

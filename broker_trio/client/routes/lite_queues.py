@@ -1,7 +1,7 @@
 """Chooses the queue of a parent topic that stores a lite topic's messages, as the gRPC proxy does.
 
-A lite topic is a small ordered queue inside a parent topic, and the hash of its name decides.
-Producers send to the chosen queue, and lite consumers must subscribe at its broker.
+The hash of the lite topic's name decides. Producers send to the chosen queue, and lite consumers
+must subscribe at its broker.
 
 A lite topic keeps its order only while all its messages go to one broker. So the choice does not
 avoid a broker that is down, and a broker that has left the route still counts for five minutes:

@@ -1,9 +1,9 @@
 """Asks nameservers for routes, and lists the queues and masters of a route.
 
-A *route* lists the brokers that have a topic, with their addresses and numbers of queues. Each
-nameserver has all routes. They are asked one after the other until one responds, beginning with the
-one that responded last. A nameserver that has just started may not know a topic yet, so a topic
-counts as unknown only when none of them knows it.
+A route has the brokers' addresses and numbers of queues. Each nameserver has all routes. They are
+asked one after the other until one responds, beginning with the one that responded last. A
+nameserver that has just started may not know a topic yet, so a topic counts as unknown only when
+none of them knows it.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,6 @@
 """Reads and changes a cluster's accounts, and asks its servers whom they refuse.
 
-`Accounts` is `mq.admin.accounts`. An account has a secret and *entries*, each of which allows or
-denies actions on a resource, such as `Pub` on `Topic:orders`.
+`Accounts` is `mq.admin.accounts`.
 
 Every broker and nameserver holds all accounts. A change goes to one of them, a nameserver if
 possible, and spreads by itself; `wait_until_spread` waits for that.

@@ -2,7 +2,7 @@
 
     {"name": "shop", "secret": "…", "allow": [{"topic": "orders", "actions": ["Pub"]}]}
 
-Such a dict is a *document*, and each item of its `allow` or `deny` is an *entry*. The inventory is
+Such a dict is a *document*, and each item of its `allow` or `deny` is an entry. The inventory is
 Ansible's; `mq.admin.accounts.apply` takes the same form.
 """
 

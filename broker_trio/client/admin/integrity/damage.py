@@ -1,7 +1,6 @@
 """Describes the damage in a broker's store that needs an operator, from the broker's report.
 
-A pair's verdict and `doctor` use it. A *pass* is one run in which the broker reads its store,
-verifies it and repairs what it can; `report.last` is the latest finished one.
+A pair's verdict and `doctor` use it. `report.last` is the latest finished pass.
 """
 
 from typing import Final

@@ -1,8 +1,7 @@
 """Asks a broker what damage it has found in its store, and waits while it verifies that store.
 
-`Stores` is `mq.admin.stores`. A *pass* is one run in which the broker reads its store, verifies it
-and repairs what it can. Passes are numbered, so `verify` requests one and polls the broker's report
-until that pass has ended.
+`Stores` is `mq.admin.stores`. Passes are numbered, so `verify` requests one and polls the broker's
+report until that pass has ended.
 """
 
 from collections.abc import Callable

@@ -1,5 +1,7 @@
-"""Administers lite topics: small ordered queues inside a parent topic, such as one for each chat.
+"""Administers lite topics, their parent topics and their groups.
 
 parents.py creates parents and their groups, and lists lite topics; pages.py merges the brokers'
 lists; messages.py reads one lite topic; resets.py resets a group's offsets.
+
+A lite group is *bound* to one parent.
 """

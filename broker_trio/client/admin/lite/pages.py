@@ -1,7 +1,7 @@
 """Merges the lists of lite topics that the masters of a parent return into one page.
 
-A lite topic is a small ordered queue inside a *parent* topic. Each master lists only those that it
-stores, so `LiteAdmin.page` asks all masters and calls `merge_page`.
+Each master lists only the lite topics that it stores, so `LiteAdmin.page` asks all masters and
+calls `merge_page`.
 """
 
 from collections.abc import Mapping

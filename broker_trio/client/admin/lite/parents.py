@@ -1,9 +1,8 @@
 """Creates the parents of lite topics and their groups, and lists both and the lite topics.
 
-`LiteAdmin` is `mq.admin.lite`. A lite topic is a small ordered queue inside a *parent* topic, and
-its first message creates it. A lite group is *bound* to one parent. The group's *mode* says which
-member gets a lite topic: any that subscribes to it (shared), the one that subscribed last
-(exclusive), or any member, without subscribing (wildcard).
+`LiteAdmin` is `mq.admin.lite`. A lite topic is created by its first message. A lite group's *mode*
+says which member gets a lite topic: any that subscribes to it (shared), the one that subscribed
+last (exclusive), or any member, without subscribing (wildcard).
 """
 
 from functools import partial

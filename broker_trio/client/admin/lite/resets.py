@@ -1,7 +1,6 @@
 """Resets a consumer group's offset in one lite topic, or in all that it consumes.
 
-A lite topic is a small ordered queue inside a parent topic, with offsets of its own.
-ops/actions/lite_resets.py calls this for an operator's reset.
+A lite topic has offsets of its own. ops/actions/lite_resets.py calls this for an operator's reset.
 """
 
 from collections.abc import Mapping

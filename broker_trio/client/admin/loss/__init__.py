@@ -4,4 +4,7 @@ Every count is a `Deletion`, which wording.py describes. counting.py counts whol
 topic (`TopicLosses`) or a broker that is to be removed (`AllHoldings`). settings.py and space.py
 ask brokers about their oldest segments. `TopicChanger` changes topics, and placement.py keeps a
 topic on brokers that keep its messages long enough.
+
+A change *hides* the messages of a queue that can no longer be read, for example because
+`read_queue_nums` is lowered.
 """

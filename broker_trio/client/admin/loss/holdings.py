@@ -10,8 +10,7 @@
 
 These are the broker's *holdings*, which `broker-trio cluster holdings` prints. Two keys of its JSON
 need a gloss: `unowned` is messages that no group reads, and `promised` is topics with messages
-within their retention. *Pending work* is acknowledged messages that are delivered later, such as
-delayed messages, retries and timers.
+within their retention.
 
 counting.py counts the first four rows. `Holdings.deletion` has the counts in the form that all
 deleting commands share.

@@ -6,7 +6,7 @@
 
 A broker deletes its whole commit log by one retention. So a topic gets a retention of its own (the
 attribute `reserve.time`, in hours) by being placed on brokers that keep messages at least that
-long. A *reserved* broker takes only topics that have a retention.
+long.
 
 `model/settings/placement.py` has that rule. This module adds the cases of a topic that exists, and
 `Topics` calls it when a topic is created or changed.

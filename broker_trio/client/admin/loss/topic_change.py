@@ -3,8 +3,7 @@
     fewer queues   count ─▶ fewer to write ─▶ fewer to read ─▶ count again ─▶ done, or undone
     a deletion     count ─▶ no permission to write ──────────▶ count again ─▶ delete, or undone
 
-`Topics` uses `TopicChanger` to write a topic's configuration. A change *hides* the messages of a
-queue that can no longer be read, for example because `read_queue_nums` is lowered.
+`Topics` uses `TopicChanger` to write a topic's configuration.
 
 A message may arrive between the count and the change. So queues that were empty are counted once
 more when they no longer accept messages. `accept_loss=True` leaves out both counts. With a `Loss`

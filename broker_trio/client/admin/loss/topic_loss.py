@@ -1,8 +1,7 @@
 """Counts the messages that a change of a topic would hide or delete, and those unread by groups.
 
 `Topics` and `TopicChanger` count before they change or delete a topic, and refuse if the `Loss` is
-not accepted. A change *hides* a queue that can no longer be read, for example with fewer read
-queues. *Pending work*, such as delayed messages and timers for those queues, counts too.
+not accepted. Pending work for the affected queues counts too.
 """
 
 from collections import Counter

@@ -1,7 +1,6 @@
 """Decides what a manual failover does: whom it fences and promotes, or why it does nothing.
 
-To *fence* a replica is to forbid it to be the master. `plan_failover` does no I/O. It reads the
-replicas' statuses (`view`, whose `owner` is the master with a lease) and the next action that
+`plan_failover` does no I/O. It reads the replicas' statuses (`view`) and the next action that
 verdict.py recommends (an `Instruction`, whose `verb` names that action).
 
 The playbook `failover` then runs the commands `fence` and `promote`. A fence stops all sends, so

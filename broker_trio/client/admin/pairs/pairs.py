@@ -3,9 +3,9 @@
     look ─▶ PairView ─┬─▶ verdict                 who is the master, what is wrong, what to do
                       └─▶ plan_… ─▶ PairPlan ─▶ carry_out      each step until it is in force
 
-A pair is a master and its slave. `look` polls the statuses of both, and of the nameservers. A plan
-has safety checks and steps. Each step (`PairOrder`) asks one replica for an action, such as a
-promotion, and is *in force* once that replica's status shows the result.
+`look` polls the statuses of both replicas, and of the nameservers. A plan has safety checks and
+steps. Each step (`PairOrder`) asks one replica for an action, such as a promotion, and is
+*in force* once that replica's status shows the result.
 
 A plan holds no state: an interrupted one is finished by polling, planning and carrying out again.
 """

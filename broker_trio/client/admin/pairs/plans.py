@@ -1,27 +1,17 @@
 """Plans the actions of each pair command from the statuses, and runs its checks, without I/O.
 
-A *pair* is a master and its slave. The `target` of a plan is the replica that the operator named.
+The `target` of a plan is the replica that the operator named.
 
     statuses of replicas and nameservers ─▶ PairView ─▶ plan_… ─▶ PairPlan: checks, steps, loss
 
 Commands such as `promote`, `degrade` and `switchover` show the plan, and `Pairs.carry_out` runs it.
 
-An *epoch record* states a pair's master, its `members` (the one or two stores that are in sync) and
-`min` (the copies that an acknowledged send needs). Each change is a new record, with a higher epoch
-counter. `kept_of(status)` is what a replica has on disk:
-
-    settled    the record that is in force for this replica
-    proposed   a record that it has made, and that is not in force yet
-    promised   the highest epoch that it has accepted or made; it refuses lower ones
-
 A *forced* record is one for which an operator has accepted a possible loss (`Risk`). A replica
 *leads* while it is the master and has a lease; `view.owner` is that replica. In identifiers,
-`witness` is a nameserver, `level` means caught up, and `classic` is a slave of an Apache master.
+`classic` is a slave of an Apache master.
 
-A *lease* is a master's time-limited right to write, from its slave or a majority of nameservers.
-A *fence* forbids a replica to be the master. In a master's status, `follower` is the id of the
-connected slave's store. In an action, the verb "handover" is a switchover, "degrade" lets a master
-go on without its slave, and "restore" counts the slave as in sync again.
+In an action, the verb "handover" is a switchover, "degrade" lets a master go on without its slave,
+and "restore" counts the slave as in sync again.
 
 A command holds no state: its steps ask a replica for a record above every counter seen
 (`view.above`), so running it again is always safe. A refused plan has no steps and changes nothing.

@@ -1,7 +1,6 @@
 """Reads the output of `pair status --json` back into the view from which it was printed.
 
-That command judges the health of a *pair* (a master and its slave), and its result is the
-*verdict*. The Ansible playbooks run it on a host of the cluster, because only such a host can reach
+The Ansible playbooks run that command on a host of the cluster, because only such a host can reach
 the pair. That host may have an older release, with older rules. But every release also prints the
 raw statuses of the replicas and nameservers (`witnesses`). `read_view` returns those as a
 `PairView`, which the playbooks then judge by the rules of their own release.

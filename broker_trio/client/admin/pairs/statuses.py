@@ -1,6 +1,6 @@
 """Asks the replicas and nameservers of a pair for their statuses, and replicas to take actions.
 
-A *pair* is a master and its slave, the two *replicas*. `ask_pair` finds its servers in this order:
+`ask_pair` finds a pair's servers in this order:
 
     nameservers ─▶ registered replicas ─▶ their peers and their own list of nameservers
                           └──────── STATUS of each ────────┘ ─▶ PairView
@@ -9,8 +9,7 @@ This is the I/O behind `mq.admin.pairs`. A replica that is not registered is fou
 status, or by an address that the caller gives. A server that gives no status raises no error: it is
 listed in the view's `silent` with the reason, because safety checks must know who is missing.
 
-Nameservers (`witnesses` in identifiers) are asked too, because they keep each pair's *epoch
-record*: the durable statement of which replica is the master and which are in sync.
+Nameservers (`witnesses` in identifiers) are asked too, because they keep each pair's epoch record.
 """
 
 from collections.abc import Iterable

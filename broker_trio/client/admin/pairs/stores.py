@@ -1,13 +1,5 @@
 """Finds out from a pair's statuses which replicas still have the stores that it counts on.
 
-A *pair* is a master and its slave, and a *store* is the data directory of one of them. In the
-`view`, `owner` is the working master, and `kept_of(replica)` what a replica has on disk. A replica
-is *silent* if it gave no status. A master is *degraded* while it goes on without its slave.
-
-Each store gets a random *store id* when it is created. A pair's *epoch record*, which its replicas
-and the nameservers (`witnesses`) keep, lists the ids of the in-sync stores as its `members`. A
-replica's `settled` record is the one in force, and a `proposed` one is not in force yet.
-
 A replica with a replaced or unmounted disk has the same name and address as before, but another
 store id. verdict.py and the playbooks `status` and `rejoin` use these functions to notice that.
 """

@@ -1,8 +1,8 @@
 """Judges a pair from the statuses of its replicas and nameservers: master, problem, next command.
 
-A *pair* is a master and its slave, and a `PairView` holds the statuses that were just polled.
-The CLI, `up`, `doctor`, the console, drills, the simulator and the playbooks all read this one
-verdict, and the runbooks explain it. Its `verb` says what an operator should do now:
+A `PairView` holds the statuses that were just polled. The CLI, `up`, `doctor`, the console, drills,
+the simulator and the playbooks all read this one verdict, and the runbooks explain it. Its `verb`
+says what an operator should do now:
 
 ok       nothing, or nothing urgent             promote  there is no master, and a replica can be it
 wait     it recovers, or a host must return     finish   run an interrupted command again
@@ -16,19 +16,9 @@ apply    the slave is in sync, but the master's `replication.mode` is not in eff
 reconnect  the slave is in sync, but a cut would stop a failover, or a nameserver lacks the route
 recover  most nameservers are silent, and the pair needs them
 
-An *epoch record* states the pair's master, its `members` (the one or two stores that are in sync)
-and `min` (the copies that an acknowledged send needs). Replicas and nameservers (`witnesses`) keep
-it. In `kept_of(replica)`, `settled` is the record in force, `proposed` is one that is not in force
-yet, and `promised` is the highest epoch that the replica has accepted or made.
-
-A master may write only with a *lease*, which its slave or a majority of the nameservers renews;
-`view.owner` is that master. A *degraded* master acknowledges with one copy. A *fence* forbids a
-replica to be the master.
-
-A server is *silent* if it gave no status. In a master's status, `follower` is the store id of the
-connected slave, `refusal` says why it refuses sends, and `unanswered` why its own requests to each
-address fail. In a nameserver's, `record` is the epoch record that it holds, and `forgot` says that
-it has lost its records.
+In a master's status, `refusal` says why it refuses sends, and `unanswered` why its own requests to
+each address fail. In a nameserver's, `record` is the epoch record that it holds, and `forgot` says
+that it has lost its records.
 """
 
 from shlex import quote

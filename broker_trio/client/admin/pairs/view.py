@@ -1,17 +1,13 @@
 """`PairView` holds the statuses of a pair's replicas and nameservers, and safety checks judge it.
 
-A *pair* is a master and its slave. statuses.py fills the view for commands such as `pair status`
-and `promote`, and verdict.py and plans.py read it. There is no I/O here.
+statuses.py fills the view for commands such as `pair status` and `promote`, and verdict.py and
+plans.py read it. There is no I/O here.
 
-An *epoch record* states a pair's master, its `members` (the one or two stores that are in sync) and
-`min` (the copies that an acknowledged send needs). A store that stopped at an epoch below a
-record's `floor` may lack acknowledged messages. For a replica, a record is *settled* once it is in
-force, and *proposed* while the replica has made it and it is not in force yet. The *promised* epoch
-is the highest that the replica has accepted or made. NAME/ID is a replica's name, as `broker-a/1`.
+A store that stopped at an epoch below an epoch record's `floor` may lack acknowledged messages.
+NAME/ID is a replica's name, as `broker-a/1`.
 
-A *lease* is a master's time-limited right to write. A nameserver *hears* a master whose requests
-for a lease arrive and report it healthy (`hearing.owners`, by store id). It also *probes* whether
-it can connect to that master. A *fenced* replica is forbidden to be the master.
+A nameserver *hears* a master whose requests for a lease arrive and report it healthy
+(`hearing.owners`, by store id). It also *probes* whether it can connect to that master.
 
 A safety check explains a precondition to the operator. Safety does not depend on it: replicas and
 nameservers apply docs/internals/failover-rules.md even if every safety check is skipped.

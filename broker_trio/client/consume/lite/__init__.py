@@ -4,4 +4,7 @@
     Pollers ──▶ HeldLeases ──▶ LiteSequences: one message of a lite topic at a time ──▶ handlers
 
 Leases, renewals, retries and leaving are those of pop/.
+
+In an *exclusive* group, a lite topic belongs to the member that subscribed last. In a *wildcard*
+group, members subscribe to none, and the group gets all.
 """

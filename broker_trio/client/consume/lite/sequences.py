@@ -3,11 +3,11 @@
     chat-17   m4  │ m5  m6       m4 is the *head*: a handler has it, or may take it
     chat-18   m0  │              m5 and m6 are its *followers*
 
-A lite topic is a small ordered queue inside a parent topic, and one pop may bring several of its
-messages. `HeldLeases` adds them here, and offers only each head to handlers.
+One pop may bring several messages of a lite topic. `HeldLeases` adds them here, and offers only
+each head to handlers.
 
-A broker delivers no more of a lite topic until its head and followers are *settled*: acknowledged,
-retried or rejected. So the client only has to keep the order among the messages of one pop.
+A broker delivers no more of a lite topic until its head and followers are settled. So the client
+only has to keep the order among the messages of one pop.
 """
 
 from collections import deque

@@ -1,9 +1,4 @@
-"""`LiteSubscription` consumes the lite topics that its program adds and removes.
-
-A lite topic is a small ordered queue inside a parent topic, such as one for each chat. In an
-*exclusive* group, a lite topic belongs to the member that subscribed last. In a *wildcard* group,
-members subscribe to none, and the group gets all.
-"""
+"""`LiteSubscription` consumes the lite topics that its program adds and removes."""
 
 from collections.abc import Iterable
 from datetime import datetime

@@ -1,8 +1,6 @@
 """Keeps the set of lite topics that a member subscribes to in sync with the brokers.
 
-A lite topic is a small ordered queue inside a parent topic. `LiteSubscription.add` and `remove`
-change the set. In an *exclusive* group, a lite topic belongs to the member that subscribed last. In
-a *wildcard* group, members subscribe to none, and the group gets all.
+`LiteSubscription.add` and `remove` change the set.
 
 Each master of the parent topic holds the set, but only in memory. After a restart or a failover the
 master refuses the next pop, and the poller sends the whole set again.

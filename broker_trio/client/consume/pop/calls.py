@@ -1,6 +1,5 @@
 """Sends the requests of a popping group to one broker, ours or Apache's.
 
-A *pop* fetches messages and gives each a *lease*, which hides it from the group's other members.
 `Pollers` send the pops. `LeaseUpdates` sends the requests that renew or end a lease: `ack`,
 `change` and `dead_letter`. A lease's *handle* identifies it in those requests.
 

@@ -1,8 +1,7 @@
 """Holds the leases of one member, renews them, and knows how many more messages it wants.
 
-A *lease* hides a popped message from the group's other members until it expires or is settled. To
-*give back* a message is to end its lease at once, without counting an attempt. `Pollers` add the
-messages here, `InFlightMessages` takes them for handlers, and `LeaseUpdates` sends the outcomes.
+`Pollers` add the popped messages here, `InFlightMessages` takes them for handlers, and
+`LeaseUpdates` sends the outcomes.
 
 A member pops only as many messages as its tasks are waiting for, because a message buffered here is
 hidden from idle members. Long polls at several brokers can still bring too many, and the surplus is

@@ -1,8 +1,6 @@
 """Describes the lease of a popped message, and the next request to send for it.
 
-A *lease* hides a popped message from the group's other members until it expires or the client ends
-it. `HeldLeases` (held.py) sets each lease's `action`, and `LeaseUpdates` (updates.py) sends it. To
-*give back* a message is to end its lease at once, without counting an attempt.
+`HeldLeases` (held.py) sets each lease's `action`, and `LeaseUpdates` (updates.py) sends it.
 """
 
 from dataclasses import dataclass

@@ -1,7 +1,7 @@
 """Sends acks, renewals and other lease updates to brokers, and retries them through a failover.
 
-A *lease* hides a popped message from the group's other members. `HeldLeases` sets a lease's next
-action, such as an ack, a retry or a renewal, and passes the lease to `LeaseUpdates.put`.
+`HeldLeases` sets a lease's next action, such as an ack, a retry or a renewal, and passes the lease
+to `LeaseUpdates.put`.
 
 Each broker has at most one task, which sends in rounds: all acks in one request, the other actions
 side by side. So a silent broker delays no other, and a lease has one request at a time, which

@@ -6,9 +6,7 @@
                              (handle_timeout_s)  ├─ ordered, may retry ─▶ put back, after a pause
                                                  └─ else ───────────────▶ `Returns`: to the broker
 
-Each `Subscription` has one `InFlightMessages`. The *inbox* has its fetched messages. A message is
-*settled* when its handler has acknowledged, retried or rejected it, and *resolved* when the
-committed offset may pass it.
+Each `Subscription` has one `InFlightMessages`.
 
 In mode pop, `HeldLeases` is the inbox and gets every outcome. A message that may have killed an
 earlier process passes `CrashGuard` first.

@@ -4,9 +4,9 @@
               ✓   handed   ✓   ✓   ✓   waiting   │ next_offset: where the next pull begins
                   ▲ commit_offset: the smallest unresolved offset, so a crash loses no message
 
-A message is *waiting*, then *handed* to a handler, then either put back or resolved: acknowledged,
-or stored by the broker for a retry. A failed message is *returning* until the broker has it. Only
-resolved messages are removed; `commit_offset` is that of the first one left, or `next_offset`.
+A message is *waiting*, then *handed* to a handler, then either put back or resolved. A failed
+message is *returning* until the broker has it. Only resolved messages are removed; `commit_offset`
+is that of the first one left, or `next_offset`.
 
 There is no I/O and no clock: `now` is an argument, in seconds. `Limits` bounds the messages, their
 bytes, and the span between the oldest unresolved message and the next pull. The span matters when a

@@ -7,10 +7,10 @@
                                         │ no
                                         └──▶ again after a pause; one event reports it
 
-A subscription that pulls puts each failed message into its `Returns`. The message is *resolved*
-once a broker has stored it. Until then the committed offset does not pass it: if this process
-exited, another member would get the message. Unresolved messages count against the option
-`prefetch`, which so bounds those that wait here.
+A subscription that pulls puts each failed message into its `Returns`. The message is resolved once
+a broker has stored it. Until then the committed offset does not pass it: if this process exited,
+another member would get the message. Unresolved messages count against the option `prefetch`, which
+so bounds those that wait here.
 """
 
 from collections import deque
