@@ -1,9 +1,8 @@
 """`broker-trio drill`: breaks a cluster on purpose, and proves its recovery without loss.
 
-A *drill* is one of the scripted faults in ops/drill/catalogue.py, such as killing a master. While
-it runs, a test client (the *ledger*) sends numbered messages, and reads them back at the end. This
-file declares the subcommands, which ops/drill carries out. Operators run the first four, and
-playbooks run `plan` and `observe`:
+ops/drill/catalogue.py lists the drills, such as killing a master. This file declares the
+subcommands, which ops/drill carries out. Operators run the first four, and playbooks run `plan` and
+`observe`:
 
 drill list           the drills, and how long each takes
 drill plan NAME      prints the steps of a drill and runs its checks; changes nothing
@@ -11,9 +10,7 @@ drill run NAME       on a cluster of `up`; exit code 0 pass, 1 fail, 3 refused, 
 drill report DIR     judges the directory of an earlier drill again
 drill observe DIR    measures a drill whose faults a playbook of playbooks/drills injects
 
-In options and outputs, a *fleet* is a cluster on real hosts, and *laptop* is the local cluster of
-`broker-trio up`. A *mark* is a named, timestamped event of a drill, such as `healed` when the fault
-has been reverted.
+ops/drill/__init__.py defines the terms of the options and outputs, such as ledger and mark.
 """
 
 import functools

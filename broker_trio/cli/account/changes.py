@@ -1,7 +1,7 @@
 """The subcommands of `broker-trio account` that create, change and delete accounts.
 
-An account's rights are its *entries*. Each allows or denies some actions on one resource, such as
-Pub on Topic:orders. Each command waits until every server that responds has the change.
+An account's rights are its entries (client/admin/accounts/). Each command waits until every server
+that responds has the change.
 """
 
 import secrets

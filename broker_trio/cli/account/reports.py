@@ -1,8 +1,8 @@
 """Shows whom a cluster refuses or would refuse, and which connections use TLS.
 
-`account gaps` lists *gaps*: requests that the auth mode `enforcing` refuses, including those that
-the mode `permissive` still allows. `connections_watch` is the query of `client list --encrypted`
-and `client list --plaintext`.
+`account gaps` lists the requests that the auth mode `enforcing` refuses, including those that the
+mode `permissive` still allows. `connections_watch` is the query of `client list --encrypted` and
+`client list --plaintext`.
 """
 
 from collections.abc import Mapping

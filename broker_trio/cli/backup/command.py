@@ -1,7 +1,7 @@
 """The group `backup`, and `backup list`.
 
-A *lineage* is one series of a broker's backups in a bucket. A broker that is recovered on new hosts
-begins the next lineage, so the list has a row for each.
+A broker that is recovered on new hosts begins the next lineage (ops/backup/) in its bucket, so the
+list has a row for each lineage.
 """
 
 from itertools import groupby

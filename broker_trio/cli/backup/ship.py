@@ -3,9 +3,9 @@
 All three run on the broker's host. `ship` is a service that uploads a backup at each interval,
 `claim` lets a recovered pair write the backups from then on, and `check` tests the bucket.
 
-A *pair* is a master and its slave. `ship` runs on both hosts, but normally only the slave's
-uploads. The master's does so while no slave is in sync, or when the slave's backup is overdue. One
-attempt to upload is a *round*.
+`ship` runs on both hosts of a pair, but normally only the slave's uploads. The master's does so
+while no slave is in sync, or when the slave's backup is overdue. ops/backup/bucket/uploading.py
+describes a round of uploading.
 """
 
 import random

@@ -1,8 +1,8 @@
 """`broker-trio bench capacity`: measures how many messages a second a cluster can be sized for.
 
-The load rises in steps until sends become too slow. The result is the *rate to plan with*: 70 % of
-the highest rate that met the latency limit. The command also names the bottleneck, such as the
-master's CPU or disk. ops/capacity/ does the measuring.
+The load rises in steps until sends become too slow. The result is the rate to plan with. The
+command also names the bottleneck, such as the master's CPU or disk. ops/capacity/ defines that
+rate, and does the measuring.
 """
 
 import os

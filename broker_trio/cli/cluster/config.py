@@ -1,9 +1,8 @@
 """`broker-trio cluster config`: prints a broker's settings, and changes them while it runs.
 
-The *live* settings are retention, disk limits and quotas. A change of them reaches both replicas
-and survives a restart. It may also make the broker delete messages, so the command first asks the
-broker for a *preview*: the values before and after, and what would be deleted. If that includes
-unread messages, the user must confirm.
+A change of the live settings reaches both replicas and survives a restart. It may also make the
+broker delete messages, so the command first asks the broker for a *preview*: the values before and
+after, and what would be deleted. If that includes unread messages, the user must confirm.
 """
 
 from collections.abc import Callable, Mapping

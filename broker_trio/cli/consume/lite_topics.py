@@ -78,8 +78,7 @@ async def print_lite_topic(
 ) -> None:
     """Print up to the count or the present end; `follow` then asks again each second.
 
-    A *lite topic* is a small ordered queue inside a topic. `starts` has the offset at which to
-    begin on each broker, by default 0.
+    `starts` has the offset at which to begin on each broker, by default 0.
     """
     matches = make_matcher(wanted)
 

@@ -1,7 +1,6 @@
 """`broker-trio group`: lists and describes consumer groups, and shows their lag.
 
-For a single group, `group lag` also shows its *balance*: all messages that a topic has stored,
-divided by their state for that group, such as acknowledged, waiting, in flight or dead.
+For a single group, `group lag` also shows its balance (client/admin/offsets.py).
 """
 
 from collections.abc import Callable, Mapping

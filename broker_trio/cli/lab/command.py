@@ -1,7 +1,7 @@
 """`broker-trio lab`: boots test hosts on this machine, lists them, runs commands, removes them.
 
-A *lab* is a named set of such hosts, with an Ansible inventory, on which the playbooks and drills
-can be tried. The commands that inject faults are in harm.py.
+A lab has a name and an Ansible inventory, so that the playbooks and drills can be tried on it. The
+commands that inject faults are in harm.py.
 """
 
 import os

@@ -1,8 +1,7 @@
 """The subcommands of `broker-trio lab` that inject faults into test hosts, and undo them.
 
-A *lab* is a set of Debian test hosts that `lab up` boots on this machine. The faults are network
-cuts, packet loss, bandwidth limits, frozen or killed processes, full disks, wrong clocks and power
-cuts. ops/lab/faults.py implements most of them.
+The faults are network cuts, packet loss, bandwidth limits, frozen or killed processes, full disks,
+wrong clocks and power cuts. ops/lab/faults.py implements most of them.
 """
 
 from typing import Final

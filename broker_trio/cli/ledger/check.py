@@ -1,14 +1,13 @@
 """`broker-trio ledger check`: judges ledgers without a cluster; the exit code is the verdict.
 
-A *ledger* is a file in which `ledger write` or `ledger read` has recorded the numbered messages
-that it sent or read back. Comparing them shows lost, duplicated and reordered messages. An operator
-runs this after a fault test. ops/ledger/judge.py does the comparison, and this file prints its
-`Report`. The exit codes are:
+Comparing the messages that were sent with those read back shows lost, duplicated and reordered
+messages. An operator runs this after a fault test. ops/ledger/judge.py does the comparison, and
+this file prints its `Report`. The exit codes are:
 
     0 pass    1 fail: a guarantee was broken    5 inconclusive: the evidence does not prove it
 
-People get a table of the guarantees, the *gaps* (times in which no send was acknowledged), and the
-verdict. --json prints the whole report as one document.
+People get a table of the guarantees, the gaps, and the verdict. --json prints the whole report as
+one document.
 """
 
 from dataclasses import asdict

@@ -1,8 +1,7 @@
 """`broker-trio ledger`: sends numbered messages, reads them back, and judges what was lost.
 
-An operator uses it to prove that a cluster loses no acknowledged message under a fault. A *ledger*
-is the file in which one of the first two commands records each message, and a *writer* is one run
-of `ledger write`. The three subcommands work together like this:
+An operator uses it to prove that a cluster loses no acknowledged message under a fault. The three
+subcommands work together like this:
 
     ledger write TOPIC ──▶ TOPIC.written.cbor ┐
     ledger read TOPIC  ──▶ TOPIC.read.cbor    ┴──▶ ledger check FILE … ──▶ pass, fail, inconclusive
@@ -226,8 +225,7 @@ async def run_until_signal(writer: LedgerWriter) -> None:
 def print_written(writer: LedgerWriter, plan: WritingPlan, path: Path, *, as_json: bool) -> None:
     """The counts of a writer, and the causes of its failures.
 
-    `failed` sends were certainly not stored, and `unknown` ones may have been. A *gap* is a time in
-    which no send was acknowledged.
+    `failed` sends were certainly not stored, and `unknown` ones may have been.
     """
     tally = writer.tally
     tree = {

@@ -4,9 +4,8 @@
     no acknowledgement for 1.0 s: 10.0.0.7:10911 refused: SERVICE_NOT_AVAILABLE: …
     acknowledged again after 4.21 s
 
-These commands send numbered messages and read them back, to prove that none was lost. A *gap* is a
-time in which no send was acknowledged. Where stderr is no terminal, as in a drill's log, only the
-outages are printed.
+These commands send numbered messages and read them back, to prove that none was lost. Where stderr
+is no terminal, as in a drill's log, only the outages are printed.
 """
 
 from typing import TYPE_CHECKING, Final

@@ -5,4 +5,6 @@ carry_out.py   prints, confirms and runs a command's plan
 status.py      `pair status`; work.py adds the progress of long-running work to it
 adopt.py       `pair adopt`
 pause.py       `pair pause` and `pair resume`
+
+client/admin/pairs/__init__.py defines the terms of a pair's statuses, such as settled and promised.
 """

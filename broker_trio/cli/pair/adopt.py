@@ -1,10 +1,8 @@
 """`pair adopt` copies the pairs' epoch records to nameservers that have lost or never had them.
 
-An *epoch record* names a pair's master and the replicas that are in sync. Replicas and nameservers
-both keep it, and each change of the pair makes a record with a higher epoch. A nameserver without
-its file of records (`forgot`) takes no part in failovers until it has adopted them
-(docs/internals/failover-rules.md, rule 15). Otherwise it might accept a master that one of the lost
-records rules out.
+A nameserver without its file of records (`forgot`) takes no part in failovers until it has adopted
+them (docs/internals/failover-rules.md, rule 15). Otherwise it might accept a master that one of the
+lost records rules out.
 
 A new cluster needs the command once, as does one in which no majority still has its file. For each
 broker name it takes the highest record that a nameserver keeps or that is in force at a replica

@@ -1,7 +1,7 @@
 """Prints the plan of a command such as `promote`, asks for confirmation, and runs the plan.
 
-A *pair* is a master and its slave. An operator's commands that change one (`promote`, `switchover`,
-`degrade`, `fence` and so on, in command.py) all end in `carry_out`, which goes this way:
+An operator's commands that change a pair (`promote`, `switchover`, `degrade`, `fence` and so on, in
+command.py) all end in `carry_out`, which goes this way:
 
     poll ─▶ plan ─▶ print ─┬─ nothing left to do ─▶ 0      ├─ --dry-run ─▶ 0
                            ├─ a check refuses ─────▶ 3      └─ yes? ─▶ actions ─▶ watched ─▶ 0 or 5

@@ -4,10 +4,6 @@ An operator runs these to change or inspect a pair. Most only choose a function 
 change, and carry_out.py prints, confirms and runs the plan. A replica is called NAME/ID
 (`broker-a/2`) or by its address; with an address `--name` says the broker name. These commands
 print their plan first and can be run again at any time. `pair pause` and `pair resume` act at once.
-
-A *pair* is a master and its slave. It runs *degraded* when the master acknowledges sends with one
-copy. A *fenced* replica may not become master. A master's *lease* is its time-limited permission to
-accept sends, and the *epoch record* is the durable statement of who is master and who is in sync.
 """
 
 import functools

@@ -1,9 +1,8 @@
 """`pair pause` and `pair resume` suspend and resume the automatic failover of a pair.
 
-A *pair* is a master and its slave. An operator pauses it to keep the replicas from changing their
-roles by themselves, as during maintenance. The pause expires after the given time. In the JSON,
-`replicas` are those that took the request, and `silent` the addresses of their peers that did not
-respond.
+An operator pauses a pair to keep the replicas from changing their roles by themselves, as during
+maintenance. The pause expires after the given time. In the JSON, `replicas` are those that took the
+request, and `silent` the addresses of their peers that did not respond.
 """
 
 import shlex

@@ -1,11 +1,7 @@
 """`pair status` prints the statuses of a pair's replicas and nameservers, and what to do next.
 
-A *pair* is a master and its slave. Its *epoch* is a number that grows with each change of the
-master or of the in-sync replicas. Each epoch's *epoch record* names the master and the in-sync
-replicas, and says how many copies a send needs. A replica's `settled` record is the one in force
-for it. Its `promised` epoch is the highest that it has accepted, and is higher while a change is
-under way. Both are part of `kept`, the state on the replica's disk. A *lease* is a master's
-time-limited permission to accept sends.
+A replica's `settled` record and its `promised` epoch are part of `kept`, the state on its disk. The
+promised epoch is the higher one while a change is under way.
 
 During a migration, a broker_trio broker can be the slave of an Apache RocketMQ master. Such a
 broker has no epoch records, and its status has `classic` instead.

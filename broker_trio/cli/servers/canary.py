@@ -1,7 +1,7 @@
 """`broker-trio canary`: runs the canary, a monitoring client, in the foreground.
 
-The canary keeps sending and consuming test messages on each *path* by which clients reach the
-cluster, such as a master's address or a gRPC proxy, and exports the results as metrics.
+The canary keeps sending and consuming test messages on each path (canary/), and exports the results
+as metrics.
 """
 
 import os

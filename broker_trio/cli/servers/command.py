@@ -5,8 +5,8 @@
                                    ▼
                       seams ──▶ server ──▶ supervise: signals, readiness, exit code 0 | 1 | 74
 
-The *seams* are the clock, disk and network that a server is given: here the real ones, in the
-simulator fakes. The commands of the other servers use this module's options and helpers too.
+The server is given the real seams here. The commands of the other servers use this module's options
+and helpers too.
 
 As a child of `up` (`--child`) the server prints one line of JSON on stdout when it is ready, and
 stops at the end of its stdin, because its parent is gone then.

@@ -1,7 +1,6 @@
 """`broker-trio topic lite`: lists the parents of lite topics, or the lite topics of one.
 
-A *lite topic* is a small ordered queue inside an ordinary topic, its *parent*: for example one for
-each chat. Its first message creates it, and a parent can have millions, so the list is paged.
+A lite topic is created by its first message, and a parent can have millions, so the list is paged.
 """
 
 import shlex

@@ -3,9 +3,9 @@
     status of each replica ─┬─▶ verdict        `up` is ready when every pair is healthy and routed
     routes of a nameserver ─┘                  changes of roles are shown while it runs
 
-The *verdict* is the judgement that `pair status` prints: the master (`owner`), any problem, and
-what to do next. A replica's `kept.settled` is its current epoch record, which lists the in-sync
-replicas (`members`) and the copies that a send needs (`min`).
+The verdict of `pair status` has the master (`owner`), any problem, and what to do next. A replica's
+`kept.settled` is its current epoch record, which lists the in-sync replicas (`members`) and the
+copies that a send needs (`min`).
 
 A new pair is healthy within a second, once its slave is in sync. Until then its verdict is
 "degraded", which needs no action and is not shown.

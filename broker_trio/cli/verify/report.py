@@ -1,6 +1,6 @@
 """Formats the progress and the results of `verify` for people.
 
-`verify` has each broker read its store in search of damage. One such reading is a *pass*.
+`verify` has each broker read its store in search of damage, in a pass (client/admin/integrity/).
 """
 
 from collections.abc import Iterable, Mapping
