@@ -1,7 +1,7 @@
 """Lays out a consumer group's balance in a topic as a stacked bar, for the group's page.
 
-The *balance* divides all messages that the topic has stored by their state for that group, such as
-acknowledged, waiting, in flight or dead. The bar has a part for each state.
+The bar has a part for each state of the balance (client/admin/offsets.py), such as acknowledged,
+waiting, in flight or dead.
 """
 
 from typing import Final, NamedTuple

@@ -1,7 +1,7 @@
 """The console's pages that list the reports of `broker-trio drill`, and show one.
 
-A *drill* injects a fault into a cluster on purpose, and measures the recovery time (RTO) and any
-lost messages. Each run leaves a directory with a report.json and a report.html.
+A report has the recovery time (RTO) and any lost messages. Each run of a drill leaves a directory
+with a report.json and a report.html.
 """
 
 from pathlib import Path

@@ -1,7 +1,6 @@
 """The console's page that lists the lite topics of one parent topic, with their backlog.
 
-A *lite topic* is a small ordered queue inside an ordinary topic, its *parent*: for example one for
-each chat. A parent can have millions, so the list is paged and can be searched.
+A parent can have millions of lite topics, so the list is paged and can be searched.
 """
 
 from starlette.responses import Response

@@ -1,8 +1,8 @@
 """The console's pages that browse, tail and search a topic, and show one message with its trace.
 
-A topic is read in *steps*, one for each HTTP request. Each response links to the next step with the
-offsets that remain (the parameter `at`), so the console keeps no state for a search. A *lite topic*
-is a small ordered queue inside the topic, with offsets of its own.
+A topic is read in steps (console/scan.py). Each response links to the next step with the offsets
+that remain (the parameter `at`), so the console keeps no state for a search. A lite topic has
+offsets of its own.
 """
 
 from collections.abc import Callable
