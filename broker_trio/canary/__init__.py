@@ -4,6 +4,6 @@
                                                   probes.py, proxy_probe.py
 
 A *path* is one way into the cluster: the nameservers, a master's own address, a pair's floating or
-balancer address, or one proxy to one broker. The canary is an ordinary client with an account, so
-it sees faults that no server knows of.
+balancer address, or one proxy to one broker. A *probe* is one test of a path. The canary is an
+ordinary client with an account, so it sees faults that no server knows of.
 """

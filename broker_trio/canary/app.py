@@ -1,8 +1,4 @@
-"""Puts the canary together: a task for each path, and the HTTP listener for its metrics.
-
-The canary is a monitoring client. A *path* is one way by which clients reach the cluster, such as a
-master's address or a proxy.
-"""
+"""Puts the canary together: a task for each path, and the HTTP listener for its metrics."""
 
 import hashlib
 import hmac

@@ -1,7 +1,7 @@
-"""Decides from the routes which ways into the cluster (*paths*) the canary probes. No I/O.
+"""Decides from the routes which paths the canary probes. No I/O.
 
-The canary is a monitoring client. Each broker name has a path to its master's own address, one to
-its pair's floating or balancer address if it has one, and one through each gRPC proxy.
+Each broker name has a path to its master's own address, one to its pair's floating or balancer
+address if it has one, and one through each gRPC proxy.
 
 A broker that an operator has *drained* (made read-only) is not probed, as producers leave it too. A
 broker that leaves the routes without a drain has failed, so its paths stay.

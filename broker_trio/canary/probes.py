@@ -1,8 +1,7 @@
 """Implements the canary's probes of the nameservers, and of a broker by the remoting protocol.
 
-The canary is a monitoring client. A *path* is one way by which clients reach the cluster, and a
-*probe* is one test of it: fetching the routes, or sending a message and pulling it again. app.py
-runs each path's probe once a second by default.
+A probe fetches the routes, or sends a message and pulls it again. app.py runs each path's probe
+once a second by default.
 """
 
 from collections.abc import Sequence

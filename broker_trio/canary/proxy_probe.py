@@ -1,8 +1,8 @@
 """Probes one broker through one gRPC proxy: sends a message, receives it and acknowledges it.
 
-The canary, a monitoring client, runs one such probe for each combination of broker and proxy. All
-probes of a broker share one queue. Each canary has a tag and a group for each proxy, so that no
-probe takes the message of another.
+The canary runs one such probe for each combination of broker and proxy. All probes of a broker
+share one queue. Each canary has a tag and a group for each proxy, so that no probe takes the
+message of another.
 """
 
 import hashlib
