@@ -1,8 +1,8 @@
 """Finds when a broker's waiting messages are due, and delivers them after a jump of the clock.
 
 `RocketMQ.jump` uses this, so that a test need not wait for a delay. Messages wait in three ways: as
-timers, in the delay levels, and in the *leases* of pop, which hide a popped message until it is
-due again. A retry may be in any of them.
+timers, in the delay levels, and in the leases of pop, which hide a popped message until it is due
+again. A retry may be in any of them.
 """
 
 from typing import Final

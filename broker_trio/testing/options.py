@@ -344,7 +344,7 @@ class Duplicates:
             return append_batch(draft)
 
         def append_burst_twice(burst: BurstMessages) -> AppendedBurst:
-            """A *burst* is several single sends of one connection, which are stored together."""
+            """The single sends of a burst are stored together."""
             if count := min(self.left, len(burst.bodies)):
                 self.left -= count
                 fields = msgspec.structs.astuple(burst)
