@@ -9,5 +9,14 @@ judge what the clients saw. Equal seeds give equal runs.
 
 A name such as I1 or I19 is an invariant of docs/internals/promises-proved.md. T1, T2, … and
 "failover rule 9" refer to docs/internals/failover-rules.md. A *planted bug* is one that a test puts
-into a broker, to prove that the checkers would find it.
+into a broker, to prove that the checkers would find it: a scenario calls its argument `plant` with
+each broker, and the default, `sound`, puts none.
+
+The *history* is the clients' record of a run, and a *checker* tests one invariant on it after the
+run has ended. A *node* is a simulated machine. network.py defines a cut link, media.py a disk's
+platter, and promises.py a cell of the table of guarantees.
+
+A pair's modes A and B replicate asynchronously, C and D synchronously; B and D also fsync before
+they acknowledge (SYNC_FLUSH). The *members* of an epoch record are the replicas that count as in
+sync. cluster/pair_watch.py says how such a record is proposed and settled.
 """

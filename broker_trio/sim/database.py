@@ -1,6 +1,5 @@
 """Implements the Database seam on a simulated disk: SQLite in memory, saved whole at each commit.
 
-A *seam* is an interface between the servers and the operating system, which the simulator replaces.
 The statements are the real ones. The file is replaced through the disk, so that kills, power
 losses, errors, a full disk and flipped bits strike it as they strike any other file.
 """

@@ -6,9 +6,8 @@ so it stays over restarts, with all that survived a crash. Each call of a proces
 `alive` or `enter` first and `done` after its effect, which is where kills, planned errors and power
 losses happen.
 
-`Dead` is the exception that each call of a killed process raises. The *platter* is the durable
-storage below the page cache. `entropy` is the run's seeded random generator, and `trace` adds an
-event to the run's log.
+`Dead` is the exception that each call of a killed process raises. `entropy` is the run's seeded
+random generator, and `trace` adds an event to the run's log.
 """
 
 import errno

@@ -7,10 +7,10 @@ Each simulated machine has one, and tests of the store make their own:
     disk.crash(power=True)                     from now on every call of the process raises Dead
     disk.restart()                             the next process may use it; old handles stay dead
 
-The Disk *seam* is the interface through which servers reach the file system, so they run on a
-`SimDisk` unchanged. Calls that wait (`flush`, `read_at`, `replace`, `sync_directory`) sleep for a
-random time, which costs nothing under a Trio MockClock. They use no threads, because virtual time
-would jump while a thread works.
+Servers reach the file system through the Disk seam, so they run on a `SimDisk` unchanged. Calls
+that wait (`flush`, `read_at`, `replace`, `sync_directory`) sleep for a random time, which costs
+nothing under a Trio MockClock. They use no threads, because virtual time would jump while a thread
+works.
 
 `capacity_bytes`, `inodes_max`, `cold` (the share of reads that miss the page cache) and `slow` (a
 factor of every wait) may be set at any time; `faults` plans errors.

@@ -1,7 +1,5 @@
 """Implements the File seam on a simulated disk: one open file, with its page cache.
 
-The File *seam* is the interface through which servers use an open file, real or simulated.
-
 A write is in the cache when it returns, and dirty until a flush that began later has ended. As on
 Linux, a flush that fails with EIO leaves the pages readable and clean: the next flush succeeds
 although the data never reached the disk. So callers must not repeat a failed flush.

@@ -1,8 +1,8 @@
 """Simulates the contents of a disk, in the page cache and on the platter, and power losses.
 
 The simulated disk (device.py, file.py) keeps its files here, so that tests can check recovery from
-crashes. The *platter* is the durable storage. An operation is *dirty* while it is only in the page
-cache, and reaches the platter like this:
+crashes. The *platter* is the durable storage below the page cache. An operation is *dirty* while it
+is only in the page cache, and reaches the platter like this:
 
     write ──> cache ──(dirty operations, in order)──> durable
                           flush: all of them, or after EIO some, and the rest is forgotten

@@ -11,14 +11,13 @@ many times a second. Each finds some kinds of fault:
     poll   ─▶ the master's cut links, and since when         ─▶ the three cuts
 
 A *cell* is one durability mode (the *row*) under one kind of fault, such as mode D under a power
-loss. The row is the master's mode when the fault strikes. For a pair it is a letter: A and B
-replicate asynchronously, C and D synchronously, and B and D fsync before they acknowledge. It is
+loss. The row is the master's mode when the fault strikes. For a pair it is a letter, A to D. It is
 `degraded` for a synchronous pair that acknowledges with one copy, and the flush mode for a single
 broker.
 
 The three cuts part the master from its slave, from most nameservers, or from both. A pair's cut
-counts only once it has outlasted the slave's timeout or the master's *lease*, its time-limited
-permission to write. This module only observes; it never changes a run.
+counts only once it has outlasted the slave's timeout or the master's lease. This module only
+observes; it never changes a run.
 """
 
 from typing import Final, NamedTuple, Protocol, final

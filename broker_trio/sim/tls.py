@@ -4,10 +4,9 @@ The handshake is one line in each direction. It begins with the byte 0x16, as re
 
     client   0x16, its certificate or null ─▶       ◀─ 0x16, its certificate; null refuses   server
 
-The Tls *seam* is the interface through which servers use TLS; simulated ones get `load` from here.
-After the handshake above, plain bytes follow. A certificate is a line of JSON, in files and on the
-wire. It is refused for the same reasons as a real one and with the same error texts, but it expires
-by the simulated clock.
+Simulated servers get `load` from here. After the handshake above, plain bytes follow. A certificate
+is a line of JSON, in files and on the wire. It is refused for the same reasons as a real one and
+with the same error texts, but it expires by the simulated clock.
 """
 
 from collections.abc import Callable, Iterable

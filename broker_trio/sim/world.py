@@ -1,7 +1,7 @@
 """Simulates machines with a disk, a clock, a network and one process each, which can be killed.
 
-Every simulated run has one `World`. Its *scenario*, the function that plays the run, makes a `Node`
-for each server and client, and starts and kills them:
+Every simulated run has one `World`. Its scenario makes a `Node` for each server and client, and
+starts and kills them:
 
     world = World(seed, nursery)                    usually made by `simulate`
     node = world.node("a", main)                    `async def main(node)` is the process

@@ -1,11 +1,10 @@
 """Checks that a simulated pair lost only what its mode allows, and that both logs are equal.
 
-The checkers run at the end of each scenario of a master and its slave. Modes A and B replicate
-asynchronously, C and D synchronously; B and D also fsync before they acknowledge. Each change of
-master makes an *epoch record*, which names the new master and the log offset at which it starts.
+The checkers run at the end of each scenario of a master and its slave. Each change of master makes
+an epoch record, which names the new master and the log offset at which it starts.
 
-A *switchover* is a planned change of master (`handover` in its record). A record is *forced* if an
-operator made it with `--accept-loss`. The modes allow these losses:
+A switchover has `handover` in its record. A record is *forced* if an operator made it with
+`--accept-loss`. The modes allow these losses:
 
     mode    SEND_OK     a message that was acknowledged or read may be lost
     C, D    two copies  only if an operator accepted a loss (a forced record)

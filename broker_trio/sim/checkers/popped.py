@@ -1,8 +1,8 @@
 """Checks what the consumers of a group see when they pop messages in a simulated run.
 
-A pop *leases* a message to one consumer: it is invisible to the others for some time, and comes
-again unless it is acknowledged by then. The scenarios of pop and of gRPC proxies report each
-response to a `PopBook`, which checks these invariants:
+A popped message is invisible to the other consumers during its lease, and comes again unless it is
+acknowledged by then. The scenarios of pop and of gRPC proxies report each response to a `PopBook`,
+which checks these invariants:
 
     I39  each acknowledged message is acknowledged by a consumer, or becomes a dead letter
     I40  a message comes again on time: not early, not after its ack, and not late

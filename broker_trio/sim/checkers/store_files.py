@@ -8,8 +8,8 @@ the result on the right:
     delete all derived files, open again    the same queues, rebuilt from the commit log alone
 
 The check opens the real store on the simulated disk after the broker has exited. *Derived* files
-are those that a store can rebuild, such as consume queues and the key index. The *history* holds
-the messages that a client read from the running broker at the end of the run.
+are those that a store can rebuild, such as consume queues and the key index. The history holds the
+messages that a client read from the running broker at the end of the run.
 
 A `Violation` names an invariant: I5 (an offset always holds the same message), I16 (no reader gets
 a damaged message) or I51 (damaged files are repaired, and here: only those).

@@ -1,13 +1,11 @@
 """Defines checkers, and runs those of one simulated run.
 
-A *checker* tests one invariant after a run has ended. Each scenario picks its checkers, and `judge`
-runs them:
+Each scenario picks its checkers, and `judge` runs them:
 
     for checker in checkers: checker.check(history)    raises Violation for the first broken rule
 
-A checker reads nothing but a `History`, the record of what a run's clients sent and received, so
-that unit tests can give it one made by hand. The numbered invariants are in
-docs/internals/promises-proved.md.
+A checker reads nothing but a `History`, so that unit tests can give it one made by hand. The
+numbered invariants are in docs/internals/promises-proved.md.
 """
 
 from collections.abc import Sequence

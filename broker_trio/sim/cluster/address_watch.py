@@ -4,12 +4,11 @@ A pair's *floating address* is an IP address that moves to the master's host, so
 no new route after a failover. In production `AddressGrant` decides from a replica's status whether
 its host may claim or keep that address. The simulated network cannot move addresses, so the
 failover scenarios run one `AddressWatch` per host. It feeds a real `AddressGrant` with statuses,
-and compares the decisions with the true state of the replica's disk and its lease (a master's
-time-limited permission to write).
+and compares the decisions with the true state of the replica's disk and its lease.
 
 A host may *claim* the address (start to hold it) or *keep* it (go on holding it). After a planned
-change of master, the old one *forwards* sends and may keep the address for `DRAIN_S_MAX` longer.
-I23 is the invariant's number in docs/internals/promises-proved.md.
+change of master, the old one forwards sends and may keep the address for `DRAIN_S_MAX` longer. I23
+is the invariant's number in docs/internals/promises-proved.md.
 """
 
 from typing import Final, final

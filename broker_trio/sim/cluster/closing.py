@@ -12,8 +12,7 @@ Scenarios without a pair call `conclude` after their last fault. The *proof* is 
 which show that the cluster works again. They join the run's history of sends and deliveries, and
 the checkers judge them like all others.
 
-The *history* is the clients' record of the run, and a *checker* tests one invariant on it.
-*Derived* files are those that a store can rebuild from its commit log. I19 says that everything
+sim/checkers/store_files.py says which of a store's files are derived. I19 says that everything
 works again within 30 s of the last fault. Topics that begin with % hold retries and dead letters.
 """
 

@@ -4,9 +4,9 @@ The consumer starts at its group's offset and returns there after every error, s
 uncommitted messages. A message whose handler fails is sent back for a retry. The consumer keeps
 running whatever happens to the cluster, and can be killed like any node.
 
-Scenarios start it with `go`, on a simulated machine (*node*) of its own. It writes each delivery
-and send-back to the cluster's *history*, which the checkers judge at the end. The only thing that
-it judges itself is I16: no reader gets a damaged message.
+Scenarios start it with `go`, on a node of its own. It writes each delivery and send-back to the
+cluster's history, which the checkers judge at the end. The only thing that it judges itself is I16:
+no reader gets a damaged message.
 """
 
 from collections.abc import Callable

@@ -1,15 +1,12 @@
 """Checks that a simulated pair fails over by itself when it must, and only then.
 
-A *pair* is a master and its slave. The two invariants, by their numbers in
-docs/internals/promises-proved.md, are:
+The two invariants, by their numbers in docs/internals/promises-proved.md, are:
 
     I21   sends are acknowledged within 10 s of the last fault or repair, if a member may lead
     I22   no replica takes over from a healthy master, or degrades unheard
 
-A *member* is a replica that counts as in sync. A master *degrades* when it drops its slave and
-acknowledges with one copy; *unheard* means without reaching a majority of the nameservers. A
-replica takes either action by *proposing* an epoch record, which names the next master and members.
-The proposal is *settled* once it is in force. The *autopilot* is the part of a broker that decides.
+*Unheard* means without reaching a majority of the nameservers. A replica fails over or degrades by
+proposing an epoch record. The *autopilot* is the part of a broker that decides.
 
 The failover scenarios call `poll` many times a second. The watch judges by the true state of links,
 disks and processes, which no replica knows. It trusts the replicas only about an operator's pause
@@ -17,10 +14,9 @@ of automatic failover (rule T9) and the cool-down after a failover (T7), whose l
 sim/scenarios/failover/courses.py checks. While a firewall is in place, the scenario decides whether
 and when sends must succeed.
 
-A master writes only while it has a *lease*, which its slave or a majority of the nameservers
-renews. A replica's `Machine` is its failover state machine. In an epoch record, `prev` is the epoch
-that it follows, `min` the copies that an acknowledgement needs, and `floor` the oldest epoch whose
-members hold all acknowledged messages. `handover` marks a planned switchover.
+A replica's `Machine` is its failover state machine. In an epoch record, `prev` is the epoch that it
+follows, `min` the copies that an acknowledgement needs, and `floor` the oldest epoch whose members
+hold all acknowledged messages. `handover` marks a planned switchover.
 """
 
 from typing import Final, final

@@ -1,7 +1,7 @@
 """Records what the clients of a simulated cluster did and saw, for the checkers.
 
 Each simulated run has one `History`. Its producers and consumers add to it as they go, and at the
-end *checkers* compare what was acknowledged with what was delivered and stored. Its entries are:
+end checkers compare what was acknowledged with what was delivered and stored. Its entries are:
 
     SendAttempt     one attempt of a producer to send a message, and its outcome
     SimDelivery     one message that a consumer got

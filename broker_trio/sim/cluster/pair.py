@@ -1,7 +1,7 @@
 """Simulates a pair of two brokers with three nameservers, in one of four modes.
 
-A *pair* is a master and its slave under one broker name. The scenarios of replication and failover
-run one, with the real servers on simulated machines:
+The scenarios of replication and failover run such a pair, with the real servers on simulated
+machines:
 
     pair = Pair(world, mode_of(world))         b0 (first master), b1 (first slave), ns0 ns1 ns2
     await pair.wait_healthy()                  until one is master and the other is in sync
@@ -13,14 +13,11 @@ run one, with the real servers on simulated machines:
     D      SYNC    sync          on the disks of both
 
 The seed chooses the mode, so four consecutive seeds cover all four. `watch` checks both replicas
-many times a second, and notes every *epoch record* that comes into force. Such a record names the
-master and the *members*, the replicas that count as in sync. A member has *settled* the record once
-its log holds everything that was acknowledged before it.
+many times a second, and notes every epoch record that comes into force. A member has *settled* the
+record once its log holds everything that was acknowledged before it.
 
-A master may write only while it has a *lease*, which its slave or most nameservers renew. It is
-*degraded* while it acknowledges without its slave (`min`, the copies that it needs, is then 1). A
-replica's `machine` is its failover state machine, whose `may_write` returns None or the reason why
-not. `plant` is called with each broker, so that a test can put a bug into it; `sound` puts none.
+While a master is degraded, `min`, the copies that it needs, is 1. A replica's `machine` is its
+failover state machine, whose `may_write` returns None or the reason why not.
 """
 
 from typing import ClassVar, Final, NamedTuple, final

@@ -1,7 +1,6 @@
 """Ends a simulated run of a pair: heals it, follows `pair status`, reads everything and judges.
 
-A *pair* is a master and its slave. Its scenarios call `conclude_pair` after their last fault, which
-takes these steps:
+The scenarios of pairs call `conclude_pair` after their last fault, which takes these steps:
 
     healed ─▶ all that is down starts ─▶ a careful operator follows the instructions until the
     slave is in sync ─▶ proof: sends succeed ─▶ consumers reach the end ─▶ both logs are compared
@@ -13,9 +12,9 @@ takes these steps:
 to read every queue into the run's history, which the checkers compare with what was sent. After the
 last fault the pair has HEALTHY_S virtual seconds to recover, and each client 30 more.
 
-The simulated `Operator` sends the commands that `pair status` advises. A *checker* tests one
-invariant and raises `Violation`; I19 is the invariant that everything recovers in time. Mode C
-replicates synchronously but does not wait for fsyncs, so a power loss of both may lose messages.
+The simulated `Operator` sends the commands that `pair status` advises. A checker raises
+`Violation`; I19 is the invariant that everything recovers in time. Mode C replicates synchronously
+but does not wait for fsyncs, so a power loss of both may lose messages.
 """
 
 from collections.abc import Sequence

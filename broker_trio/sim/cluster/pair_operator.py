@@ -1,6 +1,6 @@
 """Simulates the operator of a pair, who works from another host, carefully or carelessly.
 
-A *pair* is a master and its slave. `Operator` has methods for both ways of working:
+`Operator` has methods for both ways of working:
 
     careful    poll all servers ─▶ the advice of `pair status` ─▶ a checked plan ─▶ its actions
     careless   any action to any replica at any moment, without a status: the wrong one, twice, both
@@ -13,7 +13,7 @@ simulated network. The response to an action is not trusted: the next status sho
 The verbs used here:
 
     promote    become the master            degrade    acknowledge without the slave
-    pause      stop writing, for a switchover (a planned change of master)
+    pause      stop writing, for a switchover
     handover   take over from the paused master, whose log ends at `end`
     resume     write again after a switchover has failed
 """

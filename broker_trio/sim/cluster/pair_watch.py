@@ -1,7 +1,7 @@
 """Checks the invariants of a simulated pair many times a second, from inside both brokers.
 
-A *pair* is a master and its slave. Most scenarios of a pair run `PairWatch.run` in the background,
-and a replica also calls `poll` when its state changes. A poll raises `Violation` unless:
+Most scenarios of a pair run `PairWatch.run` in the background, and a replica also calls `poll` when
+its state changes. A poll raises `Violation` unless:
 
     I1    a replica that is no member does not count towards an acknowledgement (rule 6)
     I7    under one master, a group's offset moves back only if a client commits a lower one
@@ -11,11 +11,11 @@ and a replica also calls `poll` when its state changes. A poll raises `Violation
     I9    two replicas never settle different records of one epoch
     I10   each in-sync replica holds the log up to the confirm offset
 
-An *epoch record* names the master of one epoch, the *members* (the stores that count as in sync),
-and `min`, the copies that an acknowledgement needs. An epoch is a counter with its master's store
-id, and a higher counter is later. A future master proposes a record, and *settles* it, which puts
-it in force, once the other replica or most nameservers have accepted it. The *confirm offset* is
-the end of the log that consumers may see. The rules are in docs/internals/failover-rules.md.
+An epoch record lists its members by their stores, and has `min`, the copies that an acknowledgement
+needs. An epoch is a counter with its master's store id, and a higher counter is later. A future
+master proposes a record, and *settles* it, which puts it in force, once the other replica or most
+nameservers have accepted it. The *confirm offset* is the end of the log that consumers may see. The
+rules are in docs/internals/failover-rules.md.
 
 The watch also keeps every epoch record that came into force, for the checkers at the run's end.
 

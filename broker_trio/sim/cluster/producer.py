@@ -1,8 +1,8 @@
 """Simulates a producer, which sends messages with different bodies and notes how each send ended.
 
-Scenarios start it with `go`, on a simulated machine (*node*) of its own. It uses the real client,
-and records a `SendAttempt` for each message in the cluster's *history*, which the checkers judge at
-the end of the run. An attempt takes one of three forms:
+Scenarios start it with `go`, on a node of its own. It uses the real client, and records a
+`SendAttempt` for each message in the cluster's history, which the checkers judge at the end of the
+run. An attempt takes one of three forms:
 
     attempt ──▶ SEND_MESSAGE_V2 of one message     ──▶ one SendAttempt
             ├─▶ SEND_BATCH_MESSAGE of a few        ──▶ one each, with the same `batch`

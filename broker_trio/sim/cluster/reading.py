@@ -1,8 +1,7 @@
 """Reads the final state of a simulated cluster into its history: messages and group offsets.
 
-The *history* is the record of a run that the checkers judge. closing.py and pair_closing.py call
-these functions after the last fault. They read as a client does, and never retry: at the end of a
-run everything must work.
+closing.py and pair_closing.py call these functions after the last fault. They read as a client
+does, and never retry: at the end of a run everything must work.
 
 A `Violation` names an invariant: I5 (an offset always holds the same message), I16 (no reader gets
 a damaged message) or I19 (everything works again soon after the last fault).

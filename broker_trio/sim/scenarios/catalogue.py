@@ -4,10 +4,8 @@ The command line and the tests run scenarios through `run`. The same run from a 
 
     broker-trio sim power_loss --seed 4711
 
-A *scenario* runs a simulated cluster under one kind of load and faults, and checks the outcome. The
-seed decides every random choice. A run that passes returns its counts (`PassedRun`), and one that
-fails raises. `plant` is called with each broker, so that a test can put a bug into it and see that
-a check finds it; `sound` puts none.
+The seed decides every random choice. A run that passes returns its counts (`PassedRun`), and one
+that fails raises.
 
 A failure shows its seed, the last events and this command. The servers' many log lines are off by
 default; a second run with the same seed gives them.

@@ -15,8 +15,8 @@ append and response, takes a few milliseconds, which random times would hardly e
 
 Each ends with `conclude`, which repairs everything, reads all queues, and runs the checkers of
 `always`: nothing acknowledged is lost, duplicated, reordered or undelivered. `SYNC` and `SMALL` are
-store settings with SYNC_FLUSH and ASYNC_FLUSH. Through `plant`, a test can put a bug into the
-broker; `sound` puts none. I57 is the invariant that a disk error stops the broker within a second.
+store settings with SYNC_FLUSH and ASYNC_FLUSH. I57 is the invariant that a disk error stops the
+broker within a second.
 """
 
 import errno

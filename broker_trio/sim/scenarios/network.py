@@ -13,11 +13,9 @@ How long a nameserver may keep a lost broker in its routes:
     power loss or cut   90 s to 127 s: 120 s after the last registration, which is at most 28 s old,
                         and up to 5 s until the next check for silent brokers
 
-A *cut* holds back all bytes until it is healed, and a *stall* is a cut that ends by itself. Both
-scenarios end with `conclude`, which reads all queues and checks (`always`) that each acknowledged
-message is stored once and was delivered. A wrong route violates I19, recovery in time. `SYNC` and
-`SMALL` are store settings with SYNC_FLUSH and ASYNC_FLUSH. A test may pass `plant` to put a bug
-into the brokers; `sound` puts none.
+Both scenarios end with `conclude`, which reads all queues and checks (`always`) that each
+acknowledged message is stored once and was delivered. A wrong route violates I19, recovery in time.
+`SYNC` and `SMALL` are store settings with SYNC_FLUSH and ASYNC_FLUSH.
 """
 
 from collections.abc import Awaitable, Callable

@@ -7,9 +7,8 @@ long_poll        many consumers wait at the end of every queue: no wake-up is lo
 delays           messages with delay levels: never early, at most a second late
 
 The clients record all that they send and get. `conclude` then restarts the broker, reads its
-queues, and gives that record to the *checkers*, each of which raises if its invariant is broken.
-`SYNC` and `SMALL` are store settings with SYNC_FLUSH and ASYNC_FLUSH. `plant` lets a test put a bug
-into the broker, to prove that a checker finds it; `sound` puts none.
+queues, and gives that record to the checkers. `SYNC` and `SMALL` are store settings with SYNC_FLUSH
+and ASYNC_FLUSH.
 """
 
 from typing import Final

@@ -13,8 +13,6 @@ overload     producers send more than a slow disk takes: memory stays within its
 Wrong refusals violate I20 (a refused message is not stored, and the reason is right), and too much
 memory violates I17. Each run ends with `conclude`, whose checkers (`always`) find lost, duplicated
 and undelivered messages. `SYNC` and `SMALL` are store settings with SYNC_FLUSH and ASYNC_FLUSH.
-`plant` is a hook that is called with the broker, in which a test can put a bug; `sound` does
-nothing.
 """
 
 import errno

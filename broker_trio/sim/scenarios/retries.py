@@ -9,7 +9,7 @@ The body decides how often a message fails, and with which delay level it is sen
 
 `conclude` ends the run and judges it: `always` gives the usual checks for lost and duplicated
 messages, and `RetriesComeBack` checks the retries. `SYNC` and `SMALL` are store settings with
-SYNC_FLUSH and ASYNC_FLUSH. `plant` lets a test put a bug into the broker; `sound` puts none.
+SYNC_FLUSH and ASYNC_FLUSH.
 """
 
 from typing import Final

@@ -5,9 +5,8 @@ clients without them) or `enforcing`. The scenario changes these in the order th
 would, and checks that no request is denied and that sends go on (invariant I34).
 
 This is the scenario `access_migration` of `broker-trio sim`. `busy` keeps clients working on the
-pair (a master and its slave), and checks for lost messages when its block ends; `verdict` then has
-the run's counts. `client_sign` and `client_ca` say whether the clients use an account and TLS.
-`plant` lets a test put a bug into the brokers; `sound` puts none.
+pair, and checks for lost messages when its block ends; `verdict` then has the run's counts.
+`client_sign` and `client_ca` say whether the clients use an account and TLS.
 """
 
 from broker_trio.model.codes import RequestCode
@@ -53,8 +52,7 @@ async def access_migration(world: World, *, plant: Plant = sound) -> PassedRun:
 async def _give_accounts(run: AccessRun) -> None:
     """Create the accounts, and let the clients use theirs and TLS.
 
-    Before that, the master must have noted a *gap*: a request that it allows only because it is
-    permissive.
+    Before that, the master must have noted a would-be denial (a gap).
     """
     secured = run.secured
     if not any(

@@ -1,6 +1,6 @@
 """Changes accounts on both sides of simulated network partitions, and checks that servers agree.
 
-Each broker and nameserver has its own *table* of accounts, and accepts changes to it. This scenario
+Each broker and nameserver has its own table of accounts, and accepts changes to it. This scenario
 of `broker-trio sim` checks two invariants:
 
 I35   all tables are equal 10 s after the last fault, with every new account and no deleted one
@@ -8,7 +8,7 @@ I36   no account reads a message of a topic that it has no right to
 
 `busy` keeps clients working on a master and its slave, and checks for lost messages when its block
 ends. `as_root` sends a request that is signed with the cluster secret, and `must` also requires its
-success. A test can put a bug into the brokers with `plant`; `sound` puts none.
+success.
 """
 
 from itertools import product

@@ -1,17 +1,16 @@
 """Simulates the rotation of a secret on a busy pair, and checks that no request is denied.
 
-A rotation has three steps: all servers accept the new secret, all use it, all drop the old one.
-The seed chooses what is rotated: the cluster secret, with which servers authenticate to each other
-(in the file `inner`), the key that a pair's replicas share, the CA, or an account's secret.
+A rotation has three steps: all servers accept the new secret, all use it, all drop the old one. The
+seed chooses what is rotated: the cluster secret (in the file `inner`), the key that a pair's
+replicas share, the CA, or an account's secret.
 
 Each step is interrupted after some hosts, for long enough that those read their files. Then a
 server restarts and the replicas' connections break, because keys and certificates are checked only
 on new connections.
 
 This is the scenario `access_rotation` of `broker-trio sim`; a denial violates its invariant, I34.
-`busy` keeps clients working on the pair (a master and its slave), and checks for lost messages at
-the end. `secured.files` holds each host's files of secrets. `plant` lets a test put a bug into the
-brokers; `sound` puts none.
+`busy` keeps clients working on the pair, and checks for lost messages at the end. `secured.files`
+holds each host's files of secrets.
 """
 
 from collections.abc import Callable

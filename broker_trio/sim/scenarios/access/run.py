@@ -3,9 +3,8 @@
 The simulated scenarios of this package share `AccessRun`. *Root* is an operator on a server's own
 host, who signs requests with the cluster secret instead of an account.
 
-A *pair* is a master and its slave. `load` is the pair with its clients, and `secured` their
-accounts and certificates. I34 is the invariant's number in docs/internals/promises-proved.md.
-`plant` is a test's hook for putting a bug into the brokers.
+`load` is the pair with its clients, and `secured` their accounts and certificates. I34 is the
+invariant's number in docs/internals/promises-proved.md.
 """
 
 from typing import Final, final

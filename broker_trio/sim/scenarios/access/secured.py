@@ -5,10 +5,9 @@ The scenarios and tests of access control wrap their cluster in it:
     secured = SecuredCluster(cluster)       before the start; accounts and TLS are enforced
     secured.files["b0"]["inner"] = …        a server reads its files again by itself
 
-`files` holds each host's files by name. `inner` has the cluster secret, with which servers
-authenticate to each other, and `pair.key` the key that a master and its slave share. `ca` and
-`certificate` are for TLS. A mode is "disabled", "permissive" (clients without an account or TLS are
-served too) or "enforcing".
+`files` holds each host's files by name. `inner` has the cluster secret, and `pair.key` the key that
+a master and its slave share. `ca` and `certificate` are for TLS. A mode is "disabled", "permissive"
+(clients without an account or TLS are served too) or "enforcing".
 """
 
 import errno

@@ -1,9 +1,8 @@
 """Compares what the brokers' devices hold with what was written, and with each other.
 
-The simulated damage scenarios use this to see whether every damaged file was repaired. A *unit* is
-an entry of a consume queue, and a *table* is the JSON file of topics, groups or consumer offsets.
-Each `compare_` function yields the differences as sentences. None asks a broker or reads the page
-cache, which could hide damage on the device.
+The simulated damage scenarios use this to see whether every damaged file was repaired.
+sim/checkers/stored.py defines a unit. Each `compare_` function yields the differences as sentences.
+None asks a broker or reads the page cache, which could hide damage on the device.
 """
 
 import json

@@ -1,17 +1,15 @@
 """Damages any files of a pair, but never both copies of one thing: nothing may be lost.
 
-A *pair* is a master and its slave. A run takes these steps:
+A run takes these steps:
 
 each round:  stop none, one or both ─▶ damage ─▶ start ─▶ sends, reads and an outage
              ─▶ the files are right again ─▶ perhaps a new disk
 the end:     both lose power ─▶ a new group reads all ─▶ switchover ─▶ another one does
 
 This is the simulated scenario `damage_pair`. Each replica must repair a damaged file by itself,
-from the other replica or from its own commit log. The *rig* is the running pair with its clients.
+from the other replica or from its own commit log.
 
-The rig's steps raise `Violation` if a file stays wrong or a group misses a message. A group's
-*balance* is the brokers' count of its messages by state. `plant` lets a test put a bug into the
-brokers; `sound` puts none.
+The rig's steps raise `Violation` if a file stays wrong or a group misses a message.
 """
 
 from typing import Final, final

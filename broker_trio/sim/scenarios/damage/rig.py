@@ -1,7 +1,6 @@
 """Provides a simulated broker or pair with clients, for scenarios and tests that damage its files.
 
-The *rig* is the running brokers, one client, and a record (`written`) of every message as it was
-first stored. A *pair* is a master and its slave. A test uses it like this:
+A test uses the rig like this:
 
     async with open_rig(world) as rig:          a healthy pair with automatic failover
         await rig.send(700)                     the messages 0 to 699
@@ -13,9 +12,8 @@ Every step waits for a limited time, and raises a `Violation` that lists the dam
 
 The violation names an invariant: `SERVING` (a damaged broker starts and serves), `DELIVERED`
 (groups get each message that has a good copy) or `REPAIRED` (the files become right again).
-Messages are known by their number, and `lost` lists those of which no good copy is left. *Tables*
-are the JSON files of topics, groups and offsets. With `hidden`, the page cache keeps the good
-bytes. `plant` lets a test put a bug into the brokers; `sound` puts none.
+Messages are known by their number, and `lost` lists those of which no good copy is left. With
+`hidden`, the page cache keeps the good bytes.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator

@@ -1,15 +1,14 @@
 """Damages the only copy of some records: just those are lost, and they are counted.
 
 This is the simulated scenario `damage_single`. A group must get every other message, and its
-*balance*, the brokers' count of its messages by state, must show the lost ones as skipped.
+balance must show the lost ones as skipped.
 
 Even seeds have a single broker. Odd seeds damage the same bytes on both replicas of a pair.
 Consume queues and the index are damaged too, since the log is enough to rebuild them.
 
-The *rig* is the running brokers with their client; its steps raise `Violation` if a check fails.
-Messages are known by their number. A host in `may_refuse` is allowed to refuse to start once, and
-then starts with `accept_damage`, the setting by which an operator accepts the loss. `plant` lets a
-test put a bug into the brokers; `sound` puts none.
+The rig's steps raise `Violation` if a check fails. Messages are known by their number. A host in
+`may_refuse` is allowed to refuse to start once, and then starts with `accept_damage`, the setting
+by which an operator accepts the loss.
 """
 
 from typing import Final

@@ -3,18 +3,17 @@
 Each sequence, or *course*, runs on a simulated pair with automatic failover, and the seed picks one
 from `PLAYS`. T1, T2, … are the rules' numbers in docs/internals/failover-rules.md.
 
-A nameserver *hears* a master while that keeps renewing its lease, its time-limited permission to
-write. A slave takes over only if most nameservers do not. A master that has lost its slave
-*degrades*: it acknowledges alone. Either change begins with a *proposal*, a new epoch record that
-names the master and the in-sync replicas, and that is in force only once others have accepted it.
+A slave takes over only if most nameservers do not hear the master. A master that has lost its slave
+degrades. Either change begins with a proposal, a new epoch record that is in force only once others
+have accepted it.
 
 Courses in which a replica must be the master after a power loss run with SYNC_FLUSH only (mode
 "D"), because with ASYNC_FLUSH that replica stops counting as in sync (failover rule 9).
 
 `perform` starts the pair under load, runs the course, repairs all, and checks that no acknowledged
 message is lost. `MASTER` and `SLAVE` are the hosts by their first roles. `changes_max` limits how
-often the master may change. `plant` lets a test put a bug into the brokers; `sound` puts none. A
-course uses these methods of `run`, of which the first four are its checks:
+often the master may change. A course uses these methods of `run`, of which the first four are its
+checks:
 
     serves(host)    the host is or becomes the master, and acknowledges a send
     stays(host)     the master does not change for some seconds, and the host then serves

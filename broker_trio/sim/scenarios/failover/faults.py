@@ -6,14 +6,10 @@ and has automatic failover; the seed picks one script from `PLAYS`. `MASTER` and
 hosts by their first roles. `check_causes` lists the reason for each action that a replica must have
 taken by itself: "master_dead", "slave_gone" is a failover and then a switch to one copy.
 
-`perform` runs the script on a pair (a master and its slave) under load, then repairs all and checks
-for lost messages. `serves(host)` checks that the host is or becomes the master and acknowledges a
-send, and `stays` also that the master does not change for some seconds. `claim` raises `Violation`
-unless its condition is true. `fault` only records a fault. `plant` lets a test put a bug into the
-brokers; `sound` puts none.
-
-A master writes only while its slave or most nameservers renew its *lease*. A nameserver *hears* a
-master that keeps renewing it. A master is *degraded* while it acknowledges without its slave.
+`perform` runs the script on a pair under load, then repairs all and checks for lost messages.
+`serves(host)` checks that the host is or becomes the master and acknowledges a send, and `stays`
+also that the master does not change for some seconds. `claim` raises `Violation` unless its
+condition is true. `fault` only records a fault.
 """
 
 from collections.abc import Iterator

@@ -1,13 +1,12 @@
 """Runs a pair without an operator, with methods to inject faults and assert the outcome.
 
-A *pair* is a master and its slave, here simulated and with automatic failover. A run goes:
+The pair is simulated and has automatic failover. A run goes:
 
     healthy pair ─▶ the script's faults ─▶ all repaired ─▶ healthy by itself ─▶ checkers of pairs
 
-A *play* is one script of faults with its settings, and the seed selects the play. `MASTER` and
-`SLAVE` name the hosts by their initial roles. An operator steps in only at the end, and only if the
-pair cannot recover by itself. The simulated scenarios of automatic failover all call `perform`,
-which passes an `Unattended` to the script.
+The seed selects the play. `MASTER` and `SLAVE` name the hosts by their initial roles. An operator
+steps in only at the end, and only if the pair cannot recover by itself. The simulated scenarios of
+automatic failover all call `perform`, which passes an `Unattended` to the script.
 
 A failed check raises `Violation` with one of these invariants:
 
@@ -17,7 +16,7 @@ A failed check raises `Violation` with one of these invariants:
 
 Besides the script's own checks, `FailoverWatch` tests I21 and I22 all the time, and `AddressWatch`
 tests which host would hold the pair's floating IP address. At the end the checkers look for lost,
-duplicated and undelivered messages. `plant` is a test's hook for putting a bug into the brokers.
+duplicated and undelivered messages.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence

@@ -4,8 +4,8 @@ A broker that is short of space deletes its oldest segments, even unread ones. S
 failover, a master whose disk fills with other files must switch over to its slave first. The seed
 picks one case from `PLAYS`. Most end with a new consumer group, which must still get every message.
 
-`perform` runs the case on a pair (a master and its slave) under load, and checks for lost messages
-at the end. `MASTER` and `SLAVE` are the hosts by their first roles. The checks are:
+`perform` runs the case on a pair under load, and checks for lost messages at the end. `MASTER` and
+`SLAVE` are the hosts by their first roles. The checks are:
 
     replaced        the slave becomes the master in time
     serves, stays   the host acknowledges a send as the master; `stays` allows no change before
@@ -13,9 +13,8 @@ at the end. `MASTER` and `SLAVE` are the hosts by their first roles. The checks 
     check_causes    the reasons of all actions that a replica took by itself
     claim           a condition holds; I19 is recovery in time, I22 the rules of failover
 
-Letters such as "DCBA" name the modes in which a case runs: A and B replicate asynchronously, C and
-D synchronously, and B and D use SYNC_FLUSH. `changes_max` limits how often the master may change.
-With `plant`, a test puts a bug into the brokers; the default, `sound`, puts none.
+Letters such as "DCBA" name the modes in which a case runs. `changes_max` limits how often the
+master may change.
 """
 
 import errno

@@ -1,14 +1,11 @@
 """Simulates automatic failover with other settings, with slow disks, and beside an operator.
 
 Each function is one script of faults and checks, and the seed picks one from `PLAYS`. `MASTER` and
-`SLAVE` are the hosts by their first roles. A *manual* replica has automatic failover switched off,
-and a *fenced* one was forbidden by an operator to become the master. The letters in `PLAYS` are
-modes: A and B replicate asynchronously, C and D synchronously, and B and D use SYNC_FLUSH.
+`SLAVE` are the hosts by their first roles. A *manual* replica has automatic failover switched off.
+The letters in `PLAYS` are modes.
 
-`perform` runs the script on a pair (a master and its slave) under load, then repairs all and checks
-for lost messages. `changes_max` limits how often the master may change. A *switchover* is a planned
-change of master. `plant` lets a test put a bug into the brokers; `sound` puts none. The scripts'
-checks raise `Violation`:
+`perform` runs the script on a pair under load, then repairs all and checks for lost messages.
+`changes_max` limits how often the master may change. The scripts' checks raise `Violation`:
 
     serves, stays   the host acknowledges a send as the master; `stays` allows no change before
     refuses         for some seconds nothing is acknowledged, and the master does not change

@@ -1,12 +1,11 @@
 """Draws two to six faults that overlap, repairs some, and leaves the rest to the pair.
 
-Such a random sequence is a *walk*. It runs on a simulated pair with automatic failover, and strikes
-processes, disks, links and nameservers. `FailoverWatch` checks meanwhile that no healthy master is
-replaced, and that sends succeed while a *member*, an in-sync replica, is able to be the master.
+Such a walk runs on a simulated pair with automatic failover, and strikes processes, disks, links
+and nameservers. `FailoverWatch` checks meanwhile that no healthy master is replaced, and that sends
+succeed while a member is able to be the master.
 
-This is the scenario `pair_auto_walks` of `broker-trio sim`. `perform` starts the pair (a master and
-its slave) under load, runs the walk, repairs all, and checks for lost messages. `plant` lets a test
-put a bug into the brokers; `sound` puts none.
+This is the scenario `pair_auto_walks` of `broker-trio sim`. `perform` starts the pair under load,
+runs the walk, repairs all, and checks for lost messages.
 """
 
 from collections.abc import Awaitable, Callable

@@ -7,7 +7,6 @@ meanwhile.
 
 A wrong or missing message raises `Violation` with I31, the invariant's number in
 docs/internals/promises-proved.md. A *held* pull is one that waits at the broker for a message.
-`plant` lets a test put a bug into the brokers; `sound` puts none.
 """
 
 from contextlib import suppress

@@ -1,17 +1,16 @@
 """Fills simulated disks while messages are pending, and checks that all are delivered (I37).
 
-*Pending work* is acknowledged messages that are delivered later: here delayed messages, retries,
-timers and open transactions. A full broker must keep their segments, and refuse sends instead.
+The pending work here is delayed messages, retries, timers and open transactions. A full broker must
+keep their segments, and refuse sends instead.
 
-`broker-trio sim` runs this on one broker, or on a *pair* (a master and its slave). The phases are:
+`broker-trio sim` runs this on one broker, or on a pair. The phases are:
 
     old segments ─▶ pending work ─▶ filling until sends are refused ─▶ work is due ─▶ space again
                                       └─ a topic is deleted; the master ends or hands over
 
 Retention deletes unread messages for space here, so the usual checks for lost messages do not
 apply. `PendingBook` tracks instead which messages are *owed*, that is, must still arrive. I37 and
-I19 (recovery in time) are invariants of docs/internals/promises-proved.md. `plant` lets a test put
-a bug into the brokers; `sound` puts none.
+I19 (recovery in time) are invariants of docs/internals/promises-proved.md.
 """
 
 from collections import Counter

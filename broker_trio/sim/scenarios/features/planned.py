@@ -4,14 +4,12 @@ These clients keep a stale route for seconds, retry no request, and send commits
 one-way. Two members of an ordered group pass one queue back and forth, and a producer keeps
 transactions open.
 
-This is the scenario `pair_planned` of `broker-trio sim`. A *switchover* is a planned change of
-master in a pair, a master and its slave. Invariant I38 says that it stays invisible: every request
-succeeds within a second, one member at a time holds the queue, and each committed message is
-consumed once.
+This is the scenario `pair_planned` of `broker-trio sim`. Invariant I38 says that a switchover stays
+invisible: every request succeeds within a second, one member at a time holds the queue, and each
+committed message is consumed once.
 
 A `Play` is a script that `perform` runs on the simulated pair. `MASTER` and `SLAVE` are the hosts
-by their first roles, and `serves` checks that a host acknowledges sends as the master. `plant` lets
-a test put a bug into the brokers; `sound` puts none.
+by their first roles, and `serves` checks that a host acknowledges sends as the master.
 """
 
 from collections import Counter, deque

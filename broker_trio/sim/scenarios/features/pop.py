@@ -1,16 +1,15 @@
 """Simulates pop consumers under faults, and checks that no message is lost or repeated wrongly.
 
-A pop *leases* a message to one consumer, and the message comes again unless it is acknowledged in
-time. One group shares messages freely, and one consumes each queue in order. A `PopBook` for each
-group checks every response (invariants I39 to I41).
+One group shares messages freely, and one consumes each queue in order. A `PopBook` for each group
+checks every response (invariants I39 to I41).
 
 Consumers acknowledge, refuse or drop messages at random, and some messages always fail. Large
 messages fill segments meanwhile, so that brokers write snapshots of their leases.
 
 `alone` runs the workload `_popping` at one broker, and `in_pair` at a master and slave with
-automatic failover. Both pass it `faults`, which injects faults and returns once all is repaired.
-`plant` lets a test put a bug into the brokers; `sound` puts none. A message's *fate* is its entry
-in the book, with the times between which its lease ends. The invariants are:
+automatic failover. Both pass it `faults`, which injects faults and returns once all is repaired. A
+message's *fate* is its entry in the book, with the times between which its lease ends. The
+invariants are:
 
     I39   each stored message is acknowledged by a consumer, or becomes a dead letter
     I40   a message comes again when its lease ends, and not after its ack

@@ -5,8 +5,7 @@ Invariant I45 says that the topic stores what its quota allows and no more, that
 the quota and slows the flood, and that other topics are not refused. `conclude` then runs the usual
 checks for lost messages (`always`) on the other topic.
 
-`SYNC` and `SMALL` are store settings with SYNC_FLUSH and ASYNC_FLUSH. `plant` lets a test put a bug
-into the broker; `sound` puts none.
+`SYNC` and `SMALL` are store settings with SYNC_FLUSH and ASYNC_FLUSH.
 """
 
 from typing import Final

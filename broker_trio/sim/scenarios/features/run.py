@@ -1,13 +1,11 @@
 """Runs a workload of real clients under faults, beside the plain sends that every run checks.
 
-A *workload* exercises one feature, such as timers or transactions, in a simulated cluster. It
-starts its clients, awaits `faults()`, which returns when all is repaired, and judges what its
-clients saw. A scenario passes it to `alone`, for a single broker, or to `in_pair`, for a pair with
-automatic failover. Brokers flush and replicate synchronously, so no loss is allowed.
+A workload starts its clients, awaits `faults()`, which returns when all is repaired, and judges
+what its clients saw. A scenario passes it to `alone`, for a single broker, or to `in_pair`, for a
+pair with automatic failover. Brokers flush and replicate synchronously, so no loss is allowed.
 
-A *pair* is a master and its slave. Its faults are the scripts (*plays*) of sim/scenarios/failover/,
-which `perform` runs; a *walk* is a random one. After the workload, the plain sends are checked for
-loss, duplicates and order. `plant` is a test's hook for putting a bug into the brokers.
+A pair's faults are the plays and walks of sim/scenarios/failover/, which `perform` runs. After the
+workload, the plain sends are checked for loss, duplicates and order.
 """
 
 import errno

@@ -10,8 +10,7 @@ and returns once all is repaired; `repeat_during` keeps sending meanwhile. The c
 `LIVE_S` seconds to recover.
 
 A wrong trace raises `Violation` with I33, the invariant's number in
-docs/internals/promises-proved.md. `plant` lets a test put a bug into the brokers, to prove that it
-is found; `sound` puts none.
+docs/internals/promises-proved.md.
 """
 
 from collections import Counter

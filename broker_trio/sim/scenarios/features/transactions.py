@@ -8,11 +8,9 @@ its master. It waits for the response to each commit or rollback, so that the ch
 were acknowledged.
 
 `alone` runs `_workload` at one broker, and `in_pair` at a master and slave with automatic failover.
-Both pass it `faults`, which injects faults and returns once all is repaired. A *half message* is a
-transaction's message before its decision. A broker *gives up* a transaction after too many
-unanswered checks, until an operator resumes it. I28 is the invariant's number in
-docs/internals/promises-proved.md. `plant` lets a test put a bug into the brokers; `sound` puts
-none.
+Both pass it `faults`, which injects faults and returns once all is repaired. A broker *gives up* a
+transaction after too many unanswered checks, until an operator resumes it. I28 is the invariant's
+number in docs/internals/promises-proved.md.
 """
 
 from dataclasses import dataclass, field

@@ -1,12 +1,9 @@
 """Checks a simulated cluster, once its faults have ended, against what each group must get.
 
-The simulation `mixed` plays random sends, consumers, operator's commands and faults. It calls these
-checks at each check step and at its end. Its *model* (model.py) tracks, independently of the
-brokers, which messages each group is *owed*, that is, must still get. One that the group has
+A mixed run calls these checks at each check step and at its end. An owed message that the group has
 neither handled nor made a dead letter is *unpaid*. A message's body is its name.
 
-A *lite group* reads *lite topics*, which are lightweight topics inside a parent topic. The
-invariants, with the constants that name them here, are:
+The invariants, with the constants that name them here, are:
 
     I46  ACCOUNTED   every acknowledged message is stored; each group handles or dead-letters it
     I47  MOVING      no group stands still for longer than the documented time

@@ -1,9 +1,8 @@
 """Runs up to two brokers, each alone or as a pair, and reads the records in their queues.
 
-These are the simulated servers of the scenario `mixed`, which plays random client work, operator's
-commands and faults, and of the scenarios that damage files. Here a *broker* is a broker name, such
-as broker-a. It runs on one *host*, or as a *pair* on two, a master and its slave. A message's body
-is its name. `plant` is called with each broker process, so that a test can put a bug into it.
+These are the simulated servers of the scenario `mixed`, and of the scenarios that damage files.
+Here a *broker* is a broker name, such as broker-a. It runs on one *host*, or as a pair on two. A
+message's body is its name.
 """
 
 from functools import partial
@@ -38,7 +37,7 @@ TOPICS: Final = TopicsSection(auto_create_topic_enable=False, lite_expiration_mi
 BETWEEN_ZONES_S: Final = (0.005, 0.006)  # one way
 
 SMALL_CACHES: Final = LiteLimits(names_cached=3, units_cached=4, commit_interval_s=0.5)
-"""Tiny caches of lite topics (lightweight topics inside a parent topic), for odd seeds.
+"""Tiny caches of lite topics, for odd seeds.
 
 With them, a few lite topics are read from disk as a million would be.
 """

@@ -1,9 +1,8 @@
 """Damages a file of one replica in a mixed run, and waits until the pair has repaired it.
 
-A *mixed run* simulates random client work, operator's commands and faults, as a list of *steps*.
-`MixedFaults` calls this for a step of damage, while the *pair* (a master and its slave) is healthy.
-The broker's *scrubber*, which checks its files every `SCRUB_S`, should find the damage and repair
-it. `REPAIRED` names the invariant that it does so in time.
+`MixedFaults` calls this for a step of damage, while the pair is healthy. The broker's *scrubber*,
+which checks its files every `SCRUB_S`, should find the damage and repair it. `REPAIRED` names the
+invariant that it does so in time.
 """
 
 from typing import Final

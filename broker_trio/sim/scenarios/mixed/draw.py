@@ -1,14 +1,10 @@
 """Draws the plan of the simulation `mixed` from a seed: its features, then random steps.
 
-That simulation plays client work, operator's commands and faults on a simulated cluster, and checks
-that each group gets its messages. Its *plan* is the brokers' mode (single or a master-slave pair,
-and how durable) and a list of *steps*. A step's `verb` says what it does.
-
 A *feature* is a family of things that may happen, such as "timers" or "partitions". Each seed
 switches a random subset on, and draws only from those, so that runs differ in kind. `FORMS`,
 `HANDLINGS` and `VERBS` map each feature to what it allows: ways to send a message, ways to handle
-one, and steps. A value that is listed twice is twice as likely. *Lite topics* are lightweight
-topics inside a parent topic, and have their own kinds of consumer.
+one, and steps. A value that is listed twice is twice as likely. Lite topics have their own kinds of
+consumer.
 
 Each kind of step that `draw_plan` inserts afterwards has its own random generator, so adding a kind
 does not change the steps that a seed had before.

@@ -1,9 +1,7 @@
 """Repeats a failed run of the simulation `mixed`, to find the few steps that make it fail.
 
-That simulation plays a *plan*, a random list of sends, operator's commands and faults. When a seed
-fails, `broker-trio sim` calls `explain_plan`. It *shrinks* the plan: it runs shorter and simpler
-versions with the same seed, and keeps those that break the same invariant. `plant` lets a test put
-a bug into the brokers; `sound` puts none.
+When a seed fails, `broker-trio sim` calls `explain_plan`. It shrinks the plan: it runs shorter and
+simpler versions with the same seed, and keeps those that break the same invariant.
 """
 
 from functools import partial

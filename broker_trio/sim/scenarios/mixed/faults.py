@@ -1,13 +1,11 @@
 """Injects the faults of the simulation `mixed`. Each ends in the background, so they overlap.
 
-That simulation plays a random list of *steps*, and passes those that are faults to
-`MixedFaults.strike`. A step's `verb` is the kind of fault, `broker` the broker name, and `target`
-the hosts that it strikes. A broker may be a *pair*, a master and its slave.
+A run passes the steps that are faults to `MixedFaults.strike`. A step's `verb` is the kind of
+fault, `broker` the broker name, and `target` the hosts that it strikes. A broker may be a pair.
 
-The *model* tracks which messages each consumer group must still get. Each fault *excuses* the
-groups there: they may stand still for a while, and get unfinished messages again. The cluster is
-*calm* while no fault is active and all brokers are healthy. A *held* server stays down until a
-later step releases it. `MOVING` names the invariant that nothing stands still for too long.
+Each fault *excuses* the groups there: they may stand still for a while, and get unfinished messages
+again. A *held* server stays down until a later step releases it. `MOVING` names the invariant that
+nothing stands still for too long.
 """
 
 import errno

@@ -1,8 +1,8 @@
 """Floods a replica on one connection, as a client does that repeats no send, and checks the result.
 
-This is one kind of step in the simulation `mixed`, which plays random client work and faults. The
-sends go to a topic that no group reads. The broker must slow the flood down instead of refusing it
-(the invariant `SLOWED`). So whatever else happens meanwhile, no send may get the remark [OVERLOAD].
+This is one kind of step in the simulation `mixed`. The sends go to a topic that no group reads. The
+broker must slow the flood down instead of refusing it (the invariant `SLOWED`). So whatever else
+happens meanwhile, no send may get the remark [OVERLOAD].
 
 The remark [PC_SYNCHRONIZED] means that too many bytes wait for the disk. Only the Java client may
 get it, and only if a fault was active, such as a disk that hangs. The Go client's sends may be

@@ -1,8 +1,7 @@
 """Models one consumer group: the messages that it must get, and the deviations that are allowed.
 
-The simulation `mixed` plays random client work, operator's commands and faults. It keeps a
-`ModelGroup` for each group, independently of the brokers, and its checks compare the two. After its
-delivery, a message moves between these states:
+A mixed run keeps a `ModelGroup` for each group, independently of the brokers, and its checks
+compare the two. After its delivery, a message moves between these states:
 
     delivered ──▶ settled      its commit is saved and replicated: no fault may bring it back
         │            ▲
@@ -10,14 +9,11 @@ delivery, a message moves between these states:
         ▼                          │
     a disturbance ──▶ exposed ─────┘    it may come again, and may be counted as an estimate
 
-A *debt* is a message that the group must still get. The cluster is *calm* while no fault is active.
-A *disturbance* is a fault, a member that crashes or takes queues over, or a change of offsets. An
-*allowance* is a deviation that docs/operating/promises.md permits after one. For example, a message
-that was handled just before its consumer crashed may be delivered again.
+An *allowance* is a deviation that docs/operating/promises.md permits after a disturbance. For
+example, a message that was handled just before its consumer crashed may be delivered again.
 
-Fields that end in `_s` hold virtual times. A *lite topic* is a lightweight topic inside a parent
-topic; it can expire, and only *lite groups* read it by name. A *clone* copies another group's
-offsets. An operator *sends back* a dead letter to have it delivered again, or *dismisses* it.
+Fields that end in `_s` hold virtual times. A lite topic can expire, and only lite groups read it by
+name. A *clone* copies another group's offsets.
 """
 
 from collections import Counter

@@ -1,9 +1,7 @@
 """Consumes through the proxies as the official gRPC clients do: simple, push or ordered push.
 
-The simulation `mixed`, which plays random client work and faults, runs a `GrpcMember` for each
-member of a group with a gRPC kind. A *proxy* translates gRPC calls into requests to the brokers. A
-*simple* consumer receives from the topic as a whole. A *push* consumer asks for its *assignment* of
-queues, and receives from each.
+The simulation `mixed` runs a `GrpcMember` for each member of a group with a gRPC kind.
+sim/scenarios/proxy/ defines simple and push consumers.
 
 A received message is leased for a time. The client *settles* it by an ack, by changing that time so
 that it is retried, or by making it a dead letter. This module checks nothing:

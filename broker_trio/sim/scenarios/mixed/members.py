@@ -1,14 +1,12 @@
 """Starts, stops and crashes the members of groups, each a process on a machine of its own.
 
-These are the consumers of the simulation `mixed`, which plays random client work and faults. Each
-reports its deliveries to the *model*, which tracks the messages that each group is *owed*, and says
-how the handler treats each one (`Handling`). A group's *start* is the offsets at which it first
-begins.
+These are the consumers of the simulation `mixed`. Each reports its deliveries to the model, which
+says how the handler treats each one (`Handling`). A group's *start* is the offsets at which it
+first begins.
 
 Members also tell the model what their crashes permit: `expose` that messages may come again,
 `allow_pause` that the group may stand still, and `interrupt` both. `forget_start` means that the
-group will begin as a new one. *Lite topics* are lightweight topics inside a parent topic. In an
-*exclusive* group, each belongs to the member that subscribed last.
+group will begin as a new one.
 """
 
 from collections import defaultdict

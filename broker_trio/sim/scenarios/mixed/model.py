@@ -1,8 +1,8 @@
 """Tracks which messages each group must still get, from what clients and the operator did.
 
-This is the reference of the simulation `mixed`, which plays random sends, consumers, operator's
-commands and faults. They all report here, and the final checks compare the brokers with it. A
-message that a group must still get is *owed*, or a *debt*. These events change the debts:
+This is the reference of the simulation `mixed`. That simulation's sends, consumers, operator's
+commands and faults all report here, and the final checks compare the brokers with it. These events
+change the debts:
 
     a send begins                 ─▶ every group that has started and selects it is owed it
     a handler succeeds            ─▶ that debt is paid
@@ -15,8 +15,7 @@ reads an offset or a count.
 
 A message is known by its name, which is also its body. To *expose* one allows it to be delivered
 again. It is *settled* once its commit is safe, and must then not come again. A *permitted loss* is
-one that the brokers' durability mode allows, such as a power loss under ASYNC_FLUSH. *Lite topics*
-are lightweight topics inside a *parent* topic; a *lite group* reads them by name, each in order.
+one that the brokers' durability mode allows, such as a power loss under ASYNC_FLUSH.
 """
 
 from collections.abc import Callable, Collection

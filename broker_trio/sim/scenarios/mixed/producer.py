@@ -1,13 +1,11 @@
 """Sends the messages of the simulation `mixed` in the background.
 
-That simulation plays a random list of *steps*: client work, operator's commands and faults. A step
-that sends gives the number of messages, their tag, their *form* (plain, delayed, in a transaction
-and so on), and how consumers will handle them. The producer reports each send to the *model*, which
-tracks the messages that each group must get; those are *owed*. A message's body is its name in the
-model.
+A step that sends gives the number of messages, their tag, their *form* (plain, delayed, in a
+transaction and so on), and how consumers will handle them. The producer reports each send to the
+model. A message's body is its name in the model.
 
-In a run with *lite topics*, lightweight topics inside the one parent topic, every message goes to
-one of them in the plain form.
+In a run with lite topics, which share one parent topic, every message goes to one of them in the
+plain form.
 """
 
 from collections.abc import Awaitable, Callable

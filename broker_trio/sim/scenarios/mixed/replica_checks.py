@@ -1,8 +1,8 @@
 """Compares the replicas of a healthy pair: log, readable messages, topics, groups and offsets.
 
-A *pair* is a master and its slave, and is healthy while the slave is in sync. The simulation
-`mixed` calls this after its faults have ended, again and again until the two agree or its time is
-up. It reads the running brokers' components (`BrokerParts`) directly.
+A pair is healthy while the slave is in sync. The simulation `mixed` calls this after its faults
+have ended, again and again until the two agree or its time is up. It reads the running brokers'
+components (`BrokerParts`) directly.
 """
 
 from broker_trio.broker.assembly import BrokerParts

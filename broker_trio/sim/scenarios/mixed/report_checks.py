@@ -1,12 +1,8 @@
 """Compares what the product reports about a group with the model (I48).
 
-The simulation `mixed` plays random client work and faults, and then checks the figures that an
-operator would see: a group's lag, its dead letters, and its *balance*, which counts every stored
-message under one state (done, waiting, filtered, skipped and so on). Here *open* is the sum of the
-unfinished states. I48 is the invariant that these figures are right.
-
-The *model* is the simulation's own account of the messages that each group must get. A
-*disturbance* is a fault, or a change of members or offsets, after which messages may come again.
+The simulation `mixed` checks the figures that an operator would see: a group's lag, its dead
+letters, and its balance. Here *open* is the sum of the balance's unfinished states. I48 is the
+invariant that these figures are right.
 
 A figure must be within the model's bounds. The product marks a figure as an *estimate* if it may be
 off. An estimate may miss the bounds by as many messages as disturbances could affect, and without
@@ -21,8 +17,7 @@ The model's group has sets of message names:
     interrupted   these may have used up attempts without a handler failing
 
 A *copy* is one stored record of a message, and `returned` has the dead letters that were sent back.
-*Lite topics* are lightweight topics inside a parent topic, which a lite group's members *name* to
-subscribe.
+A lite group's members *name* a lite topic to subscribe to it.
 """
 
 from collections import Counter

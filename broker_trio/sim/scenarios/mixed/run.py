@@ -1,15 +1,12 @@
 """Runs the simulation `mixed`: takes a list of random steps, and checks the cluster at the end.
 
-`broker-trio sim mixed` draws a *plan* from the seed: the brokers' mode, and *steps* such as sends,
-consumers that join or crash, operator's commands and faults. A step's `verb` says which. Everything
-that happens is reported to a *model*, which tracks the messages that each group must get. A *check*
-waits until all faults are over, and compares the cluster with the model. A run goes:
+`broker-trio sim mixed` draws a plan from the seed. Everything that happens is reported to the
+model. A *check* waits until all faults are over, and compares the cluster with the model. A run
+goes:
 
 steps ─▶ all is repaired ─▶ check ─▶ every stopped group starts again ─▶ check
 
-A *pair* is a master and its slave. *Lite topics* are lightweight topics inside a parent topic, and
-*lite groups* read them. A `WrongFigure` means that delivery was right, but a reported count was
-not. `plant` lets a test put a bug into the brokers; `sound` puts none.
+A `WrongFigure` means that delivery was right, but a reported count was not.
 """
 
 from collections.abc import Awaitable, Callable

@@ -1,9 +1,9 @@
-"""Shrinks the steps of a failed simulation (its *plan*) to a few that fail in the same way.
+"""Shrinks the steps of a failed simulation (its plan) to a few that fail in the same way.
 
-A plan of the simulation `mixed` has dozens of random steps, and a step's `verb` is its kind, such
-as a send or a kill. explain.py calls `shrink_plan` with `fails`, which runs a candidate plan and
-says whether the same failure comes back. The search tries a single broker first. It then drops
-whole kinds of steps, then single steps, and simplifies those that remain, until nothing changes.
+A plan of the simulation `mixed` has dozens of random steps. explain.py calls `shrink_plan` with
+`fails`, which runs a candidate plan and says whether the same failure comes back. The search tries
+a single broker first. It then drops whole kinds of steps, then single steps, and simplifies those
+that remain, until nothing changes.
 """
 
 from collections import Counter

@@ -1,15 +1,10 @@
 """Defines the random steps of the simulation `mixed`, each of which reads as a sentence.
 
-That simulation plays client work, operator's commands and faults on a simulated cluster, and checks
-that each group gets its messages. draw.py draws a *plan*, a list of steps, from a seed, and run.py
-carries it out. A plan that fails is printed as its sentences.
+draw.py draws a plan from a seed, and run.py carries it out. A plan that fails is printed as its
+sentences.
 
 Every step may be taken in every state, and does nothing where it makes no sense. So any part of a
-plan is a plan too, and a failed one can be *shrunk* by leaving steps out.
-
-A *pair* is a master and its slave, and a *switchover* swaps their roles. *Lite topics* are
-lightweight topics inside a parent topic. In a *shared* lite group one subscriber gets each message,
-in an *exclusive* one the last subscriber gets all, and a *wildcard* group reads every lite topic.
+plan is a plan too, and a failed one can be shrunk by leaving steps out.
 """
 
 from enum import StrEnum

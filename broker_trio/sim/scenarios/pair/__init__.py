@@ -1,6 +1,6 @@
 """The scenarios of pairs cause faults while clients work, and check that the guarantees hold.
 
-A *pair* is a master and its slave. Here it is simulated, and an operator changes its roles.
+Here a pair is simulated, and an operator changes its roles.
 
 run.py        the busy pair that all of them use
 crashes.py    random faults of processes; disks.py, network.py, actions.py: of the rest

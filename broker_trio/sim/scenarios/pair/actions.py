@@ -1,9 +1,9 @@
 """Sends failover commands to a simulated pair as operators do, right and wrong ones.
 
-A *pair* is a master and its slave. An *action* is one failover request to a replica: `promote`
-makes it the master, `degrade` lets a master acknowledge without its slave, `restore` undoes that,
-and `fence` forbids it to become the master until `rejoin`. `force` promotes it although messages
-may be lost. A *switchover* is a planned change of master. `broker-trio sim` runs these scenarios:
+The actions (see sim/cluster/pair_operator.py) are these: `promote` makes a replica the master,
+`degrade` lets a master acknowledge without its slave, `restore` undoes that, and `fence` forbids it
+to become the master until `rejoin`. `force` promotes it although messages may be lost.
+`broker-trio sim` runs these scenarios:
 
 pair_switchover   planned switchovers again and again, some of them interrupted by a fault
 pair_mistakes     actions without reading `pair status`: the wrong broker is promoted, twice,
@@ -13,7 +13,6 @@ pair_loss         an operator accepts a loss, which must be no larger than annou
 `trouble` runs the pair under load. When its block ends, it repairs all and checks for lost
 messages; `run.verdict` then has the counts. Unless `on_call` is False, an operator also follows the
 advice of `pair status` every few seconds, as `follow` does once. `pair.fault` only records a fault.
-`plant` lets a test put a bug into the brokers; `sound` puts none.
 """
 
 from typing import Final

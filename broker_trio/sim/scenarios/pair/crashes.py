@@ -1,15 +1,15 @@
 """Kills brokers of a pair and nameservers, or cuts their power, while an operator repairs the pair.
 
-A *pair* is a master and its slave. `broker-trio sim` runs these two scenarios:
+`broker-trio sim` runs these two scenarios:
 
 pair_kill     kill −9 of master or slave at a disk operation, or of both; the slave is promoted
               or the master comes back
 pair_power    the same by power losses, also of both machines at once, also during recovery
 
-`trouble` runs the simulated pair under load, with an operator who follows the advice of `pair
-status`. When its block ends, it repairs all and checks for lost messages; `run.verdict` then has
-the counts. `run.down` ends a broker, mostly in the middle of its disk work, and `run.up` starts it
-again. `plant` lets a test put a bug into the brokers; `sound` puts none.
+`trouble` runs the simulated pair under load, with an operator who follows the advice of
+`pair status`. When its block ends, it repairs all and checks for lost messages; `run.verdict` then
+has the counts. `run.down` ends a broker, mostly in the middle of its disk work, and `run.up` starts
+it again.
 """
 
 import trio

@@ -1,6 +1,6 @@
 """Lets the disks of a pair fail or fill up, or replaces them by empty or old ones.
 
-A *pair* is a master and its slave. `broker-trio sim` runs these three scenarios:
+`broker-trio sim` runs these three scenarios:
 
 pair_eio          a write, fsync or rename fails: that broker exits by StoreFailed
 pair_full         the disk of master or slave is full, and has space again
@@ -8,10 +8,10 @@ pair_other_disk   a broker restarts with an empty disk, or with an old copy of i
                   without pair.cbor, the file with its identity and role: it must not count as in
                   sync until it has copied everything
 
-`trouble` runs the simulated pair under load, with an operator who follows the advice of `pair
-status`. When its block ends, it repairs all and checks for lost messages; `run.verdict` then has
-the counts. `pair.fault` only records a fault. `disk.put_in` replaces a disk by an image, or by an
-empty one. `plant` lets a test put a bug into the brokers; `sound` puts none.
+`trouble` runs the simulated pair under load, with an operator who follows the advice of
+`pair status`. When its block ends, it repairs all and checks for lost messages; `run.verdict` then
+has the counts. `pair.fault` only records a fault. `disk.put_in` replaces a disk by an image, or by
+an empty one.
 """
 
 import errno

@@ -1,20 +1,18 @@
 """Breaks the network of a pair and its nameservers, or changes their clocks.
 
-A *pair* is a master and its slave. A *cut* holds back a link's bytes until it is healed, and a
-*stall* is a cut that ends by itself. `broker-trio sim` runs these four scenarios:
+`broker-trio sim` runs these four scenarios:
 
 pair_cut           cuts between master and slave, from nameservers, or both; one way or both
 pair_slow          stalls, delays, resets and slow disks: late acks, late confirmations
 pair_clock         wall clocks step and drift on every machine, while leases run
 pair_nameservers   nameservers die, lose their disks one at a time, or are cut off
 
-A master may write only while it has a *lease*, which its slave or most nameservers renew, so each
-of these faults could produce two masters. `trouble` runs the simulated pair under load, and checks
-for that and for lost messages. `run.verdict` then has the run's counts. An operator follows the
-advice of `pair status` meanwhile.
+A master may write only while it has a lease, which its slave or most nameservers renew, so each of
+these faults could produce two masters. `trouble` runs the simulated pair under load, and checks for
+that and for lost messages. `run.verdict` then has the run's counts. An operator follows the advice
+of `pair status` meanwhile.
 
-Nameservers store the *epoch records*, which name the master. `pair.fault` only records a fault.
-`plant` lets a test put a bug into the brokers; `sound` puts none.
+Nameservers store the epoch records. `pair.fault` only records a fault.
 """
 
 from typing import Final

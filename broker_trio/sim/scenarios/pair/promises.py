@@ -1,11 +1,7 @@
 """Checks the table of guarantees in docs/operating/promises.md, one cell in each simulated run.
 
-A *cell* says what a pair in one mode (the row) does under one fault (the column). Modes A and B
-replicate asynchronously, C and D synchronously; B and D also fsync before they acknowledge. A
-*degraded* pair acknowledges without its slave. A master writes only while it has a *lease*, which
-its slave or most nameservers renew.
-
-The seed picks the cell. The columns are the eight faults of `COURSES`, in that order:
+The seed picks the cell, which says what a pair in one mode (the row) does under one fault (the
+column). The columns are the eight faults of `COURSES`, in that order:
 
     seed % 48 = 8 × row + column      rows D, C, B, A, D degraded, C degraded
 
@@ -14,10 +10,9 @@ until when sends are refused, which action ends that, and that no other send is 
 checkers of every run find lost messages. The seed also decides which broker comes back, and whether
 one machine loses power or both.
 
-`trouble` runs the pair (a master and its slave) under load, and judges it when its block ends. A
-failed `claim` violates I19, recovery in time. The operator's actions are `promote` (become the
-master), `degrade`, and `force` (promote although messages may be lost). `pair.fault` only records a
-fault. `plant` lets a test put a bug into the brokers; `sound` puts none.
+`trouble` runs the pair under load, and judges it when its block ends. A failed `claim` violates
+I19, recovery in time. The operator's actions are `promote` (become the master), `degrade`, and
+`force` (promote although messages may be lost). `pair.fault` only records a fault.
 """
 
 import errno

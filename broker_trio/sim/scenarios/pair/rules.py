@@ -1,28 +1,22 @@
 """Tests the safety rules of failover with ten scripts of badly timed faults and commands.
 
-This is the scenario `pair_rules` of `broker-trio sim`. It runs a simulated *pair*, a master and its
-slave, with three nameservers. Each script would lose messages or make two masters if brokers lacked
-one rule of docs/internals/failover-rules.md, and its docstring states that rule. Random faults
-would hardly ever come in such an order. The seed picks the script, its pauses, and which nameserver
-plays which part.
+This is the scenario `pair_rules` of `broker-trio sim`. It runs a simulated pair with three
+nameservers. Each script would lose messages or make two masters if brokers lacked one rule of
+docs/internals/failover-rules.md, and its docstring states that rule. Random faults would hardly
+ever come in such an order. The seed picks the script, its pauses, and which nameserver plays which
+part.
 
 The scripts assert almost nothing themselves. `trouble` keeps clients sending, and checks all the
 time that at most one replica may acknowledge alone. After the script it repairs everything, and
-checks that no acknowledged message is lost beyond what the mode allows. Modes A and B replicate
-asynchronously, C and D synchronously; B and D also fsync before they acknowledge.
+checks that no acknowledged message is lost beyond what the mode allows.
 
-Terms:
-
-    epoch record   names the master and the in-sync replicas; brokers and nameservers store it
-    epoch          the number of such a record, which grows with each change
-    lease          a master's time-limited permission to write
-    store id       identifies the contents of one disk; an emptied disk gets a new one
+sim/cluster/pair_watch.py defines a store id.
 
 `send_action` sends one of these commands to a replica, without the command line's safety checks:
 
     promote         become the master
-    degrade         acknowledge without the slave; the master is then *degraded*
-    resume          write again, after pausing for a switchover (a planned change of master)
+    degrade         acknowledge without the slave
+    resume          write again, after pausing for a switchover
     fence, rejoin   forbid the replica to be the master, and allow it again
     force           promote although messages may be lost; `RISK` says who accepts that, and why
 
@@ -59,7 +53,6 @@ SLOW: Final = 200.0  # factor of a disk's waits, so that saving an epoch record 
 async def pair_rules(world: World, *, plant: Plant = sound) -> PassedRun:
     """One of ten sequences of badly timed faults and commands, chosen by the seed.
 
-    `plant` lets a test put a bug into the brokers, to prove that it is found; `sound` puts none.
     Returns the run's counts, or raises `Violation`.
     """
     script, letters = SCRIPTS[world.seed % len(SCRIPTS)]

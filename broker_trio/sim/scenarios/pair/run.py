@@ -1,6 +1,6 @@
 """Runs a pair of brokers with producers, consumers and an operator, for all scenarios of pairs.
 
-A *pair* is a master and its slave, here on simulated machines. A scenario looks like this:
+The pair runs on simulated machines. A scenario looks like this:
 
     async with trouble(world) as run:        a busy pair, in a mode that the seed decides
         …faults on run.pair, actions by run.operator…
@@ -11,7 +11,7 @@ advice of `pair status`, the command that judges a pair and names the next step.
 wants an operator's mistakes sends those commands itself.
 
 A run is judged twice. While it lasts, `pair.watch` checks the replicas' state, for example that at
-most one may acknowledge alone. At the end, the *checkers* compare the clients' record of sends and
+most one may acknowledge alone. At the end, the checkers compare the clients' record of sends and
 deliveries with what is stored. Both raise `Violation`.
 """
 

@@ -1,10 +1,9 @@
 """A gRPC client on one connection that speaks as the official ones do, for simulations.
 
-The usual gRPC library needs real sockets and threads. So simulated clients reach a *proxy*, the
-server that translates gRPC for the brokers, with this client. It runs HTTP/2 (the package `h2`)
-over any Trio stream. Start `GrpcChannel.run` as a task; then use `call` or `responses` for one
-request, or `open` and `send` for a stream. A `Proto` is any protobuf message of RocketMQ's gRPC
-API.
+The usual gRPC library needs real sockets and threads. So simulated clients reach a proxy with this
+client. It runs HTTP/2 (the package `h2`) over any Trio stream. Start `GrpcChannel.run` as a task;
+then use `call` or `responses` for one request, or `open` and `send` for a stream. A `Proto` is any
+protobuf message of RocketMQ's gRPC API.
 """
 
 import hmac

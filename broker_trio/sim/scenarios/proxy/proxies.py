@@ -1,7 +1,7 @@
 """Runs two proxies on simulated machines, harms them, and connects clients to either.
 
-A *proxy* translates the calls of gRPC clients into requests to the brokers. The workload in
-workload.py uses `SimProxies` for the servers and their faults, and a `SimCaller` for each client.
+The workload in workload.py uses `SimProxies` for the servers and their faults, and a `SimCaller`
+for each client.
 
 The proxies run on the hosts `SENDER` and `RECEIVER` of sim/scenarios/features/run.py. So the faults
 that are aimed at a workload's clients cut, stall and reset the proxies' connections to the master.

@@ -1,8 +1,7 @@
 """Builds the protobuf requests that simulated gRPC clients send to a proxy.
 
-A *proxy* translates RocketMQ's gRPC API for the brokers. `pb` holds that API's message classes, and
-a `Proto` is any such message. A `handle` is the receipt handle that identifies one delivery of a
-message.
+`pb` holds the message classes of RocketMQ's gRPC API, and a `Proto` is any such message. A `handle`
+is the receipt handle that identifies one delivery of a message.
 """
 
 from typing import Any

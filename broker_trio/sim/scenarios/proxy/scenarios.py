@@ -3,9 +3,8 @@
 `alone` runs the clients of workload.py at a single broker, and `in_pair` at a pair with automatic
 failover. That module is imported late, since it needs the optional packages of the extra `proxy`.
 
-A *proxy* translates gRPC calls for the brokers, and a *pair* is a master and its slave. The
-workload gets `faults`, which injects faults and returns once all is repaired, and it raises if a
-client saw something wrong. `plant` lets a test put a bug into the brokers; `sound` puts none.
+The workload gets `faults`, which injects faults and returns once all is repaired, and it raises if
+a client saw something wrong.
 """
 
 from broker_trio.broker.config import TransactionsSection

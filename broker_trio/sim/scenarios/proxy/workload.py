@@ -1,6 +1,6 @@
 """Runs gRPC producers and consumers of every kind through two proxies, and judges what they saw.
 
-A *proxy* translates gRPC calls for the brokers. The messages take these ways:
+The messages take these ways:
 
     plain and transactional messages ─▶ topic mixed ─▶ group simple, group push
     two message groups               ─▶ topic fifo  ─▶ group ordered
@@ -12,10 +12,7 @@ One call may store its message once at most. Every group must consume each ackno
 message (those are *owed*), and none that was rolled back (invariant I42). A proxy receives by pop,
 so a `PopBook` also checks each group's redeliveries and order (I40, I41).
 
-*Pop* leases a message to one consumer for a time, and a message's *fate* is its entry in the book.
-A *simple* consumer receives from the whole topic, and chooses the lease. A *push* consumer receives
-from each queue of its assignment, and the proxy renews its leases. A *message group* is an ordering
-key.
+sim/scenarios/features/pop.py defines a message's fate. A *message group* is an ordering key.
 """
 
 from contextlib import suppress

@@ -1,14 +1,11 @@
 """Adds a broker to a mixed run, and drains and removes one.
 
-A *mixed run* simulates a random sequence of client work, faults and operator's commands. Its
-*model* tracks which messages each group must still get; to *forgive* one takes it off that list.
-A broker is *drained* when producers no longer get routes to it and its *holdings*, all that would
-be lost with it, are empty.
+To *forgive* a message takes it off those that a group is owed. A broker is *drained* when producers
+no longer get routes to it and its *holdings*, all that would be lost with it, are empty.
 
 The run calls `BrokerOperator` for these steps. `desk` has the admin client and the run's other
 parts, and its `insist` repeats a command until it succeeds. `interrupt` tells the model that a
-group may stand still for a while, and get messages again. *Lite topics* are lightweight topics
-inside a parent topic, which members subscribe to by name.
+group may stand still for a while, and get messages again.
 """
 
 from functools import partial

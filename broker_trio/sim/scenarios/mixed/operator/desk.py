@@ -1,8 +1,7 @@
 """Gives the simulated operator's commands a client, and repeats those that fail.
 
-The mixed scenario runs a random sequence of client work, faults and operator's commands. Each class
-of commands in this package gets the same `OperatorDesk`. A *repair* is the end of an injected
-fault, and `model` tracks which messages each consumer group must still get.
+Each class of commands in this package gets the same `OperatorDesk`. A *repair* is the end of an
+injected fault.
 
 A command that keeps failing after all repairs violates `MOVING`, the invariant that nothing stands
 still for too long. `cluster.in_service` lists the broker names that the run has added and not

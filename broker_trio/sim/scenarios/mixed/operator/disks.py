@@ -1,13 +1,10 @@
 """Replaces, fills, backs up and restores the disks of a mixed run, and lets segments expire.
 
-A *mixed run* simulates a random sequence of client work, faults and operator's commands. Its
-*model* tracks which messages each group must still get, so each step here tells the model which
-messages it has deleted or may have lost. The cluster is *calm* while no fault is active, and
-`disturbing()` counts a step as a fault.
+Each step here tells the model which messages it has deleted or may have lost. `disturbing()` counts
+a step as a fault.
 
 The run calls `DiskOperator` for these steps. `desk` has the admin client and the run's other parts.
-A broker may be a *pair*, a master and its slave, and a master that *degrades* acknowledges without
-its slave. `world.strike` only records a fault, and `put_in` replaces a disk's files.
+A broker may be a pair. `world.strike` only records a fault, and `put_in` replaces a disk's files.
 """
 
 from collections.abc import Awaitable, Callable

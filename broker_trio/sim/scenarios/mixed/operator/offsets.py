@@ -1,7 +1,7 @@
 """Moves and deletes the offsets of groups, and sends back or dismisses their dead letters.
 
-These are operator's commands of the mixed scenario, which simulates random client work and faults.
-Each command also updates the scenario's *model* of what a consumer group must get:
+These are operator's commands of the mixed scenario. Each command also updates the scenario's model
+of what a consumer group must get:
 
     owe, debts   the group must get these messages, as after a reset to the first offset
     forgive      the group need not get them
@@ -11,8 +11,7 @@ Each command also updates the scenario's *model* of what a consumer group must g
     confirm      the command has succeeded; `on_loss` runs if a permitted data loss may undo it
 
 Faults may be active meanwhile, so a command that fails may or may not have taken effect. The model
-then allows both outcomes. To *send back* a dead letter has it delivered again, and to *dismiss* it
-marks it as dealt with. A *lite* group reads lightweight topics inside a parent topic.
+then allows both outcomes.
 """
 
 from contextlib import suppress

@@ -1,15 +1,13 @@
 """Switches pairs over, and runs the failover commands for pairs that cannot recover by themselves.
 
-This is the operator of the mixed scenario, which simulates random client work and faults. Like the
-command line, it first makes a *plan*, a command's safety checks and steps, and then carries it out.
-Where a change of master may lose messages, it tells the scenario's *model*, which tracks the
-messages that each consumer group must still get.
+This is the operator of the mixed scenario. Like the command line, it first makes a command's plan
+(see sim/cluster/pair_operator.py), and then carries it out. Where a change of master may lose
+messages, it tells the scenario's model.
 
-A *pair* is a master and its slave, on hosts such as broker-a0 and broker-a1. A *switchover* swaps
-their roles without loss. `promote` makes a replica the master, `degrade` lets a master acknowledge
-without its slave, and `--accept-loss` forces a promotion. `pair status` advises which one is
-needed, and its "finish" means to complete an interrupted one. `desk` has the admin client and the
-run's other parts.
+A pair runs on hosts such as broker-a0 and broker-a1. `promote` makes a replica the master,
+`degrade` lets a master acknowledge without its slave, and `--accept-loss` forces a promotion.
+`pair status` advises which one is needed, and its "finish" means to complete an interrupted one.
+`desk` has the admin client and the run's other parts.
 """
 
 from collections.abc import Callable

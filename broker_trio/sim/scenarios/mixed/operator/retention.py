@@ -1,13 +1,11 @@
 """Changes the live settings of a mixed run's brokers, and frees their space on request.
 
-A *mixed run* simulates a random sequence of client work, faults and operator's commands. *Live*
-settings change without a restart, and a confirmed change must survive faults. Freeing space is the
-command `cluster free`, which must delete no message that a group has yet to read.
+*Live* settings change without a restart, and a confirmed change must survive faults. Freeing space
+is the command `cluster free`, which must delete no message that a group has yet to read.
 
-The run's *model* tracks what must hold. `model.confirm` records a successful change, with a
-callback in case a permitted data loss undoes it. A lost setting violates the invariant `CONFIRMED`,
-and a deleted unread message `ACCOUNTED`. `desk.insist` repeats a command until it succeeds, and
-`disturbing()` counts a step as a fault.
+`model.confirm` records a successful change, with a callback in case a permitted data loss undoes
+it. A lost setting violates the invariant `CONFIRMED`, and a deleted unread message `ACCOUNTED`.
+`desk.insist` repeats a command until it succeeds, and `disturbing()` counts a step as a fault.
 """
 
 from functools import partial

@@ -1,9 +1,7 @@
 """Creates, changes and deletes the topics and groups of a mixed run.
 
-A *mixed run* simulates a random sequence of client work, faults and operator's commands. Its
-*model* tracks which messages each group must still get, and each command here updates it.
-`model.confirm` records a successful change, with a callback in case a permitted data loss undoes
-it. A *lite topic* is a lightweight topic inside a parent topic, and can expire when it is idle.
+Each command here updates the model. `model.confirm` records a successful change, with a callback in
+case a permitted data loss undoes it. A lite topic can expire when it is idle.
 
 A broker's *tables* are its topics and groups. `desk.insist` repeats a command until it succeeds,
 and `require_all` fails it unless every broker took part. In the model, `before_pause` has the
