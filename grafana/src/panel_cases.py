@@ -6,8 +6,7 @@ A dead process exposes no series, so a ratio such as "writable brokers / all bro
 from both sides and stay green. Each such panel has cases here, as have those that must not count
 both replicas of a pair. `python -m grafana.src` writes the file.
 
-A *pair* is a broker's master and its slave; the master may write only while it has a *lease*. A
-series has a sample every 15 s: "9x12" stays at 9, "0+15x12" grows by 15, and `stale` ends it.
+A series has a sample every 15 s: "9x12" stays at 9, "0+15x12" grows by 15, and `stale` ends it.
 """
 
 import re

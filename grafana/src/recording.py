@@ -4,10 +4,9 @@ Both replicas of a pair report the lag of their consumer groups. The rules use t
 and the highest value only while there is no master. So a slave that is cut off, and has stale
 offsets, makes no group look as if it were behind.
 
-A *pair* is a broker's master and its slave, which share the label `node_id`. A rule's name begins
-with what it has one series for: `instance:` a replica, `broker:` a pair, `group:` a consumer group
-and topic over all brokers, and `cluster:` a cluster. `python -m grafana.src` writes the rules to
-grafana/rules/recording.yml.
+A rule's name begins with what it has one series for: `instance:` a replica, `broker:` a pair,
+`group:` a consumer group and topic over all brokers, and `cluster:` a cluster.
+`python -m grafana.src` writes the rules to grafana/rules/recording.yml.
 """
 
 from typing import Final, NamedTuple

@@ -7,8 +7,6 @@ each rule, `python -m grafana.src` generates:
     rules_test/<group>.yml              cases in which it fires, and one in which it is silent
     docs/operating/runbooks/<name>.md   the instructions for the person on call
     broker_trio/ops/runbooks.json       the same, for `broker-trio runbook` and the web console
-
-A *pair* is a master and its slave. They share a broker name, which is the label `node_id`.
 """
 
 from dataclasses import dataclass, field

@@ -1,10 +1,7 @@
 """Defines the alerts on a broker's master, sends, store and process, with their runbooks.
 
-A broker is usually a *pair*: a master and its slave, which share the broker name in the label
-`node_id` and differ in `instance`. A master may write only while its slave or most nameservers
-renew its *lease*. An operator can *drain* a broker, which takes it out of producers' routes
-(`write_wiped` in metrics). "If it says `promote`" in a step refers to the *verdict*, with
-which `broker-trio pair status` ends.
+A broker is usually a pair. "If it says `promote`" in a step refers to the *verdict*, with which
+`broker-trio pair status` ends.
 
 `python -m grafana.src` makes a Prometheus rule, a runbook and promtool tests of each `AlertRule`.
 `fires` and `silent` are the series of those tests, with a sample every 15 s: "1x4 0x8" is five

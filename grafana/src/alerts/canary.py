@@ -3,8 +3,8 @@
 The *canary* is a process that keeps sending and consuming a test message. It probes each *path*
 that clients use: to a master directly, through the pair's own address, and through each gRPC proxy.
 
-A pair is a master and its slave, and its own address is a load balancer or a floating IP address
-that follows the master. The path `nameservers` only asks for routes.
+A pair's own address is a load balancer or a floating IP address that follows the master. The path
+`nameservers` only asks for routes.
 
 Each `AlertRule` becomes a Prometheus rule and a runbook. promtool tests that it fires with each set
 of series in `fires`, and not with `silent`. Samples are 15 s apart: "1x4" is five of 1, "0+15x4"

@@ -1,8 +1,7 @@
 """Defines the alerts on hosts and on the monitoring itself, with their runbooks.
 
-A *monitor* is a host that runs Prometheus and Alertmanager. The job `node` scrapes each host's node
-exporter. A *pair* is a broker's master and slave, which share the label `node_id`. One alert
-*inhibits* another if Alertmanager withholds the second while the first fires.
+The job `node` scrapes each host's node exporter. One alert *inhibits* another if Alertmanager
+withholds the second while the first fires.
 
 Each `AlertRule` becomes a Prometheus rule, a runbook and promtool tests, in which it must fire with
 the series `fires` and not with `silent`. Samples are 15 s apart: "1x2 0x20" is three of 1 and then

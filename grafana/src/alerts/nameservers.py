@@ -1,11 +1,7 @@
 """Defines the alerts on nameservers and their routes, and on drills that have not passed for long.
 
-Besides routes, a nameserver keeps each pair's *epoch record*, which names its master; metrics call
-it a `witness` in that role. A broker is *drained* (`write_wiped`) when an operator has taken it out
-of producers' routes. A *drill* is a deliberate fault with measured recovery.
-
-A *pair* is a broker's master and slave. Nameservers with equal route tables report the same hash of
-them, the `fingerprint`.
+Besides routes, a nameserver keeps each pair's epoch record; metrics call it a `witness` in that
+role.
 
 Each `AlertRule` becomes a Prometheus rule and a runbook. promtool tests that it fires with each set
 of series in `fires`, and not with `silent`. Samples are 15 s apart: "1x2 0x20" is three of 1 and

@@ -2,11 +2,11 @@
 
 An *action* (`order` in metrics) is something that a pair with automatic failover does by itself: a
 failover (`takeover`), or a `degrade`, after which the master acknowledges without its slave. Each
-action begins a new *epoch*, a number that grows with every change of master or in-sync replicas.
+action begins a new epoch.
 
-A *pair* is a broker's master and its slave, which share the label `node_id`. In a *synchronous*
-pair a send is acknowledged once both have it. `brokertrio_copies_wanted` is the configured number
-of copies, and `brokertrio_copies_min` the number in force.
+In a *synchronous* pair a send is acknowledged once both replicas have it.
+`brokertrio_copies_wanted` is the configured number of copies, and `brokertrio_copies_min` the
+number in force.
 
 Each `AlertRule` becomes a Prometheus rule, a runbook and promtool tests, in which it must fire with
 the series `fires` and not with `silent`. Samples are 15 s apart: "0x40 1x20" is 41 of 0 and then 21

@@ -1,8 +1,6 @@
 """Defines the alert on consumer groups that hold too many popped messages without an ack.
 
-A broker keeps a *lease* for each such message, and limits their number per group and in all.
-
-With *pop*, the members of a group share messages instead of queues, and acknowledge each one.
+A broker keeps a lease for each such message, and limits their number per group and in all.
 
 The `AlertRule` becomes a Prometheus rule and a runbook. promtool tests that it fires with each set
 of series in `fires`, and not with `silent`; "0.9x60" is 0.9 for 60 further scrapes.

@@ -1,8 +1,7 @@
 """Defines the alerts on the proxies, with their runbooks.
 
-A *proxy* is a stateless server that translates the calls of gRPC clients for the brokers. It has
-one or more *worker* processes. A call's `code` is RocketMQ's status: 20000 is success, 4xxxx the
-client's mistake, and 5xxxx the cluster's.
+A proxy (broker_trio/proxy/) is stateless, and has one or more *worker* processes. A call's `code`
+is RocketMQ's status: 20000 is success, 4xxxx the client's mistake, and 5xxxx the cluster's.
 
 Each `AlertRule` becomes a Prometheus rule, a runbook and promtool tests, in which it must fire with
 the series `fires` and not with `silent`. Samples are 15 s apart: "1x2 0x20" is three of 1 and then

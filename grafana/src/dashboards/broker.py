@@ -1,7 +1,5 @@
 """Builds the Grafana dashboard of a broker: sends, store, requests, process and clients.
 
-A broker may be a *pair* of a master and a slave, which share `node_id` and differ in `instance`.
-
 `python -m grafana.src` saves the result as JSON. Each call such as `board.graph` adds a panel with
 a title, a description and queries. They use these helpers:
 

@@ -1,7 +1,6 @@
 """Adds the overview dashboard's first row: availability and latency as the canary sees them.
 
-The *canary* is a process that keeps sending and consuming a test message over each *path* that
-clients use, such as directly to a master or through a proxy. Each attempt is a *probe*. The path
+Each attempt of the canary to send and consume its test message over a path is a *probe*. The path
 `nameservers` only asks for routes, so it does not count for availability and latency.
 
 Each call such as `board.graph` adds a Grafana panel. `q(expr, legend)` makes its query, in which

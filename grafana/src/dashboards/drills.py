@@ -1,9 +1,8 @@
 """Builds the Grafana dashboard of drills: which run, their last results, and what clients saw.
 
-A *drill* is a playbook with which an operator rehearses a fault on a *pair* (a master and its
-slave), such as killing the master, and measures the recovery. Its *checker* sends messages
-meanwhile and reads them back. `rto` is the time to recover, and `rpo` the acknowledged messages
-that were lost.
+An operator runs a drill on a pair, such as killing the master, with a playbook. The drill's
+*checker* sends messages meanwhile and reads them back. `rto` is the time to recover, and `rpo` the
+acknowledged messages that were lost.
 
 Each call such as `board.graph` adds a panel. `q(expr, legend)` makes a query, in which `[c]`
 becomes the label matcher of the chosen cluster. `steps` gives colours by threshold, and `states` a

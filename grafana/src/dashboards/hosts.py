@@ -1,7 +1,6 @@
 """Builds the dashboard of hosts: CPUs, memory, disks, network, clocks and server processes.
 
-The `node_*` metrics come from each host's node exporter, which the job `node` scrapes. The
-*monitor* is the host that runs Prometheus.
+The `node_*` metrics come from each host's node exporter, which the job `node` scrapes.
 
 `python -m grafana.src` saves the result as Grafana's JSON. Each call such as `board.graph` adds a
 panel. `q(expr, legend)` makes a query, in which `[c]` becomes the label matcher of the chosen

@@ -1,9 +1,7 @@
 """Adds the row on lite topics to the dashboard of topics and groups.
 
-A *lite topic* is a small ordered queue inside a *parent* topic, created by its first message.
-
-Clients subscribe to single lite topics, and one can expire when nothing has been sent to it for
-long.
+A lite topic is created by its first message. Clients subscribe to single lite topics, and one can
+expire when nothing has been sent to it for long.
 
 `board.graph` adds a Grafana panel. `q(expr, legend)` makes its query, in which `[n]` becomes the
 label matchers of the chosen cluster and broker. `or_none` draws a line at 0 if there is no series.

@@ -1,9 +1,8 @@
 """Adds the rows on scrapes and on Prometheus itself to the dashboard of hosts.
 
-A *monitor* is a host that runs Prometheus and Alertmanager. `board.graph` and `board.timeline` add
-a Grafana panel with a title, a description and queries. `q(expr, legend)` makes a query, in which
-`[c]` becomes the label matcher of the chosen cluster. `states(down=(0, RED))` shows the value 0 as
-a red "down".
+`board.graph` and `board.timeline` add a Grafana panel with a title, a description and queries.
+`q(expr, legend)` makes a query, in which `[c]` becomes the label matcher of the chosen cluster.
+`states(down=(0, RED))` shows the value 0 as a red "down".
 """
 
 from grafana.src.dashboards.builder import GREEN, RATE, RED, Dashboard, q, states

@@ -1,8 +1,6 @@
 """Builds the dashboard of nameservers: their route tables, brokers and requests for routes.
 
-A *fingerprint* is a hash of a route table. Nameservers also keep *epoch records*, which say which
-replica is each broker's master; `witness_forgot` means that one has lost them. `write_wiped` marks
-a broker that an operator has *drained*, that is, taken out of producers' routes.
+Nameservers also keep epoch records; `witness_forgot` means that one has lost them.
 
 Each call such as `board.graph` adds a Grafana panel. `q(expr, legend)` makes a query, in which
 `[c]` becomes the label matcher of the chosen cluster. `steps` gives colours by threshold, and

@@ -1,9 +1,5 @@
 """Builds the Grafana dashboard that operators open first: alerts, health, traffic and disks.
 
-A broker is usually a *pair* of replicas, a master and its slave. Both have the broker name in the
-label `node_id`, and `instance` tells them apart. The *epoch* grows with each change of a pair's
-master or in-sync replicas.
-
 `python -m grafana.src` saves the result as JSON. Each call such as `board.stat` adds a panel with a
 title, a description and queries. They use these helpers:
 

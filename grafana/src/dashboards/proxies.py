@@ -1,8 +1,6 @@
 """Builds the dashboard of the gRPC proxies: their state, calls, clients and resources.
 
-A *proxy* is a stateless server that translates the calls of gRPC clients for the brokers, in one or
-more *worker* processes. Of a call's status codes, 20000 is success and 40401 a receive that found
-no message.
+Of a call's status codes, 20000 is success and 40401 a receive that found no message.
 
 Each call such as `board.graph` adds a Grafana panel. `q(expr, legend)` makes a query, in which
 `[c]` becomes the label matcher of the chosen cluster. `steps` gives colours by threshold, `states`

@@ -1,10 +1,7 @@
 """Builds the dashboard of pairs: which replica may write, how far the slave is behind.
 
-A *pair* is a broker's master and its slave, which share `node_id` and differ in `instance`. A
-master may write only while it has a *lease*, which its slave or most nameservers renew. The *epoch*
-grows with each change of master or in-sync replicas. In metrics, `takeover` is automatic failover
-and an `order` is one of its actions. A pair may have one address that follows its master: a
-floating IP address or a load balancer.
+In metrics, `takeover` is automatic failover and an `order` is one of its actions. A pair may have
+one address that follows its master: a floating IP address or a load balancer.
 
 Each call such as `board.graph` adds a Grafana panel. `q(expr, legend)` makes a query, in which
 `[n]` becomes the label matchers of the chosen cluster and broker. Timelines add gauges of 0 or 1 up

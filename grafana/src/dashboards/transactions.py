@@ -1,8 +1,5 @@
 """Adds the row on transactional messages to the Grafana dashboard of a broker.
 
-A *half message* waits for its producer's commit or rollback. Meanwhile the broker periodically asks
-the producer group for that decision, which is a *check*, and gives up after the last one.
-
 `board.graph` adds a panel. `q(expr, legend)` makes its query, in which `[n]` becomes the label
 matchers of the chosen cluster and broker. `or_none` draws a line at 0 if there is no series, and
 `steps` gives colours by threshold.
