@@ -3,8 +3,7 @@
 It runs the module on the host twice: first to read the pair's status, then to fence and promote. In
 between, plugin_utils/failover_steps.py chooses the new master.
 
-A *pair* is a broker's master and its slave. To *fence* the old master is to bar it from being
-master again. The playbook failover uses the module when a master is lost.
+The playbook failover uses the module when a master is lost.
 """
 
 from ansible.plugins.action import normal

@@ -1,6 +1,6 @@
 """Locks a nameserver's host against other playbook runs, so that one at a time changes a cluster.
 
-The action leaves a process on the controller, the *keeper*, which renews the lock and frees it when
+The action leaves a process on the controller, the keeper, which renews the lock and frees it when
 the run ends. Tasks could do neither: none runs after a failure or Ctrl-C, or during another task's
 long wait. plugin_utils/run_lock.py shows the processes. The keeper also records the run's start and
 outcome in the cluster's timeline (`broker-trio events`), so that the run does not wait for that, or

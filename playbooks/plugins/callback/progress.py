@@ -6,8 +6,8 @@ shows the current task, in a line that is overwritten. The message of a task wit
 comes last, after the recap. A brief run hides what it changes, so one that fails lists that at its
 end, with the commands that modules have returned as `undo`.
 
-A drill, which is a playbook that injects a fault on purpose, fits a screen: it has no recap, a
-failure takes one line, and the last line is the verdict, which says whether the drill has passed.
+A drill fits a screen: it has no recap, a failure takes one line, and the last line is the verdict,
+which says whether the drill has passed.
 
 An operator's own play shows its tasks. To leave out skipped ones, this callback delays printing a
 name (*naming* the task or play) until it is known to be needed:

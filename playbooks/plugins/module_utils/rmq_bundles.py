@@ -1,7 +1,7 @@
 """Reads a bundle's manifest: which Pythons and CPUs it supports, and which wheels a host needs.
 
-A *bundle* is the tar file of wheels from which hosts install a release. `broker-trio bundle` builds
-it, preflight compares it with the hosts, and the module rmq_release installs it.
+`broker-trio bundle` builds a bundle, preflight compares it with the hosts, and the module
+rmq_release installs it.
 
 The manifest has `wheels` (each with its `file`), `pythons` (versions such as "3.11") and `pip`, the
 file of the wheel that is only an installer.

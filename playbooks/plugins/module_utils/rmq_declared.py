@@ -7,8 +7,7 @@ its own copy of a topic's or group's settings, so `Declared.bring_about` compare
     some have it       it is changed on all if one differs, and created on the others
     state is absent    it is deleted, if any broker has it
 
-The *lite options* concern lite topics, which are small ordered queues inside a parent topic. They
-make a topic such a parent, or bind a group to one.
+The *lite options* concern lite topics. They make a topic their parent, or bind a group to one.
 """
 
 from . import rmq_cli

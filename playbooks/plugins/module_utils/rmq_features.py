@@ -2,9 +2,8 @@
 
 The playbooks must also manage hosts that run an older release, for example during an upgrade.
 
-A release is called `<version>-<digest of its bundle>`, where the *bundle* is the tar file of its
-wheels, and "" stands for this checkout. The release that introduced each setting is not listed
-here, but in the generated file vars/settings.yml.
+A release is called `<version>-<digest of its bundle>`, and "" stands for this checkout. The release
+that introduced each setting is not listed here, but in the generated file vars/settings.yml.
 """
 
 import re
@@ -66,7 +65,7 @@ def has_rules_for_planned_restarts(release: str) -> bool:
 
 
 def has_lite_topics(release: str) -> bool:
-    """Whether it has lite topics, which are small ordered queues inside a parent topic."""
+    """Whether it has lite topics."""
     return not is_older(release, "0.9")
 
 

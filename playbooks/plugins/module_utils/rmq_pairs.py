@@ -1,17 +1,16 @@
 """Interprets the output of `broker-trio pair status --json` for Ansible modules.
 
-A *pair* is a broker's master and its slave. The module rmq_state polls its status to wait until the
-slave is in sync, for example between the restarts of an upgrade. rmq_survivors reads it to decide
-whether a promotion must be forced. Modules run in the host's system Python, which cannot import
-broker_trio, so they rely on what the installed command concludes. That may be an older release
-without some keys, and the functions then fall back to what it does report.
+The module rmq_state polls a pair's status to wait until the slave is in sync, for example between
+the restarts of an upgrade. rmq_survivors reads it to decide whether a promotion must be forced.
+Modules run in the host's system Python, which cannot import broker_trio, so they rely on what the
+installed command concludes. That may be an older release without some keys, and the functions then
+fall back to what it does report.
 
 They use these keys of the status:
 
     in_sync            whether there is a master whose slave is in sync
     instruction.verb   one word for what an operator should do next
-    owner              NAME/ID of the master, or "" if no replica has a *lease*: the time-limited
-                       permission to write, which the slave or most nameservers renew
+    owner              NAME/ID of the master, or "" if no replica has a lease
     replicas           each replica that responded, by address; its own `witnesses` are the
                        nameservers in its configuration
     witnesses          each nameserver that responded, by address; `forgot` means that it has lost

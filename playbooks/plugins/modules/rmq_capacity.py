@@ -1,9 +1,9 @@
 #!/usr/bin/python
 """Runs the load test `broker-trio bench capacity` for the playbook capacity.
 
-The test raises the rate of sends in steps, to find what each proxy and each *pair* (a broker's
-master and slave) can carry. It runs in a *job*, a detached child process on the host. This module
-exits from time to time to show progress, and is then run again to wait for the same job.
+The test raises the rate of sends in steps, to find what each proxy and each pair can carry. It runs
+in a job on the host (module_utils/rmq_jobs.py). This module exits from time to time to show
+progress, and is then run again to wait for the same job.
 
 The load must stop when the playbook does, but no task runs after Ctrl-C. So the module touches the
 job's directory while it waits, and the job ends the command when that has not happened for a while.

@@ -1,10 +1,9 @@
 #!/usr/bin/python
 """Fails a pair over: fences the old master if it can be reached, and promotes the slave.
 
-A *pair* is a broker's master and its slave, each named NAME/ID, such as broker-a/2. To *fence* a
-replica is to bar it from being master. An operator runs the playbook failover when the master is
-lost. Its action plugin runs this module twice, with `step` set to `status` and then to `promote`,
-and chooses the new master in between.
+Each replica is named NAME/ID, such as broker-a/2. An operator runs the playbook failover when the
+master is lost. Its action plugin runs this module twice, with `step` set to `status` and then to
+`promote`, and chooses the new master in between.
 """
 
 DOCUMENTATION = r"""

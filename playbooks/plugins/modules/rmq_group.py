@@ -3,8 +3,8 @@
 
 The playbook topics runs it for each group. The base class `Declared` compares the brokers with the
 options and runs `broker-trio group create`, `change` or `delete`; `Group` supplies their options. A
-*lite topic* is a small ordered queue inside a parent topic, and a group can be bound to one such
-parent. An operator *pauses* a group with `broker-trio group pause`, outside the inventory.
+group can be bound to one parent of lite topics. An operator *pauses* a group with
+`broker-trio group pause`, outside the inventory.
 """
 
 DOCUMENTATION = r"""

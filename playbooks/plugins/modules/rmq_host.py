@@ -2,9 +2,8 @@
 """Reads in one round trip the facts of a host, by which preflight and other playbooks decide.
 
 *Preflight* is the playbook that checks all hosts before others change them. `main` builds the
-facts, most of them by a function of the same name. An *instance* is one broker process, such as
-broker-a-1. A *release* is an installed version in a directory below `root`, and a *bundle* is the
-tar file of wheels from which it is installed. RETURN explains many facts, and these are the others:
+facts, most of them by a function of the same name. Releases (see rmq_release.py) are in directories
+below `root`. RETURN explains many facts, and these are the others:
 
     release, previous   the releases that the links `current` and `previous` name
     clock, asked_at     this host's time, and the controller's when it started the task

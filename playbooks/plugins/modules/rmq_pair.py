@@ -1,9 +1,9 @@
 #!/usr/bin/python
 """Runs a command that changes a pair, such as `switchover`, and returns its plan and verdict.
 
-A *pair* is a broker's master and its slave. Playbooks such as switchover, failback and rejoin use
-this module. The command first makes a *plan*, with its safety checks, its steps and what may be
-lost. The *verdict* is one word for the outcome, such as `done`.
+Playbooks such as switchover, failback and rejoin use this module. The command first makes a *plan*,
+with its safety checks, its steps and what may be lost. The *verdict* is one word for the outcome,
+such as `done`.
 """
 
 DOCUMENTATION = r"""

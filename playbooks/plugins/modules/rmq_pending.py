@@ -3,8 +3,8 @@
 
 The playbook rollback runs three checks through this module:
 
-    pending messages   acknowledged, but delivered later, such as timers and open transactions
-    lite topics        small ordered queues inside a parent topic
+    pending messages   pending work, such as timers and open transactions
+    lite topics        those of every parent topic
     damage             parts of a commit log that await a repair, or were declared lost (*given up*)
 
 Each check asks the installed `broker-trio`, and returns the text of a refusal, or "".

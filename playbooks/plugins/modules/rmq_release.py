@@ -1,10 +1,10 @@
 #!/usr/bin/python
 """Installs a release from a bundle on the host, and switches to it.
 
-A *bundle* is a tar file with the wheels of broker-trio and its dependencies, and a manifest of
-their hashes. A *release* is a virtual environment made from it, in ROOT/VERSION-DIGEST. Servers
-start from the link ROOT/current. The roles install a release beside the running one, without any
-network, so that an upgrade or a rollback only switches that link and restarts the servers.
+A bundle is a tar file with the wheels of broker-trio and its dependencies, and a manifest of their
+hashes. A *release* is a virtual environment made from it, in ROOT/VERSION-DIGEST. Servers start
+from the link ROOT/current. The roles install a release beside the running one, without any network,
+so that an upgrade or a rollback only switches that link and restarts the servers.
 """
 
 DOCUMENTATION = r"""

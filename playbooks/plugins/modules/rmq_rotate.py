@@ -1,10 +1,10 @@
 #!/usr/bin/python
 """Runs one step of replacing the cluster secret or the pairs' keys in a host's secret files.
 
-The *cluster secret* authenticates servers to each other, and a *pair's key* authenticates a master
-and its slave. The playbook rotate replaces them without a restart, in three steps that each run on
-all hosts: `accept`, `use` and `drop`. Servers sign with their first secret, and accept both. The
-cluster secrets are the lines of one file, whereas a pair's second key has its own file, `….next`.
+The playbook rotate replaces these secrets (see module_utils/rmq_secured.py) without a restart, in
+three steps that each run on all hosts: `accept`, `use` and `drop`. Servers sign with their first
+secret, and accept both. The cluster secrets are the lines of one file, whereas a pair's second key
+has its own file, `….next`.
 """
 
 DOCUMENTATION = r"""

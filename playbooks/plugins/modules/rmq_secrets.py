@@ -2,8 +2,7 @@
 """Reads the secrets that the playbooks have put on a host.
 
 The playbook recover_secrets runs it when an operator has lost the inventory's Ansible vault.
-`inner` is the cluster secret, with which servers authenticate to each other. A *pair key* does the
-same for a master and its slave.
+`inner` is the cluster secret, and module_utils/rmq_secured.py defines a pair key.
 """
 
 DOCUMENTATION = r"""

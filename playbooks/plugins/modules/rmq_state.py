@@ -3,7 +3,7 @@
 
 Rolling restarts call it around each server: with `removable` before they stop it, and with
 `serving` before they go on to the next. The playbooks health and status use it to find servers that
-do not serve. A *pair* is a broker's master and its slave.
+do not serve.
 
 Each poll makes an `Inspection` of each server, from the output of the installed `broker-trio`:
 `pair status` for a replica of a pair, and `cluster nameservers` for a nameserver. Only with

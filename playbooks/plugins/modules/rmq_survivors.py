@@ -1,9 +1,9 @@
 #!/usr/bin/python
 """Makes the surviving replica of each pair its master, when most nameservers are lost.
 
-A *pair* is a broker's master and its slave. The playbook recover_majority runs this module. An
-ordinary promotion needs a majority of the nameservers, so this one is forced, and may lose
-messages. It also declares the other replica's store lost.
+The playbook recover_majority runs this module. An ordinary promotion needs a majority of the
+nameservers, so this one is forced, and may lose messages. It also declares the other replica's
+store lost.
 
 The module reads `broker-trio pair status --json`. There, `replicas` are those that responded, and
 `declared_lost` are the addresses of such lost stores. Of each replica, `witnesses` are its

@@ -2,8 +2,8 @@
 """Creates, changes and deletes a topic as the inventory declares it.
 
 A broker deletes all messages after one retention time. So a topic with a retention of its own is
-placed on brokers that keep messages at least that long. A *lite topic* is a small ordered queue
-inside a parent topic. The comparison with the inventory is in module_utils/rmq_declared.py.
+placed on brokers that keep messages at least that long. The comparison with the inventory is in
+module_utils/rmq_declared.py.
 
 The playbook topics runs this module for each topic. The base class `Declared` reads the brokers and
 runs `broker-trio topic create`, `change` or `delete`; `Topic` supplies their options. In its

@@ -1,7 +1,6 @@
 """Runs the manual failover of failover.yml, for the action plugin rmq_failover.
 
-A *pair* is a master broker and its slave. A failover promotes the slave, and *fences* the old
-master, which bars it from being master again. It has three steps:
+A failover promotes the slave, and fences the old master. It has three steps:
 
     host: pair status ──▶ controller: plan_failover ──▶ host: fence, promote
 

@@ -5,9 +5,9 @@ it: for example `{HostDown: {severity: page, for: 5m}}`. The `tuned_…` filters
 into the shipped rule files and into Alertmanager's routing. `prometheus_rule_files` lists the
 operator's own files.
 
-The roles prometheus and alertmanager call these filters when they write their files on a *monitor*
-(a host of Prometheus), and preflight.yml reports `list_alert_problems` beforehand. The severity
-`page` calls for a person at once, while a `ticket` can wait.
+The roles prometheus and alertmanager call these filters when they write their files on a monitor,
+and preflight.yml reports `list_alert_problems` beforehand. The severity `page` calls for a person
+at once, while a `ticket` can wait.
 """
 
 import difflib

@@ -5,9 +5,8 @@ The alternative is a floating IP address (`broker_address`). `broker_balancer_so
 addresses from which the balancer connects. With *direct return*, packets arrive with the balancer's
 address as their destination, as on Google Cloud.
 
-A *pair* is a master broker and its slave, which share a broker name. An *instance* is the dict that
-describes one of these replicas: `name` is the broker name, `address` its own HOST:PORT, `balancer`
-the balancer's HOST:PORT, and `floating` the floating address. The last two are "" if unset.
+In an instance's dict, `balancer` is the balancer's HOST:PORT, and `floating` the floating address.
+Both are "" if unset.
 
 preflight.yml reports `balancer_problems` before a playbook changes any host. The role `base` writes
 `balancer_rule` into the host's firewall.

@@ -4,9 +4,9 @@ With `broker_backup_bucket`, each broker is backed up continuously to that bucke
 backup is *scheduled* (`broker_backup_schedule`), and goes into a directory.
 
 recover.yml rebuilds brokers from the bucket, for example on new hosts after a site is lost. It
-calls `recovery_sources` and then `recovery_plan`, before it restores anything. A *store* is a
-broker's data directory. preflight.yml reports the mistakes and warnings, and the summary at the end
-of site.yml shows `list_bucket_failures`.
+calls `recovery_sources` and then `recovery_plan`, before it restores anything. preflight.yml
+reports the mistakes and warnings, and the summary at the end of site.yml shows
+`list_bucket_failures`.
 """
 
 import json

@@ -1,7 +1,6 @@
 """Computes the canary's secret file and the section `[auth]` of its settings.
 
-The *canary* is a monitoring client that keeps sending and consuming test messages. It signs in with
-an account of its own, and never gets the cluster secret with which servers authenticate each other.
+The canary signs in with an account of its own, and never gets the cluster secret.
 
 The playbooks call these functions when they deploy a canary. All accounts are read from the
 inventory's variables of the first nameserver.

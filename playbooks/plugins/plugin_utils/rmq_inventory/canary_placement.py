@@ -1,8 +1,8 @@
-"""Decides which hosts get a canary, the monitoring client that sends and consumes test messages.
+"""Decides which hosts get a canary.
 
-Without a group `canaries`, each *monitor* (a host of Prometheus) gets one by default. Nobody has
-asked for it there, so a monitor that cannot run it is left out and named in the summary. The same
-obstacle on a host of the group `canaries` is an error.
+Without a group `canaries`, each monitor gets one by default. Nobody has asked for it there, so a
+monitor that cannot run it is left out and named in the summary. The same obstacle on a host of the
+group `canaries` is an error.
 
 canaries.yml deploys to `wanted_canary_hosts`, and the role `prometheus` scrapes `canary_targets`.
 The *summary* is the report that ends site.yml. The host fact `stateless` lists which of console,

@@ -8,10 +8,7 @@ preflight.yml calls it before a playbook changes anything. Mistakes are reported
 This module checks groups, pairs, stores, addresses and keys, and collects the checks of the other
 modules. Each check returns lines for the operator.
 
-A *pair* is a master broker and its slave, which share a broker name. Its *key* is the secret with
-which the two authenticate each other. An *instance* is one broker process, as a dict: its broker
-`name`, its `id` (the inventory's broker_id, 0 for the first master), its `replica` name (such as
-broker-a/1), its `host`, its `address`, and `data`, the directory of its store.
+plugins/module_utils/rmq_secured.py defines a pair's key.
 """
 
 import difflib

@@ -1,6 +1,6 @@
 """Finds files on the Ansible controller, for playbooks in a checkout or an installed collection.
 
-Among them are *bundles*, the tar files of wheels from which hosts install a release.
+Bundles are among these files.
 
 Playbooks and roles call these functions as filters. The playbooks run either from playbooks/ of a
 git checkout, or as the Ansible collection `broker_trio.cluster`, and files lie elsewhere in each

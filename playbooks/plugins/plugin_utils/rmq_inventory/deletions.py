@@ -4,8 +4,8 @@ The *guard* is `broker_deletion_guard: refuse`. With it, site.yml stops instead 
 shorter retention or a disk limit would delete unread messages. A topic is *stranded* if only the
 pair that decommission.yml is to remove has it.
 
-A *pair* is a master broker and its slave. Brokers delete messages by age and by disk use, whether
-or not consumers have read them. The functions here are independent of each other:
+Brokers delete messages by age and by disk use, whether or not consumers have read them. The
+functions here are independent of each other:
 
     uncounted_deletions      for the role `broker`, before it writes a broker's new settings
     is_deletion_guarded      for topics.yml
@@ -151,7 +151,7 @@ def stranded_topic_problems(
 def _advise_on_move(topic: str, hours: int, fitting: list[str]) -> str:
     """Return the end of a sentence on how to keep a topic whose retention is `hours`.
 
-    `fitting` are the other pairs that may take it. A *reserved* pair takes only topics that have a
+    `fitting` are the other pairs that may take it. A reserved pair takes only topics that have a
     retention of their own.
     """
     retention = retention_text(hours)

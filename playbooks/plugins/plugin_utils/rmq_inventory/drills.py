@@ -1,8 +1,7 @@
 """Computes on which hosts, and with which arguments, each step of a drill injects its fault.
 
-A *drill* injects a fault into a running cluster on purpose, and measures the recovery. An operator
-starts one with a playbook of playbooks/drills/, whose tasks call these filters. Most drills hit one
-*pair*, a master broker and its slave.
+An operator starts a drill with a playbook of playbooks/drills/, whose tasks call these filters.
+Most drills hit one pair.
 
 A drill is a list of steps, such as `{"do": "kill", "whom": "master", "seconds": 0}`. `do` is the
 action. `whom` is the master, the slave, the learner, a proxy, or the `last`, the `others` (all but

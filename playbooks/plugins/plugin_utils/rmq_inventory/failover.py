@@ -1,10 +1,8 @@
 """Finds the pairs with automatic failover or a floating address, and their mistakes.
 
-A *floating address* (`broker_address`) is an IP address that moves to the host of a pair's current
-master. In the settings, `takeover` chooses automatic or manual failover, and `alone` says whether a
-master without its slave runs degraded or refuses sends.
+In the settings, `takeover` chooses automatic or manual failover, and `alone` says whether a master
+without its slave runs degraded or refuses sends.
 
-A *pair* is a master broker and its slave, and *degraded* means acknowledging sends with one copy.
 preflight.yml, which checks the inventory and the hosts before a playbook changes anything, reports
 `floating_problems`, `floating_obstacles` and `survival_notes`. tasks/pause_pairs.yml calls
 `pairs_to_pause` around planned work.

@@ -40,8 +40,8 @@ Peers = Mapping[str, Mapping[str, Sequence[str]]]
 def peers_of(hostvars: HostVars, groups: Groups, host: str) -> Peers:
     """Return the other hosts' addresses as a host resolves them.
 
-    If the host cannot resolve a *monitor* (a host of Prometheus), the controller resolves it
-    instead. That is enough, because monitors connect to the servers and never the other way round.
+    If the host cannot resolve a monitor, the controller resolves it instead. That is enough,
+    because monitors connect to the servers and never the other way round.
     """
     found = dict(facts_of(hostvars, host).get("peers", {}))
     for monitor in groups.get("monitors", []):

@@ -9,9 +9,9 @@ The tasks register those results as `health_nameserver` and `health_brokers`. Th
 in whose results `broker_each` describes the broker. status.yml also registers `host_read`, the
 facts that the module rmq_host has read of the host.
 
-A *pair* is a master broker and its slave. Three of the codes matter here: `NO_RESPONSE` (the server
-does not respond on its own host), `NAMESERVER` (a nameserver that was queried does not respond),
-and `PAIR` (the pair is not healthy; the result's `seen` then has its status).
+Three of the codes matter here: `NO_RESPONSE` (the server does not respond on its own host),
+`NAMESERVER` (a nameserver that was queried does not respond), and `PAIR` (the pair is not healthy;
+the result's `seen` then has its status).
 """
 
 import json

@@ -6,9 +6,9 @@ keeps the result in the variable `host_now`, and judges its facts in two ways:
     rmq_host on each host ──▶ facts ──▶ problems_of_hosts ──▶ preflight refuses
                                   └──▶ host_cautions ──▶ refused on a new host, else a warning
 
-A *caution* is a finding that need not stop a running cluster, such as an unsupported system or any
+A caution need not stop a running cluster. Here it is a finding such as an unsupported system or any
 problem of a host without a broker or nameserver. So a cluster can be restarted and repaired,
-whatever is wrong with its monitoring. A host is *new* if it has no /etc/broker-trio yet.
+whatever is wrong with its monitoring.
 
 The facts whose names do not explain them:
 
@@ -21,9 +21,9 @@ The facts whose names do not explain them:
     foreign       files that a run would replace, and that somebody else wrote
     occupied      data directories with another user's files, each with that user
 
-A *bundle* is the tar file of wheels from which hosts install a release. The argument `bundle` has
-the release, Pythons and CPUs of the one that the run installs, and is empty if it installs none.
-Beside one host's `variables`, `groups` is mostly the list of that host's group names.
+The argument `bundle` has the release, Pythons and CPUs of the bundle that the run installs, and is
+empty if it installs none. Beside one host's `variables`, `groups` is mostly the list of that host's
+group names.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -9,9 +9,8 @@ is *down* if ssh does not reach it while other hosts are deployed. There are two
 In a new cluster no host counts as down: one that does not respond is a mistake in the inventory.
 
 The variable `host_now` has the result of reading a host (the module rmq_host). Its fact `units`
-lists the systemd units of our nameserver and brokers there, so it is empty before a deployment. A
-*pair* is a master broker and its slave. The nameservers keep a record of each pair's master, and a
-failover needs a majority of them.
+lists the systemd units of our nameserver and brokers there, so it is empty before a deployment. The
+nameservers keep a record of each pair's master, and a failover needs a majority of them.
 """
 
 from collections.abc import Iterator, Sequence

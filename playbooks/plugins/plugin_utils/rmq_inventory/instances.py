@@ -4,14 +4,14 @@ It reads the inventory on Ansible's controller, for the playbooks' filters and t
 this package. `variables` are those of one host. An argument `groups` is Ansible's mapping from
 group to hosts if its type is `Groups`, and otherwise the names of one host's groups.
 
-An *instance* is one broker process, described by the dict of `instances_of`. It is called `<broker
-name>-<replica id>`, where the replica id is the inventory's broker_id + 1. Two instances with one
-broker name are a *pair*, which may have a third replica with broker_id 2. In a new cluster,
-broker_id 0 is the master, 1 the slave and 2 the *learner*, which copies the log but is not in sync.
-Failovers change these roles, so the inventory does not tell the present ones.
+An instance is described by the dict of `instances_of`. It is called `<broker name>-<replica id>`,
+where the replica id is the inventory's broker_id + 1. Two instances with one broker name are a
+pair, which may have a third replica with broker_id 2. In a new cluster, broker_id 0 is the master,
+1 the slave and 2 the learner. Failovers change these roles, so the inventory does not tell the
+present ones.
 
-The other groups hold *monitors* (hosts of Prometheus), web *consoles*, gRPC *proxies* and
-*canaries* (clients that keep sending test messages). A server's HTTP port is its own port + 2.
+The other groups hold monitors, web consoles, gRPC proxies and canaries. A server's HTTP port is its
+own port + 2.
 """
 
 from collections.abc import Mapping, Sequence

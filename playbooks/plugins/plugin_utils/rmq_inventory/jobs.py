@@ -10,8 +10,8 @@ There are four kinds, each turned on by a variable of the inventory:
 A job is called KIND@INSTANCE, such as ship@broker-a-1, and its unit
 broker-trio-KIND@INSTANCE.service.
 
-An *instance* is one broker process. The role `broker` installs the jobs of `jobs_of`, and
-preflight.yml reports `job_mistakes` before a playbook changes anything.
+The role `broker` installs the jobs of `jobs_of`, and preflight.yml reports `job_mistakes` before a
+playbook changes anything.
 """
 
 import re

@@ -1,7 +1,7 @@
 """Decides from what status.yml has observed which one playbook repairs a loss.
 
-status.yml calls `loss_advice`, and prints the advice; nothing is repaired here. A *pair* is a
-master broker and its slave, and a *store* is a replica's data. The losses and their playbooks are:
+status.yml calls `loss_advice`, and prints the advice; nothing is repaired here. The losses and
+their playbooks are:
 
     most nameservers are lost, and a pair has a store ──▶ recover_majority
     no replica of a broker has its store ───────────────▶ recover with an S3 bucket, else restore
@@ -9,7 +9,7 @@ master broker and its slave, and a *store* is a replica's data. The losses and t
         has lost its store, or is fenced ───────────────▶ rejoin
         is on a bare host ──────────────────────────────▶ site
 
-A *fenced* replica is barred from being master, and a *bare* host has nothing of the server on it.
+A *bare* host has nothing of the server on it.
 
 The first line that applies decides, because each playbook needs those above it to be done. A server
 is not lost if the cluster sees it with its store, whatever ssh says, or if its host has its files.

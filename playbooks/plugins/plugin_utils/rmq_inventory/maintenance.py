@@ -1,12 +1,12 @@
 """Plans patch.yml, which updates and reboots hosts, and lists the alerts to silence meanwhile.
 
-To *degrade* a master is to let it acknowledge sends with one copy while its slave is down. A pair
-with automatic failover (`is_auto`) does that by itself, and `broker_alone: refuse` forbids it.
+While its slave is down, a pair with automatic failover (`is_auto`) degrades by itself, and
+`broker_alone: refuse` forbids it.
 
-A *pair* is a master broker and its slave. A replica of one is a dict with its `host`, its `replica`
-name (such as broker-a/1), and in `settings` its section `[replication]`. patch.yml first downloads
-each host's updates, and registers the result as `patch_found`: the `packages` to update, and
-`needs_reboot`. tasks/silence.yml creates the silences in Alertmanager.
+A replica of a pair is a dict with its `host`, its `replica` name (such as broker-a/1), and in
+`settings` its section `[replication]`. patch.yml first downloads each host's updates, and registers
+the result as `patch_found`: the `packages` to update, and `needs_reboot`. tasks/silence.yml creates
+the silences in Alertmanager.
 """
 
 from collections.abc import Sequence

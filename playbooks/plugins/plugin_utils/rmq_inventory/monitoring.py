@@ -1,15 +1,13 @@
 """Decides who monitors a cluster, and computes the files for an operator's own Prometheus.
 
-A *monitor* is a host on which the playbooks install Prometheus and Alertmanager. An operator who
-has a Prometheus already can ask for an *export*: a directory with our scrape jobs, rules and
-routing. That Prometheus has other targets, alerts and maybe clusters. So our jobs carry the
-cluster's name, and our rules, route and inhibitions match only series with the cluster's label.
+An operator who has a Prometheus already can ask for an *export*: a directory with our scrape jobs,
+rules and routing. That Prometheus has other targets, alerts and maybe clusters. So our jobs carry
+the cluster's name, and our rules, route and inhibitions match only series with the cluster's label.
 
 The roles of the monitoring programs call these filters when they write their files,
 tasks/export_prometheus.yml writes the export, and preflight.yml reports `monitoring_problems`
 beforehand. A *destination* is where such files go: a dict with the `host`, the directory
-(`folder`), the files' `owner` and `group`, and whether Ansible must `become` root. *Consoles* (web
-consoles), *proxies* (gRPC proxies) and *canaries* (test clients) are further groups of hosts.
+(`folder`), the files' `owner` and `group`, and whether Ansible must `become` root.
 """
 
 import grp

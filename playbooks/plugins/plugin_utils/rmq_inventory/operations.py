@@ -11,9 +11,8 @@ Most of them read the facts of the module rmq_host, which an earlier task has re
     emptied    the instances that an earlier run of decommission found empty
     stores     the data directories that have a commit log
 
-An *instance* is one broker process, such as broker-a-1, and the `members` of a *pair* are a master
-and its slave. decommission.yml removes a pair. It first *drains* it: the nameservers stop routing
-producers to it, and consumers read what is left. destroy.yml removes the whole cluster, and
+The `members` of a pair are its master and its slave. decommission.yml removes a pair. It first
+drains it (see plugins/modules/rmq_write_perm.py). destroy.yml removes the whole cluster, and
 support_bundle.yml collects logs and statuses from all hosts.
 """
 

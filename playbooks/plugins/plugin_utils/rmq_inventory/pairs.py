@@ -7,22 +7,20 @@
     switchover   `switchover_masters`   the old and the new master
     failback     `failback_plan`        which pairs to switch back
 
-A *pair* is a master broker and its slave. All but `restore_loss` read the output of
-`broker-trio pair status --json`, which has what both replicas and the nameservers report. The hosts
-may run an older release. So only the servers' statuses are taken from that output, as a `PairView`,
-and the controller's own broker_trio package judges them.
+All but `restore_loss` read the output of `broker-trio pair status --json`, which has what both
+replicas and the nameservers report. The hosts may run an older release. So only the servers'
+statuses are taken from that output, as a `PairView`, and the controller's own broker_trio package
+judges them.
 
-A *store* is a replica's data directory, and is known by a random store id. The nameservers
-(`witnesses` in a view) keep each pair's *epoch record*, which names the master by its store id. The
-*epoch* is a number that grows with each change of the master or of the in-sync replicas.
+A store is known by a random store id. The nameservers (`witnesses` in a view) keep each pair's
+epoch record, which names the master by its store id.
 
 `verdict(view)` gives three things: the master's name, the pair's problem, and an instruction for
 the operator (`todo` below). That has a `text` and a `command`, and `is_slave_in_sync` says whether
 there is a master with an in-sync slave, so that planned work may go on.
 
-`instances` are the inventory's brokers, each a dict with its broker `name`, its `id` (broker_id),
-its `replica` name, its `address` and its `host`. A replica's name (`label`) ends in its broker_id
-plus one, so broker_id 0 is broker-a/1.
+`instances` are the inventory's brokers. A replica's name (`label`) ends in its broker_id plus one,
+so broker_id 0 is broker-a/1.
 """
 
 import json

@@ -10,10 +10,10 @@ before a host is changed, and covers pairs that do not run yet.
 Release 0.10.0 ignored a topic's `retention`. So an unplaced topic that exists already, in an
 inventory that may be that old, is *ignored*: it causes a warning instead of an error.
 
-A *pair* is a master broker and its slave; here a single broker counts as one too. site.yml,
-scale_out.yml and topics.yml report `placement_problems`, and topics.yml creates each topic on all
-but its `excluded_brokers`. Retentions are in hours, and `NO_TOPIC_RETENTION` (0) stands for a topic
-without one. `declared_of` gives the inventory's variables of each broker on a host.
+Here a single broker counts as a pair too. site.yml, scale_out.yml and topics.yml report
+`placement_problems`, and topics.yml creates each topic on all but its `excluded_brokers`.
+Retentions are in hours, and `NO_TOPIC_RETENTION` (0) stands for a topic without one. `declared_of`
+gives the inventory's variables of each broker on a host.
 """
 
 import json

@@ -1,12 +1,11 @@
 """Filters for preflight.yml, which checks the inventory and the hosts before anything is changed.
 
-They read the run's *bundle* (the tar file of wheels from which hosts install a release), tell a new
-cluster from a running one, and write the notes that preflight prints.
+They read the run's bundle, tell a new cluster from a running one, and write the notes that
+preflight prints.
 
 Playbooks such as site.yml import preflight.yml first. A *problem* stops the run, and a *note* is
-only printed. A *caution* is a valid value that is probably a mistake: it is a problem in a first
-deployment, and a note in a running cluster. A *pair* is a master broker and its slave, and a
-*monitor* is a host of Prometheus.
+only printed. A *caution* is a valid value that is probably a mistake, or such a finding on a host:
+it is a problem in a first deployment, and a note in a running cluster.
 """
 
 import tarfile

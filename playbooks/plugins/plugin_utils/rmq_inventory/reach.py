@@ -4,14 +4,14 @@ preflight.yml runs before a playbook changes anything. It has the module rmq_rea
 host to the ports that this host needs on the others, in order to find firewalls between them. Two
 cases need more:
 
-A *new* host has no servers yet. So rmq_reach listens there for a moment, on the ports that the
+A new host has no servers yet. So rmq_reach listens there for a moment, on the ports that the
 servers will use (`ports_to_listen`).
 
 A host's own firewall may block a port that this very run is going to open. The test of that port is
 postponed until hosts.yml has applied the Ansible role `base`, which configures the firewall.
 
-A host can have two firewalls: the nftables table that the playbooks install, and a *firewall
-manager* (firewalld or ufw), for which `port_changes` computes the changes.
+A host can have two firewalls: the nftables table that the playbooks install, and a firewall manager
+(see plugins/module_utils/rmq_system.py), for which `port_changes` computes the changes.
 
 The functions use these facts, which preflight has gathered with the module rmq_host:
 
@@ -59,8 +59,8 @@ def needed_ports(hostvars: HostVars, groups: Groups, host: str) -> set[tuple[str
     """Return (other host, port) for each connection that a host needs.
 
     A host with broker-trio installed connects to all nameservers and brokers. A broker's host also
-    connects to the replication port of that broker's other replica. A *monitor* (a host of
-    Prometheus) connects to the HTTP ports of servers and proxies, and to the monitoring programs.
+    connects to the replication port of that broker's other replica. A monitor connects to the HTTP
+    ports of servers and proxies, and to the monitoring programs.
     """
     brokers = all_instances(hostvars, groups["brokers"])
     servers = [(each["host"], each["port"]) for each in brokers]

@@ -1,8 +1,8 @@
-"""Plans how rejoin.yml brings a replica back into its pair, a master broker and its slave.
+"""Plans how rejoin.yml brings a replica back into its pair.
 
-An operator runs that playbook after a failover, or after a replica has lost its *store* (its data
-directory). `rejoin_plan` reads the output of `broker-trio pair status --json`, and the stores that
-were found on the hosts. Its plan has these keys:
+An operator runs that playbook after a failover, or after a replica has lost its store.
+`rejoin_plan` reads the output of `broker-trio pair status --json`, and the stores that were found
+on the hosts. Its plan has these keys:
 
     problem    why nothing may be done now, or ""
     degrade    the master, if it must be degraded first, or ""
@@ -12,7 +12,7 @@ were found on the hosts. Its plan has these keys:
 A replica that returns with an empty store never replaces its old store automatically, while the
 pair counts that one as in sync. The old store may only be unmounted, and may be the only one with
 some acknowledged messages. So the operator names the replica to *rebuild*, such as broker-a/2. The
-master is then *degraded*, which stops the old store from counting as in sync, before the empty one
+master is then degraded, which stops the old store from counting as in sync, before the empty one
 starts to copy.
 """
 

@@ -7,9 +7,8 @@ a cluster by accident. By default, a host that:
     is new in a running cluster ──▶ gets the release that most hosts run
     is new in a new cluster ──────▶ gets the release of the newest bundle
 
-A *bundle* is the tar file of wheels from which hosts install a release. A release is called
-`<version>-<digest of its bundle>`. The variable `host_now` has what the module rmq_host read of a
-host.
+A release is called `<version>-<digest of its bundle>`. The variable `host_now` has what the module
+rmq_host read of a host.
 
 Among the `facts` in it, `release` is the host's current release, `previous` the one before, and
 `bundles` the releases whose bundles the host keeps. Those can be copied to a new host. An argument

@@ -4,8 +4,8 @@ A *restore drill* (`broker-trio backup drill`) proves that a backup works: it re
 one into a scratch directory, and reads every message back. In a pair it runs on the slave's host,
 unless `on_master` is set.
 
-A *pair* is a master broker and its slave. An operator runs the drill with restore_drill.yml, and
-`broker_restore_drill_schedule` runs it from a systemd timer on the brokers' hosts.
+An operator runs the drill with restore_drill.yml, and `broker_restore_drill_schedule` runs it from
+a systemd timer on the brokers' hosts.
 """
 
 import json

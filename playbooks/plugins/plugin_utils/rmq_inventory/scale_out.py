@@ -1,8 +1,7 @@
 """Finds the nameservers and brokers that scale_out.yml adds, and writes its plan.
 
 An operator adds hosts or brokers to the inventory of a running cluster, and runs that playbook. A
-server is new if its host has no systemd unit for it yet. An *instance* is one broker process, such
-as broker-a-1, and a *pair* is a master and its slave.
+server is new if its host has no systemd unit for it yet.
 
 This module also checks changes of the list of nameservers, for site.yml and replace_nameserver.yml
 too. A pair's failover is recorded by a majority of the nameservers, so no change may allow a

@@ -9,8 +9,7 @@ The *console* is the web interface, and the *proxy* serves gRPC clients. An argu
 settings, the role `prometheus` scrapes the targets, and preflight.yml reports `stateless_problems`.
 
 The variable `host_now` has the facts that were read of a host. Among them, `stateless` lists the
-kinds that are installed there. `release_wanted` is the release that a host is to get. The *cluster
-secret* (`inner`) is the one with which servers authenticate to each other.
+kinds that are installed there. `release_wanted` is the release that a host is to get.
 """
 
 import re

@@ -6,10 +6,6 @@ printed with its remedy.
 site.yml calls `deployment_summary` after all its plays. The functions that list gaps yield (gap,
 remedy). They read the inventory, and results that earlier plays have left in the hosts' variables,
 such as `grafana_error`.
-
-A *pair* is a master broker and its slave, and a *monitor* is a host of Prometheus. A *canary* is a
-client that keeps sending test messages. A *drill* is a playbook that injects a fault on purpose,
-and checks the recovery.
 """
 
 import shlex

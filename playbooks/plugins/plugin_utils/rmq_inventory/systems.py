@@ -7,8 +7,7 @@ packages and a Python. The Python that runs the servers is chosen like this:
     Ansible's Python is 3.11 or newer ──▶ that one
     else ───────────────────────────────▶ the distribution's package of a newer one
 
-A *bundle* is the tar file of wheels from which hosts install a release. It *serves* the Pythons and
-CPUs for which it has wheels.
+A bundle *serves* the Pythons and CPUs for which it has wheels.
 
 The facts are those of the module rmq_host, in the variable `host_now`. Among them, `python` and
 `interpreter` are the version and path of Ansible's Python, `pythons` has the versions of other

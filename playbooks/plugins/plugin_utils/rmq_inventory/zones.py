@@ -2,9 +2,9 @@
 
 The inventory names each host's zone in `base_zone`.
 
-A *pair* is a master broker and its slave, so the two belong in different zones. Its failover needs
-a majority of the nameservers, so no zone should hold half of them. preflight.yml prints the
-warnings before a deployment, and the summary of site.yml repeats them at its end.
+A pair's master and slave belong in different zones. Its failover needs a majority of the
+nameservers, so no zone should hold half of them. preflight.yml prints the warnings before a
+deployment, and the summary of site.yml repeats them at its end.
 """
 
 import re

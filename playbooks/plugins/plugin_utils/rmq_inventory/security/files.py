@@ -7,9 +7,8 @@ trust.
 Ansible reads the files of `tls_sources`, because they may be encrypted, and passes them as `texts`.
 
 preflight.yml reports `tls_problems` before anything is changed, and the role `common` writes
-`secret_files` to the host. The *cluster secret* (`inner`) is the one with which servers
-authenticate to each other. The *served* PEM is the file with a host's private key and certificate.
-A certificate also names the addresses by which clients find the master of a broker: a *floating* IP
+`secret_files` to the host. The *served* PEM is the file with a host's private key and certificate.
+A certificate also names the addresses by which clients find the master of a broker: a floating IP
 address, or that of a load *balancer*.
 """
 

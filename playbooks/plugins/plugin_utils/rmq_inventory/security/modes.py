@@ -2,8 +2,7 @@
 
 `auth_mode` and `tls_mode` are each `disabled`, `permissive` (offered, but not required) or
 `enforcing`. A host is *secured* if either is not disabled, *closed* if both are enforcing, and
-*open* if both are disabled. `inner` is the cluster secret, with which servers authenticate to each
-other.
+*open* if both are disabled. `inner` is the cluster secret.
 
 `[auth]` and `[tls]` are sections of the servers' settings files. The playbooks call these functions
 when they write those files and create accounts, and preflight.yml reports `mode_problems` and
@@ -121,7 +120,7 @@ def sections(hostvars: HostVars, groups: Groups, host: str) -> dict[str, Any]:
 def addresses_of(variables: Variables) -> list[str]:
     """Return the addresses at which clients reach a host, which its certificate must cover.
 
-    They are its own, the *floating* ones that move with a master, and those of load balancers.
+    They are its own, the floating ones, and those of load balancers.
     """
     if "brokers" not in variables.get("group_names", ()):
         return [address_of(variables)]

@@ -7,11 +7,11 @@ then drop the old one. `what` names it:
     pair    the key with which a pair's replicas do
     ca      the certificate authority, and with it every certificate
 
-A *pair* is a master broker and its slave. Before the run, the operator puts the new secret into the
-inventory, or the new CA into next/ of the CA's directory. Hosts and servers report a secret only as
-a short digest (`known_as`), and have two digests in the middle of a rotation. `on_host` gives what
-was read of a host's files. `running` gives its running servers by instance name ("nameserver", or
-such as broker-a-1), each with its modes, and with its keys' digests in `pair`.
+Before the run, the operator puts the new secret into the inventory, or the new CA into next/ of the
+CA's directory. Hosts and servers report a secret only as a short digest (`known_as`), and have two
+digests in the middle of a rotation. `on_host` gives what was read of a host's files. `running`
+gives its running servers by instance name ("nameserver", or such as broker-a-1), each with its
+modes, and with its keys' digests in `pair`.
 """
 
 import hashlib
