@@ -14,6 +14,7 @@ from tests.bench.harness.watchers import quiet_service, watched
 from tests.waiting import wait_for
 
 pytestmark = pytest.mark.bench
+ON_HOSTS = ("failover", "three-power")  # They need root, and tests/fleet covers their faults.
 QUOTAS = "BROKER_TRIO__QUOTAS__TOPIC_BYTES_PER_S"
 
 
@@ -23,8 +24,7 @@ def run():
         yield run
 
 
-# `failover` only tabulates two tests of tests/fleet, which run in their own group.
-@pytest.mark.parametrize("name", [name for name in BENCHMARKS if name != "failover"])
+@pytest.mark.parametrize("name", [name for name in BENCHMARKS if name not in ON_HOSTS])
 def test_quick_run_loses_no_message_and_has_figures_in_every_row(name):
     for title, *cells in command.measure(name, is_quick=True).rows:
         figures = [cell for cell in cells if isinstance(cell, int | float)]

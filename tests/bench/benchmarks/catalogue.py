@@ -13,6 +13,7 @@ from tests.bench.benchmarks import (
     rate,
     route,
     store,
+    three,
 )
 
 BENCHMARKS = {
@@ -29,4 +30,6 @@ BENCHMARKS = {
     "lite": lite.measure,
     "store": store.measure,
     "failover": failover.measure,
+    "three-cost": three.measure_cost,
+    "three-power": three.measure_power_losses,
 }

@@ -178,6 +178,7 @@ class OurCluster(Cluster):
         directory: Path,
         *,
         is_pair: bool = False,
+        has_learner: bool = False,
         is_secured: bool = False,
         version: str = __version__,
         settings: Mapping[str, str] = {},
@@ -188,7 +189,8 @@ class OurCluster(Cluster):
         self._version = version
         self.plan = make_plan(
             directory, pairs=1, nameservers=1, nameserver_port=0, broker_port=0,
-            single=not is_pair, free_block=lambda _offsets, _taken: take_port(),
+            single=not is_pair, replicas=3 if has_learner else 2,
+            free_block=lambda _offsets, _taken: take_port(),
         )  # fmt: skip
         key, servers = secrets.token_bytes(32), []
         for each in self.plan.processes:
@@ -230,7 +232,7 @@ class OurCluster(Cluster):
         cache.run([sys.executable, "-m", "broker_trio", *words, "-n", self.nameserver.address])
 
     def wait_until_in_sync(self) -> tuple[ServerProcess, ServerProcess]:
-        """Wait until either replica is the master, and counts the other's copy. Return both."""
+        """Wait until the slave is in sync, and any learner is ready. Return master and slave."""
         body = pair_bodies.encode(pair_bodies.Naming(broker_name=BROKER_NAME))
 
         def read_status(broker: ServerProcess) -> MemberStatus:
@@ -239,12 +241,14 @@ class OurCluster(Cluster):
 
         def is_in_sync() -> bool:
             by_state = {status.state: status for status in map(read_status, self.brokers)}
-            has_both_roles = by_state.keys() == {PairState.MASTER, PairState.SLAVE}
-            return has_both_roles and len(by_state[PairState.MASTER].kept.settled.members) == 2
+            if not by_state.keys() >= {PairState.MASTER, PairState.SLAVE}:
+                return False
+            master = by_state[PairState.MASTER]
+            return len(master.kept.settled.members) == 2 and not master.learner_problem
 
         wait_for(is_in_sync, "a slave that is in sync")
-        first, second = self.brokers
-        return (first, second) if read_status(first).state is PairState.MASTER else (second, first)
+        brokers = {read_status(broker).state: broker for broker in self.brokers}
+        return brokers[PairState.MASTER], brokers[PairState.SLAVE]
 
     def _finish_start(self) -> None:
         # The first page imports the HTTP application, which must not count as a load's cost.
