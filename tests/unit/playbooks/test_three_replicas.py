@@ -75,7 +75,7 @@ def test_a_release_without_third_replicas_is_refused_by_name() -> None:
 def test_all_three_hosts_need_the_same_floating_address() -> None:
     hostvars, groups = three(broker_address="10.0.0.100")
     assert f.floating_addresses(hostvars, groups, "a2") == {
-        "broker-a-3": ["10.0.0.100", "10.0.0.3"]
+        "broker-a-3": ["10.0.0.100", "10.0.0.3", "10.0.0.4"]
     }
     floating_problems = inventory_module("failover").floating_problems
     assert floating_problems(hostvars, groups) == []

@@ -106,18 +106,19 @@ def pairs_to_pause(
 def floating_addresses(
     hostvars: HostVars, groups: Groups, host: str, release: str = ""
 ) -> dict[str, list[str]]:
-    """Return [floating address, a peer's host address] for each of a host's replicas with one.
+    """Return [floating address, *the peers' host addresses] for each of a host's replicas with one.
 
     An invalid address is left out, and so are all if `release` lacks automatic failover.
     """
-    return {
-        mine["instance"]: [mine["floating"], address_of(hostvars[peer["host"]])]
-        for replicas in pairs_of(hostvars, groups).values()
-        for mine, peer in zip(replicas, [*replicas[1:], replicas[0]], strict=True)
-        if mine["host"] == host
-        and has_automatic_failover(release)
-        and not floating_problem(mine["floating"], mine["address"], peer["address"])
-    }
+    found = {}
+    for replicas in pairs_of(hostvars, groups).values() if has_automatic_failover(release) else ():
+        for mine in (each for each in replicas if each["host"] == host):
+            peers = [each for each in replicas if each is not mine]
+            address = mine["floating"]
+            if not any(floating_problem(address, mine["address"], one["address"]) for one in peers):
+                hosts = [address_of(hostvars[one["host"]]) for one in peers]
+                found[mine["instance"]] = [address, *hosts]
+    return found
 
 
 def package_file_text(path: str) -> str:
