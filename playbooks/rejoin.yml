@@ -154,6 +154,7 @@
         http: "{{ broker_each.http }}"
         broker_name: "{{ pair }}"
         pair: true
+        peers: "{{ hostvars | broker_trio.cluster.peer_addresses(groups, inventory_hostname, broker_each) }}"
         program: "{{ broker_program }}"
         all_nameservers: false # a lost nameserver must not block the repair of a pair
         timeout: "{{ rejoin_timeout | broker_trio.cluster.play_amount('rejoin_timeout') if rejoin_timeout is defined else omit }}"

@@ -83,8 +83,13 @@ def test_the_drill_loses_the_master_and_then_its_successor(small: Small) -> None
     assert left(small) == []
 
 
-def test_rejoin_does_not_take_the_learner_for_a_replaced_store(small: Small) -> None:
-    assert small.play("rejoin", pair="broker-a").changed_tasks == set()
+def test_rejoin_starts_a_stopped_learner_and_changes_nothing_else(small: Small) -> None:
+    before = hosts_by_state(small)
+    small.lab.execute(before["learner"], "systemctl", "stop", "broker-trio-broker@*")
+    play = small.play("rejoin", pair="broker-a")
+    assert {host for host, _ in play.changed_tasks} == {before["learner"]}
+    assert small.pair()["whole"]
+    assert hosts_by_state(small) == before
 
 
 def test_patching_the_masters_host_acknowledges_nothing_with_one_copy(small: Small) -> None:
