@@ -17,6 +17,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+from broker_trio import __version__
 from broker_trio.ops.lab.base_cache import cache_directory, locked
 
 ROOT: Final = Path(__file__).parents[2]
@@ -69,6 +70,21 @@ def working_tree() -> str:
     with tempfile.TemporaryDirectory() as directory:
         index = f"{directory}/index"
         run("git", "add", "--all", cwd=ROOT, GIT_INDEX_FILE=index)
+        return run("git", "write-tree", cwd=ROOT, GIT_INDEX_FILE=index).strip()
+
+
+def tree_of_next_release() -> str:
+    """The id of the working tree with a higher version: the target of an upgrade from today's."""
+    path = "broker_trio/__init__.py"
+    minor, _, patch = __version__.rpartition(".")
+    version = f"{minor}.{int(patch) + 1}"
+    with tempfile.TemporaryDirectory() as directory:
+        index, changed = f"{directory}/index", Path(directory, "changed")
+        changed.write_text((ROOT / path).read_text().replace(__version__, version))
+        blob = run("git", "hash-object", "-w", changed, cwd=ROOT).strip()
+        run("git", "read-tree", working_tree(), cwd=ROOT, GIT_INDEX_FILE=index)
+        entry = f"100644,{blob},{path}"
+        run("git", "update-index", "--cacheinfo", entry, cwd=ROOT, GIT_INDEX_FILE=index)
         return run("git", "write-tree", cwd=ROOT, GIT_INDEX_FILE=index).strip()
 
 

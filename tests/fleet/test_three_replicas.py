@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.fleet.controller import ROOT
+from tests.fleet.controller import ROOT, installed, tree_of_next_release
 from tests.fleet.drills import drilled, found_in, left
 from tests.fleet.plays import Play
 from tests.fleet.small_cluster import SENT, Small, unharmed
@@ -65,7 +65,6 @@ def test_a_rolling_restart_acknowledges_nothing_with_one_copy(small: Small) -> N
 
 
 def test_a_changed_setting_acknowledges_nothing_with_one_copy(small: Small) -> None:
-    """An upgrade and a rollback restart the brokers by the same play."""
     small.variables["broker_settings"] = {"stop_grace_s": 29.0}
     before = hosts_by_state(small)
     with small.load("change") as ledger:
@@ -73,6 +72,22 @@ def test_a_changed_setting_acknowledges_nothing_with_one_copy(small: Small) -> N
     restarted = re.findall(r"restarted a server on (\S+)", play.output)
     assert restarted == [before["learner"], before["slave"], before["owner"]]
     assert_two_copies(ledger.judge("a changed setting of three replicas"))
+
+
+def test_upgrade_and_rollback_acknowledge_nothing_with_one_copy(small: Small) -> None:
+    def read_releases() -> set[str]:
+        words = ("readlink", "/opt/broker-trio/current")
+        return {small.lab.execute(host, *words).stdout for host in REPLICAS}
+
+    bundle, before = small.bundle, read_releases()
+    small.bundle = installed(tree_of_next_release()).bundle
+    with small.load("upgrade") as ledger:
+        small.play("upgrade")
+        assert not read_releases() & before
+        small.play("rollback")
+    small.bundle = bundle
+    assert read_releases() == before
+    assert_two_copies(ledger.judge("upgrade and rollback of three replicas"))
 
 
 def test_the_drill_loses_the_master_and_then_its_successor(small: Small) -> None:
