@@ -146,6 +146,9 @@ class Shipper:
             if may_yield and self._is_slaves_turn(lineage, state, overdue_s):
                 self._leave_upkeep()
                 return
+            # A slave whose uploads fail skips the pieces that this master adds, and marks the next
+            # one. To yield to that mark would abort each upload.
+            may_yield = may_yield and not self._slave_uploads.have_stalled()
             self._upload(lineage, state, may_yield=may_yield)
             self.status.round_seconds = self._clock.monotonic() - began
             if began >= self._upkeep_at:

@@ -27,6 +27,12 @@ class SlaveUploads:
         self._clock = clock
         self._seen_at: dict[str, float] = {}
 
+    def have_stalled(self) -> bool:
+        """Return whether the slave has begun pieces, and none of them recently, as last seen."""
+        now = self._clock.monotonic()
+        ages_s = [now - seen_at for seen_at in self._seen_at.values()]
+        return min(ages_s, default=0.0) >= PIECE_S_MAX
+
     def are_running(self, lineage: Lineage, offset: int) -> bool:
         """Return whether the slave has recently begun a piece at or after this offset.
 
