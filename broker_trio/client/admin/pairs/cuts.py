@@ -50,8 +50,15 @@ def list_cut_off(view: PairView) -> list[str]:
     if any(failover.fitness is Fitness.ABLE for failover in reported.values()):
         found += [name for name, one in find_silent_replicas(view).items() if one in CUT_OFF]
     master = view.owner
-    if master is not None and len(master.peers) > 1:  # A failover does not need the learner.
-        return [name for name in found if name in {label(master), label_of_peer(master)}]
+    # A failover does not need the learner. But a replaced master is no learner until it has heard
+    # of its successor, and may keep the route at the nameservers that hear only it.
+    if master is not None and len(master.peers) > 1:
+        claiming = {
+            label(one)
+            for one in view.replicas.values()
+            if kept_of(one).promised.master == kept_of(one).store_id
+        }
+        return [name for name in found if name in {*claiming, label_of_peer(master)}]
     return found
 
 
