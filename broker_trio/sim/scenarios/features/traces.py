@@ -56,6 +56,7 @@ async def pair_traces(world: World, *, plant: Plant = sound) -> PassedRun:
 
 async def _tracing(cluster: SimCluster, faults: Faults) -> None:
     done = Steps()
+    possible = Steps()  # An attempt before a send's last one is traced if a broker has stored it.
     events = list[Event]()
     # Keyword arguments for both clients.
     options = OptionNames(
@@ -66,6 +67,7 @@ async def _tracing(cluster: SimCluster, faults: Faults) -> None:
         with suppress(ClientError):  # a send without a receipt has no step
             receipt = await sender.send(TOPIC, str(number), timeout_s=timeout_s)
             done[receipt.message_id, "sent" if receipt.complete else "sent, unconfirmed"] += 1
+            possible[receipt.message_id, "sent, unconfirmed"] = receipt.attempts - 1
 
     async def handle(message: Delivered) -> None:
         fails = message.attempt == 1 and int(message.body) % 4 == 0
@@ -87,10 +89,10 @@ async def _tracing(cluster: SimCluster, faults: Faults) -> None:
             await send(-1, LIVE_S)  # one more after the faults, with time to recover
             nursery.cancel_scope.cancel()
     dropped = sum(event.count for event in events if isinstance(event, TracesDropped))
-    await _check(cluster, done, dropped)
+    await _check(cluster, done, possible, dropped)
 
 
-async def _check(cluster: SimCluster, done: Steps, dropped: int) -> None:
+async def _check(cluster: SimCluster, done: Steps, possible: Steps, dropped: int) -> None:
     """Compare the steps in the stored traces with those that the clients have `done`."""
     await until_routed(cluster, TRACE_TOPIC, LIVE_S)
     found = Steps()
@@ -98,7 +100,7 @@ async def _check(cluster: SimCluster, done: Steps, dropped: int) -> None:
         for message_id in sorted({message_id for message_id, _ in done}):
             steps = await reader.admin.messages.trace(message_id)
             found.update((message_id, step.event) for step in steps)
-    if invented := found - done:
+    if invented := found - done - possible:
         raise Violation("I33", f"traced steps that did not happen: {sorted(invented)[:3]}")
     missing = done - found
     if not found or missing.total() > dropped:
