@@ -15,6 +15,6 @@ drops the oldest segments that neither replica has. peer.py is the interface to 
 The *other replica* (`peer`) is this broker's master or slave, if it has one. A *finding* is the
 report of one damage, repair or loss. A *hole* is a zero-filled stand-in for a deleted or truncated
 file. Of two copies of a record, an intact one is *better* than a placeholder, and both are better
-than a damaged one. checksums/__init__.py defines sectors, pages, chunks, and original and adopted
+than a damaged one. store/checksums/ defines sectors, pages, chunks, and original and adopted
 checksums.
 """
