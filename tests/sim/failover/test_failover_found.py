@@ -55,7 +55,7 @@ async def slave_with_late_statuses_stays_restored(run: Unattended) -> None:
     autopilot = run.pair.parts(SLAVE).pairing.autopilot
     degrades = autopilot.counts["degrade", "slave_gone"]
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Survey, "replica", lambda _survey, _address, now: Surveyed(now))
+        patch.setattr(Survey, "of_replica", lambda _survey, _address, now: Surveyed(now))
         await run.up(MASTER)
         assert await until(lambda: autopilot.counts["restore", "slave_in_sync"], 30.0, 0.001)
         for _ in range(100):
@@ -71,9 +71,9 @@ async def old_refusal_starts_no_failover(run: Unattended) -> None:
     await trio.sleep(1.0)
     now = trio.current_time()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Survey, "replica", lambda *_: Surveyed(now - 0.9, refused=True))
+        patch.setattr(Survey, "of_replica", lambda *_: Surveyed(now - 0.9, refused=True))
         assert not autopilot.describe_situation(now).peer_refuses
-        patch.setattr(Survey, "replica", lambda *_: Surveyed(now, refused=True))
+        patch.setattr(Survey, "of_replica", lambda *_: Surveyed(now, refused=True))
         assert autopilot.describe_situation(now).peer_refuses
 
 
