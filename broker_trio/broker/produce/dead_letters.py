@@ -33,7 +33,7 @@ class DeadLetterWriter:
     def append(
         self, group: str, stored_topic: str, record: bytes, cause: str, attempts: int = 0
     ) -> None:
-        """Append the copy of a record that had so many `attempts`. Raises `Refused`.
+        """Append the copy of a record that had this many `attempts`. Raises `Refused`.
 
         The caller has the log written, or waits for its confirmation.
         """

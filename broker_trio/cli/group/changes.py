@@ -36,7 +36,7 @@ lite_mode_option = click.option(
 filter_wait_option = click.option(
     "--filter-wait",
     type=WholeAmount(Quantity.SECONDS, 0, FILTER_WAIT_MAX_S),
-    help="While members have different filters, a message waits so long for one that wants it, "
+    help="While members have different filters, a message waits this long for one that wants it, "
     "and then becomes a dead letter. With 0 it is skipped. Default: 10m for workers, else 0.",
 )
 

@@ -16,7 +16,7 @@ from broker_trio.wire.pop.handles import stored_topic
 
 ACKS_MAX: Final = 4_096  # messages of one batch ack
 PROXY_CLIENTS_MAX: Final = 500  # of one request; a proxy sends a longer list in numbered parts
-PROXY_FILTER_CHARS_MAX: Final = 256  # A proxy's list has only so much of a filter; pops have all.
+PROXY_FILTER_CHARS_MAX: Final = 256  # A proxy's list cuts a filter here; pops have all of it.
 NO_PART: Final = -1  # of a request that only names restarted clients
 PULL: Final = "PULL"
 POP: Final = "POP"
