@@ -104,6 +104,18 @@ def attribute_rows(node: ast.ClassDef, lines: list[str]) -> Iterator[tuple[str, 
                 yield name, source(each.returns), ast.get_docstring(each) or ""
 
 
+def attribute_block(attributes: list[tuple[str, str, str]]) -> str:
+    """A table of the attributes, or one line if none of them has a description."""
+    if attributes and not any(text for _, _, text in attributes):
+        declared = (f"{name}: {kind}".replace(": =", " =") for name, kind, _ in attributes)
+        return f"Attributes: `{'`, `'.join(declared)}`."
+    rows = [
+        (f"`{name}`", f"`{kind}`".replace(" | ", "` or `"), prose(text))
+        for name, kind, text in attributes
+    ]
+    return table(["attribute", "type and default", "meaning"], rows)
+
+
 def described(thing: Any, title: str = "") -> Iterator[str]:
     """The blocks of a function, or of a class with its attributes and methods."""
     node = definition(thing)
@@ -112,18 +124,15 @@ def described(thing: Any, title: str = "") -> Iterator[str]:
         yield from (signature(node), *paragraphs(ast.get_docstring(node) or ""))
         return
     yield from paragraphs(ast.get_docstring(node) or "")
-    if bases := [base.__name__ for base in thing.__bases__ if "broker_trio" in base.__module__]:
+    bases = [base.__name__ for base in thing.__bases__ if "broker_trio" in base.__module__]
+    if bases and thing.__bases__ != (events.Event,):  # The events' heading says that.
         yield f"A subclass of `{'` and `'.join(bases)}`."
 
     def is_public(name: str) -> bool:
         return not name.startswith("_") and name not in INTERNAL.get(node.name, ())
 
-    rows = [
-        (f"`{name}`", f"`{kind}`".replace(" | ", "` or `"), prose(text))
-        for name, kind, text in attribute_rows(node, source_of(thing).splitlines())
-        if is_public(name)
-    ]
-    yield table(["attribute", "type and default", "meaning"], rows)
+    attributes = attribute_rows(node, source_of(thing).splitlines())
+    yield attribute_block([each for each in attributes if is_public(each[0])])
     methods = {each.name: each for each in node.body if isinstance(each, Function)}  # no overloads
     for name, method in methods.items():
         if is_public(name) and not is_property(method):

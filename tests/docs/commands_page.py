@@ -6,7 +6,7 @@ It reads the parameters themselves, because the layout of `--help` changes with 
 import inspect
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 import click
 
@@ -14,12 +14,15 @@ from broker_trio.cli.main import cli
 from tests.docs.markdown import page_of, paragraphs, prose, table
 
 INTRODUCTION = """\
-Every command of `broker-trio`, with the text of its `--help`.
-That includes those which `broker-trio --help` leaves out:
-an old alias, and what only units and playbooks call.
+Every command of `broker-trio` with the text of its `--help`,
+including an old alias and the commands that only units and playbooks call.
 [Commands](../commands.md) shows them by task, and has the exit codes."""
 HEAD = ("option", "meaning")
-COMMON_MIN = 30  # an option of this many commands is described once
+COMMON_MIN = 6  # an option of this many commands is described once
+CONNECTION = (
+    "--nameserver", "--timeout", "--profile", "--user", "--secret-file", "--tls", "--ca-file",
+)  # fmt: skip
+Row = tuple[str, str]
 
 
 def commands(group: click.Group, path: str = "") -> Iterator[tuple[str, click.Command]]:
@@ -50,7 +53,7 @@ def usage(path: str, command: click.Command) -> str:
     return f"```text\n{' '.join(words)}\n```"
 
 
-def option_row(option: click.Option) -> tuple[str, str]:
+def option_row(option: click.Option) -> Row:
     names = ", ".join(f"`{name}`" for name in (*option.opts, *option.secondary_opts))
     notes = [prose(option.help or "")]
     if isinstance(option.type, click.Choice):
@@ -68,16 +71,44 @@ def option_row(option: click.Option) -> tuple[str, str]:
     return names, " ".join(filter(None, notes))
 
 
-def option_rows(command: click.Command) -> list[tuple[str, str]]:
+def option_rows(command: click.Command) -> list[Row]:
     options = (each for each in command.params if isinstance(each, click.Option))
     return [option_row(option) for option in options if not option.hidden]
 
 
+def long_name(row: Row) -> str:
+    return re.search(r"--[\w-]+", row[0])[0]
+
+
+def common_rows(found: Iterable[click.Command]) -> dict[str, Row]:
+    """The options that many commands share, by name. Of two with one name, the more frequent."""
+    uses = Counter(row for command in found for row in option_rows(command))
+    common: dict[str, Row] = {}
+    for row, count in uses.most_common():
+        if count >= COMMON_MIN:
+            common.setdefault(long_name(row), row)
+    return dict(sorted(common.items()))
+
+
+def shared_line(names: list[str]) -> str:
+    """The line that names the common options of one command, or nothing if it has none."""
+    words = [f"`{name}`" for name in names]
+    if set(CONNECTION) <= set(names):
+        words = [f"`{name}`" for name in names if name not in CONNECTION]
+        words.append("[connection](#connection-options)")
+    return f"[Common options](#common-options): {', '.join(words)}." if words else ""
+
+
 def page() -> str:
     found = dict(commands(cli))
-    uses = Counter(row for command in found.values() for row in option_rows(command))
-    common = [row for row, count in uses.items() if count >= COMMON_MIN]
-    blocks = [INTRODUCTION, "## Common options", table(HEAD, common)]
+    common = common_rows(found.values())
+    blocks = [
+        INTRODUCTION,
+        "## Common options",
+        table(HEAD, (row for name, row in common.items() if name not in CONNECTION)),
+        "### Connection options",
+        table(HEAD, (common[name] for name in CONNECTION)),
+    ]
     for path, command in found.items():
         blocks.append(f"{'###' if ' ' in path else '##'} `{path}`")
         if not isinstance(command, click.Group):
@@ -85,7 +116,7 @@ def page() -> str:
         for text in (command.help, command.epilog):
             blocks += paragraphs(inspect.cleandoc(text or "").partition("\f")[0])
         rows = option_rows(command)
-        blocks.append(table(HEAD, (row for row in rows if row not in common)))
-        if shared := [re.search(r"--[\w-]+", row[0])[0] for row in rows if row in common]:
-            blocks.append(f"[Common options](#common-options): `{'`, `'.join(shared)}`.")
+        shared = [row for row in rows if row in common.values()]
+        blocks.append(table(HEAD, (row for row in rows if row not in shared)))
+        blocks.append(shared_line([long_name(row) for row in shared]))
     return page_of("Command-line reference", blocks)
