@@ -183,6 +183,11 @@ class QueueModel(RuleBasedStateMachine):
             }
 
     @invariant()
+    def buffered_units_are_counted(self) -> None:
+        units = sum(queue.max_offset - queue.written_offset for queue in self.queues)
+        assert self.queues.buffered_count == units
+
+    @invariant()
     def offsets_name_one_message_each(self) -> None:
         """No offset is given twice within a topic's life, whatever was deleted or expired."""
         given = [(*entry[:3], life) for entry, life in zip(self.log, self.born, strict=True)]

@@ -1,5 +1,12 @@
-"""Limits the units that consume queues hold in memory, and writes them to files."""
+"""Limits the units that consume queues hold in memory, and writes them to files.
 
+Invariant: between two operations of `ConsumeQueues`, each queue with buffered units is in `dirty`,
+and `unit_count` is the number of these units. Only a repair writes a buffer without this module.
+The count is then too high, which is safe, until no queue is dirty.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
 from itertools import islice
 from typing import Final, final
 
@@ -29,6 +36,19 @@ class UnitBuffers:
             for oldest in list(islice(self.dirty, WRITTEN_A_SLICE)):
                 self.write(oldest)
 
+    @contextmanager
+    def counting(self, queue: ConsumeQueue) -> Iterator[None]:
+        """Count the units that the block adds to the queue's buffer, or removes from it."""
+        before = len(queue.buffer)
+        try:
+            yield
+        finally:
+            self.unit_count += (len(queue.buffer) - before) // UNIT_BYTES
+
+    def recount(self) -> None:
+        """Count all buffered units again, after a change to many queues."""
+        self.unit_count = sum(len(queue.buffer) for queue in self.dirty) // UNIT_BYTES
+
     def write_out(self) -> None:
         """Write all buffered units to the page cache."""
         for queue in list(self.dirty):
@@ -38,7 +58,12 @@ class UnitBuffers:
         if queue not in self.dirty:
             return
         units = len(queue.buffer) // UNIT_BYTES
-        queue.write_out()
+        try:
+            queue.write_out()
+        except OSError:
+            # A buffer that spans two files may be written in part.
+            self.unit_count -= units - len(queue.buffer) // UNIT_BYTES
+            raise
         del self.dirty[queue]
         # `deleted` lists the deleted topics whose queues are empty. This one has a message again.
         self._table.deleted.pop(queue.topic, None)
@@ -48,6 +73,6 @@ class UnitBuffers:
         return for_each(self.dirty, self.write, WRITTEN_A_SLICE)
 
     def discard(self, queue: ConsumeQueue) -> None:
-        """Forget the unwritten units of a queue whose topic is deleted."""
+        """Forget the unwritten units of a queue that is removed."""
         self.dirty.pop(queue, None)
         self.unit_count -= len(queue.buffer) // UNIT_BYTES

@@ -214,14 +214,16 @@ class ConsumeQueues:
         is_empty = queue.min_offset == queue.max_offset == self.next_offset(topic, queue_id)
         if not is_empty or offset <= queue.max_offset:
             return False
-        queue.begin_at(offset)
+        with self._buffers.counting(queue):
+            queue.begin_at(offset)
         self._table.add(queue)
         self._table.deleted.pop(topic, None)  # The topic has had messages since its deletion.
         self._next.topics[topic][queue_id] = offset
         return True
 
     def begin_empty_queue_at(self, queue: ConsumeQueue, offset: int) -> None:
-        queue.begin_at(offset)
+        with self._buffers.counting(queue):
+            queue.begin_at(offset)
         self._next.topics.get(queue.topic, {}).pop(queue.queue_id, None)
 
     def note_extended_back(self, physical_begin: int) -> None:
@@ -239,14 +241,15 @@ class ConsumeQueues:
         """
         table = self._table
         dirty = self._buffers.dirty
-        ignored = 0
+        unusual = 0  # `_put_unusual` counts the units of these records itself
         at = 0
         if not entries:
             return
         end = entries[-1].physical_offset + entries[-1].size
         entries = self.select_queued(entries)
         while (at := add_next_units(entries, at, table.topics, dirty)) < len(entries):
-            ignored += not self._put_unusual(entries[at])
+            self.ignored_count += not self._put_unusual(entries[at])
+            unusual += 1
             at += 1
         # Records from before their topic's deletion have got units too. Make them unreadable.
         if entries and entries[0].physical_offset < table.deleted_end:
@@ -255,8 +258,7 @@ class ConsumeQueues:
                 {e.topic for e in entries if e.physical_offset < ends.get(e.topic, 0)}
             )
         table.dispatched_offset = max(table.dispatched_offset, end)
-        self.ignored_count += ignored
-        self._buffers.note_added(len(entries) - ignored)
+        self._buffers.note_added(len(entries) - unusual)
 
     def select_queued(self, entries: list[Entry]) -> list[Entry]:
         """Return the entries that get units, with the due times of delayed messages.
@@ -293,9 +295,11 @@ class ConsumeQueues:
         if self._is_renumbered(queue, offset, position):
             self.removal.remove_queue(queue)
             queue = table.add(table.new(topic, queue_id))
-        if offset > queue.max_offset:
-            self._unnamed.fill_hole(queue, offset, before=position)
-        if queue.put(offset, position, size, code):
+        with self._buffers.counting(queue):
+            if offset > queue.max_offset:
+                self._unnamed.fill_hole(queue, offset, before=position)
+            is_put = queue.put(offset, position, size, code)
+        if is_put:
             self._buffers.dirty[queue] = None
             return True
         # The record is ignored. When it was copied from the master, `assigned` set the queue's next
@@ -336,7 +340,8 @@ class ConsumeQueues:
         anew = position >= self._table.deleted[topic].log_end
         if anew and all(queue.min_offset == queue.max_offset for queue in queues):
             for queue in queues:
-                queue.begin_at(0)
+                with self._buffers.counting(queue):
+                    queue.begin_at(0)
 
     # -- starting ---------------------------------------------------------------------------------
 
@@ -403,6 +408,7 @@ class ConsumeQueues:
         # Queues that still end before their marks are moved up to them where that is justified,
         # some with units for lost messages. Those units must be written.
         self._buffers.dirty |= dict.fromkeys(self._start.settle(self._unnamed))
+        self._buffers.recount()
         # If the log has lost its tail, the marks count records that are gone. Have the next flush
         # replace them, or a later start would apply them to the new records at those offsets.
         self._table.is_changed |= self.marked_to != self._table.dispatched_offset
@@ -439,6 +445,7 @@ class ConsumeQueues:
     def _put_to(self, physical_end: int) -> None:
         """Note that only the records before `physical_end` still count as dispatched."""
         self._table.cuts += 1
+        self._buffers.recount()
         self._next.topics.clear()
         self._table.dispatched_offset = min(self._table.dispatched_offset, physical_end)
         self._flusher.durable_offset = min(self.durable_offset, physical_end)

@@ -105,7 +105,7 @@ class QueueRemoval:
 
     def remove_queue(self, queue: ConsumeQueue) -> None:
         self._table.cuts += 1
-        self._buffers.dirty.pop(queue, None)
+        self._buffers.discard(queue)
         self._table.remove_queue(queue)
 
     async def delete_expired(self, min_physical: int) -> int:

@@ -11,7 +11,6 @@ from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.disk_faults import Dead
 from broker_trio.store import snapshot
 from broker_trio.store.config import TINY
-from broker_trio.store.entry import Entry
 from broker_trio.store.queues.flushing import MARKS_EVERY
 from broker_trio.store.queues.marks import (
     ENCODED_A_SLICE,
@@ -20,48 +19,10 @@ from broker_trio.store.queues.marks import (
     encode_marks,
 )
 from broker_trio.store.queues.queues import ConsumeQueues
-from broker_trio.store.queues.units import Unit
 from broker_trio.wire.integrity import LostRun
 from broker_trio.wire.records.record import decode_topic, topic_field
 from tests.sim.store.store_workload import files, reboot
-
-SIZE = 100
-
-
-class Log:
-    """The records of a log as dispatch sees them: one after the other, SIZE bytes each."""
-
-    def __init__(self) -> None:
-        self.entries: list[Entry] = []
-        self.next: dict[tuple[str, int], int] = {}
-
-    def append(self, topic: str, queue_id: int = 0, *, sys_flag: int = 0) -> Entry:
-        key = topic, queue_id
-        offset = self.next.get(key, 0)
-        if not sys_flag & 4:
-            self.next[key] = offset + 1
-        at = SIZE * len(self.entries)
-        entry = Entry(topic, queue_id, offset, at, SIZE, offset, 1_000 + at, sys_flag, b"")
-        self.entries.append(entry)
-        return entry
-
-    def many(self, count: int, topics: str = "ABC") -> list[Entry]:
-        return [self.append(topics[k % len(topics)]) for k in range(count)]
-
-    @property
-    def end(self) -> int:
-        return SIZE * len(self.entries)
-
-    def from_(self, physical_offset: int) -> list[Entry]:
-        return [entry for entry in self.entries if entry.physical_offset >= physical_offset]
-
-    def check(self, topic: str, queue_id: int, queue_offset: int, unit: Unit) -> bool:
-        k = unit.physical_offset // SIZE
-        return k < len(self.entries) and self.entries[k][:3] == (topic, queue_id, queue_offset)
-
-
-def new_queues(disk, **limits) -> ConsumeQueues:
-    return ConsumeQueues(disk, TINY, note=lambda _finding: None, **limits)
+from tests.unit.store.queues.dispatching import SIZE, Log, new_queues
 
 
 def content(queues: ConsumeQueues, topic: str, queue_id: int = 0) -> list[int]:
