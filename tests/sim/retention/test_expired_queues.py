@@ -37,10 +37,6 @@ def ends_in(store):
 # -- whole brokers and clients --------------------------------------------------------------------
 
 
-async def switch_over(pair):
-    await pair.switch("a", "b")
-
-
 async def fail_over(pair):
     await pair.end("a", power=True)
     await until(lambda: pair.replica("b").is_master)
@@ -56,7 +52,9 @@ async def assert_gets_new_messages_from_offset_5(pair, member):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("promote", [switch_over, fail_over])
+@pytest.mark.parametrize(
+    "promote", [lambda pair: pair.switch("a", "b"), fail_over], ids=["switchover", "failover"]
+)
 @pytest.mark.parametrize("mode", ["cluster", "pop"])
 @simulated(1)
 async def test_consumer_gets_every_message_from_a_slave_with_a_new_disk(world, mode, promote):
@@ -80,7 +78,7 @@ async def test_consumer_gets_every_message_from_a_slave_that_outstayed_the_reten
     await until(lambda: len(member.got) == 5)
     await expire_all(pair.parts("a").store, wait_s=15)
     await start_slave(pair)
-    await switch_over(pair)
+    await pair.switch("a", "b")
     await assert_gets_new_messages_from_offset_5(pair, member)
 
 
@@ -109,7 +107,7 @@ async def test_retries_dead_letters_timers_and_transactions_go_on(world, mode):
     await use_each_system_topic()
     await rebuild_slave_after_retention(pair)
     assert ends_in(pair.parts("a").store) == ends_in(pair.parts("b").store)
-    await switch_over(pair)
+    await pair.switch("a", "b")
     await use_each_system_topic()
     assert pair.parts("b").store.queues.max_offset("%DLQ%g", 0) == 2
     assert ends_in(pair.parts("a").store) == ends_in(pair.parts("b").store)
@@ -149,7 +147,7 @@ async def test_lite_subscriber_gets_every_message_from_either_replica(world, has
             if has_new_disk:
                 pair.node("b").disk.put_in(None)
             await start_slave(pair)
-            await switch_over(pair)
+            await pair.switch("a", "b")
             await send_and_receive(NEW[:2])
             await pair.switch("b", "a")
             await send_and_receive(NEW[2:])
