@@ -19,7 +19,6 @@ confirmed, if it does not simply continue its queue and the index, or if anybody
 `pending` has at most `unflushed_bytes_max` bytes of records, the log's limit.
 """
 
-import errno
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable
@@ -29,7 +28,7 @@ from typing import final
 import structlog
 
 from broker_trio.model.codes import ResponseCode
-from broker_trio.model.errors import Refused
+from broker_trio.model.errors import NO_SPACE, Refused
 from broker_trio.store.batches import PackedBatch
 from broker_trio.store.entry import Entry
 from broker_trio.store.index.index import Index
@@ -156,7 +155,7 @@ class LogDispatcher:
 
     def stall(self, error: OSError) -> None:
         """Refuse appends until `resume`, if the disk is full. Raises `StoreFailed` otherwise."""
-        if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
+        if error.errno not in NO_SPACE:
             raise self._log.fail(error) from error
         if not self.stalled:
             self.stalled = True

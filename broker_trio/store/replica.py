@@ -14,7 +14,6 @@ After a crash between two steps the log ends at the cut or has its old end; the 
 the master cuts it again.
 """
 
-import errno
 from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol, final
 from zlib import crc32
@@ -23,7 +22,7 @@ import structlog
 import trio
 
 from broker_trio.model.codes import ResponseCode
-from broker_trio.model.errors import Refused, RemoteProtocolError, StoreCorrupt
+from broker_trio.model.errors import NO_SPACE, Refused, RemoteProtocolError, StoreCorrupt
 from broker_trio.runtime.seams import Disk
 from broker_trio.store.dispatcher import LogDispatcher
 from broker_trio.store.entry import Entry, find_newest_ms
@@ -197,7 +196,7 @@ class ReplicaLog:
         try:
             await self._store.queues.flush(marks=True)
         except OSError as error:
-            if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+            if error.errno in NO_SPACE:
                 raise
             raise self._log.fail(error) from error
         self._has_unsaved_starts = False

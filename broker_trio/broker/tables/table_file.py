@@ -26,7 +26,7 @@ import trio
 
 from broker_trio.broker.tables.spare_files import TABLE_SPARE_PATHS, replace_by_spare
 from broker_trio.broker.tables.table_checksum import CheckedContent, add_checksum, check_text
-from broker_trio.model.errors import RemoteProtocolError, StoreCorrupt, StoreFailed
+from broker_trio.model.errors import NO_SPACE, RemoteProtocolError, StoreCorrupt, StoreFailed
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.runtime.slices import Slices, in_slices
 from broker_trio.store.snapshot import read_or_empty
@@ -222,7 +222,7 @@ class MetadataFile:
             try:
                 await self._write(self._encode_pieces(), uses_spare=uses_spare)
             except OSError as error:
-                if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+                if error.errno in NO_SPACE:
                     self.refused_for_space += 1
                     raise
                 raise StoreFailed(f"{self._disk.root}/{self.path}: {error}") from error

@@ -25,7 +25,6 @@ Invariants:
   already.
 """
 
-import errno
 import struct
 from collections.abc import Callable, Sequence
 from typing import Final, final
@@ -34,7 +33,7 @@ import msgspec
 import trio
 
 from broker_trio.model.codes import ResponseCode
-from broker_trio.model.errors import Refused, StoreFailed
+from broker_trio.model.errors import NO_SPACE, Refused, StoreFailed
 from broker_trio.runtime.seams import Buffer, Disk
 from broker_trio.store.checksums.chunks import (
     LogChunk,
@@ -250,7 +249,7 @@ class CommitLog:
         return begin + step
 
     def _convert_disk_error(self, error: OSError, what: str) -> Refused | StoreFailed:
-        if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
+        if error.errno not in NO_SPACE:
             return self.fail(error)
         self._stats.refuse("disk_full")
         return Refused(

@@ -26,8 +26,13 @@ class UnitBuffers:
     def __init__(self, table: QueueTable, units_max: int) -> None:
         self._table = table
         self._units_max = units_max
-        self.dirty: dict[ConsumeQueue, None] = {}  # ordered: a seed replays its writes
+        # Ordered, so that a seed replays its writes. `put_all` and `put_batch` add to it directly,
+        # since `mark_dirty` would cost each send another call.
+        self.dirty: dict[ConsumeQueue, None] = {}
         self.unit_count = 0
+
+    def mark_dirty(self, queue: ConsumeQueue) -> None:
+        self.dirty[queue] = None
 
     def note_added(self, count: int) -> None:
         """Count new units in the buffers, and write the oldest if they are too many."""
@@ -65,8 +70,8 @@ class UnitBuffers:
             self.unit_count -= units - len(queue.buffer) // UNIT_BYTES
             raise
         del self.dirty[queue]
-        # `deleted` lists the deleted topics whose queues are empty. This one has a message again.
-        self._table.deleted.pop(queue.topic, None)
+        # Only deleted topics whose queues are empty are listed there. This one has a message again.
+        self._table.kept_offsets.pop(queue.topic, None)
         self.unit_count = self.unit_count - units if self.dirty else 0
 
     def write_in_slices(self) -> Slices[None]:

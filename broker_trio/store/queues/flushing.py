@@ -66,6 +66,10 @@ class QueueFlusher:
         elif self._disk.exists(DELETIONS_PATH):
             self._saved_deletions = Deletions()  # The next flush replaces the damaged file.
 
+    def flush_again_from(self, physical_offset: int) -> None:
+        """After a start or a cut, count only the units before this log offset as durable."""
+        self.durable_offset = physical_offset
+
     @property
     def has_unsaved_deletion(self) -> bool:
         saved = self._saved_deletions.topics

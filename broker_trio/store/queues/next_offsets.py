@@ -65,5 +65,18 @@ class NextOffsets:
             offsets[queue_id] = max(offset, offsets.get(queue_id, 0))
         return offsets
 
+    def move_to(self, topic: str, queue_id: int, offset: int) -> None:
+        self.topics.setdefault(topic, {})[queue_id] = offset
+
+    def is_at(self, topic: str, queue_id: int, offset: int) -> bool:
+        """Whether the queue has an entry, and it is this offset."""
+        return self.topics.get(topic, {}).get(queue_id) == offset
+
+    def forget_queue(self, topic: str, queue_id: int) -> None:
+        self.topics.get(topic, {}).pop(queue_id, None)
+
     def forget(self, topic: str) -> None:
         self.topics.pop(topic, None)
+
+    def forget_all(self) -> None:
+        self.topics.clear()

@@ -19,8 +19,8 @@ deletion, which the shared `QueueTable` remembers:
 * By one of our brokers. `deletions.topics` has the log's end at that time, and `deleted_end` the
   highest of these. The topic's earlier records still get units, but the queues' min offsets are
   raised past them (`hide_before_deletion`). Once the files are removed, the topic is also in
-  `deleted`: its queues stay, empty, so that a new topic of that name continues at their offsets.
-  A slave may have only raised the min offsets, and then the topic is not in `deleted`.
+  `kept_offsets`: its queues stay, empty, so that a new topic of that name continues at their
+  offsets. A slave may have only raised the min offsets, and then the topic is not listed there.
 * By Apache's broker, whose log this store has taken over or copied. Such records are dead, and get
   no units. `deletions.living` filters them out, and none lies at or after `dead_end`.
 
@@ -106,13 +106,13 @@ class ConsumeQueues:
     def topics(self) -> list[str]:
         """Return the topics that have queues, without those that are deleted and not used again.
 
-        A topic leaves `deleted` only when a new unit of it is written, so one with buffered units
-        (`dirty`) is in use again. `is_deleted` also finds those that a slave has only hidden.
+        A topic leaves `kept_offsets` only when a new unit of it is written, so one with buffered
+        units is in use again. `is_deleted` also finds those that a slave has only hidden.
         """
         return [
             topic
             for topic, queues in self._table.topics.items()
-            if topic not in self._table.deleted
+            if topic not in self._table.kept_offsets
             or any(q in self._buffers.dirty for q in queues.values())
             if not self._table.is_deleted(topic)
         ]
@@ -217,14 +217,14 @@ class ConsumeQueues:
         with self._buffers.counting(queue):
             queue.begin_at(offset)
         self._table.add(queue)
-        self._table.deleted.pop(topic, None)  # The topic has had messages since its deletion.
-        self._next.topics[topic][queue_id] = offset
+        self._table.kept_offsets.pop(topic, None)  # The topic has had messages since its deletion.
+        self._next.move_to(topic, queue_id, offset)
         return True
 
     def begin_empty_queue_at(self, queue: ConsumeQueue, offset: int) -> None:
         with self._buffers.counting(queue):
             queue.begin_at(offset)
-        self._next.topics.get(queue.topic, {}).pop(queue.queue_id, None)
+        self._next.forget_queue(queue.topic, queue.queue_id)
 
     def note_extended_back(self, physical_begin: int) -> None:
         """Take note that the log has got older records back, from `physical_begin` on."""
@@ -290,7 +290,7 @@ class ConsumeQueues:
             return False
         topic, queue_id, offset, position, size, code, *_ = entry
         queue = self.get(topic, queue_id) or table.add(table.new(topic, queue_id))
-        if offset < queue.max_offset and topic in table.deleted:
+        if offset < queue.max_offset and topic in table.kept_offsets:
             self._begin_anew(topic, position)
         if self._is_renumbered(queue, offset, position):
             self.removal.remove_queue(queue)
@@ -300,12 +300,12 @@ class ConsumeQueues:
                 self._unnamed.fill_hole(queue, offset, before=position)
             is_put = queue.put(offset, position, size, code)
         if is_put:
-            self._buffers.dirty[queue] = None
+            self._buffers.mark_dirty(queue)
             return True
         # The record is ignored. When it was copied from the master, `assigned` set the queue's next
         # offset to the one after it. Undo that, or the next message would get a used offset.
-        if self._next.topics.get(topic, {}).get(queue_id) == offset + 1:
-            self._next.topics[topic][queue_id] = queue.max_offset
+        if self._next.is_at(topic, queue_id, offset + 1):
+            self._next.move_to(topic, queue_id, queue.max_offset)
         return False
 
     def _is_renumbered(self, queue: ConsumeQueue, offset: int, position: int) -> bool:
@@ -317,8 +317,8 @@ class ConsumeQueues:
         # An empty queue may only have kept its offset from a deletion or from `continue_at`. A
         # record overrules that offset, unless it was stored before its topic was deleted.
         deleted_at = self._table.deletions.topics.get(queue.topic, 0)
-        if queue.topic in self._table.deleted:
-            deleted_at = max(deleted_at, self._table.deleted[queue.topic].log_end)
+        if queue.topic in self._table.kept_offsets:
+            deleted_at = max(deleted_at, self._table.kept_offsets[queue.topic].log_end)
         return queue.min_offset == queue.max_offset and position >= deleted_at
 
     def put_batch(self, batch: PackedBatch) -> bool:
@@ -337,7 +337,7 @@ class ConsumeQueues:
         Its master may have forgotten the next offsets of the deleted topic earlier than this slave.
         """
         queues = self.queues_of(topic)
-        anew = position >= self._table.deleted[topic].log_end
+        anew = position >= self._table.kept_offsets[topic].log_end
         if anew and all(queue.min_offset == queue.max_offset for queue in queues):
             for queue in queues:
                 with self._buffers.counting(queue):
@@ -394,8 +394,9 @@ class ConsumeQueues:
         if not clean:  # else the marks have these min offsets
             self.removal.hide_before_deletion(self._table.deletions.topics)
         self._table.min_physical = self._start.min_physical
-        self._next.topics.clear()
-        self._table.dispatched_offset = self._flusher.durable_offset = again_from
+        self._next.forget_all()
+        self._table.dispatched_offset = again_from
+        self._flusher.flush_again_from(again_from)
         return again_from
 
     def correct_min(self, min_physical: int) -> None:
@@ -407,7 +408,8 @@ class ConsumeQueues:
         self._unnamed.log_min = min_physical
         # Queues that still end before their marks are moved up to them where that is justified,
         # some with units for lost messages. Those units must be written.
-        self._buffers.dirty |= dict.fromkeys(self._start.settle(self._unnamed))
+        for queue in self._start.settle(self._unnamed):
+            self._buffers.mark_dirty(queue)
         self._buffers.recount()
         # If the log has lost its tail, the marks count records that are gone. Have the next flush
         # replace them, or a later start would apply them to the new records at those offsets.
@@ -425,8 +427,8 @@ class ConsumeQueues:
             queue.truncate(physical_end)
         self._start.cut(physical_end)
         self._unnamed.cut(physical_end)
-        for topic, deleted in self._table.deleted.items():  # a new master may reuse their offsets
-            self._table.deleted[topic] = deleted._replace(
+        for topic, deleted in self._table.kept_offsets.items():  # a new master may reuse offsets
+            self._table.kept_offsets[topic] = deleted._replace(
                 log_end=min(deleted.log_end, physical_end)
             )
         self._table.set_deletions(self._table.deletions.cut(physical_end))
@@ -446,9 +448,9 @@ class ConsumeQueues:
         """Note that only the records before `physical_end` still count as dispatched."""
         self._table.cuts += 1
         self._buffers.recount()
-        self._next.topics.clear()
+        self._next.forget_all()
         self._table.dispatched_offset = min(self._table.dispatched_offset, physical_end)
-        self._flusher.durable_offset = min(self.durable_offset, physical_end)
+        self._flusher.flush_again_from(min(self.durable_offset, physical_end))
 
     def close(self) -> None:
         """Close the files. Call `flush` before, else buffered units are lost."""

@@ -7,8 +7,8 @@ topic of that name continues (table.py). The shared `QueueTable` has a deletion 
 
     deletions.topics   the log's end at the deletion; it stays if the topic is created again
     being_deleted      the topics whose `delete_topic` is running
-    deleting           the one of them whose marks are being written
-    deleted            the next queue offsets, from the removal of the files to a new message
+    offsets_to_keep    the next queue offsets of one of them, while its marks are being written
+    kept_offsets       the next queue offsets, from the removal of the files to a new message
 
 To *hide* a topic's records is to raise its queues' min offsets past them.
 
@@ -61,7 +61,7 @@ class QueueRemoval:
     def list_deleted_topics(self) -> dict[str, int]:
         """The log's end at each deletion, also of topics whose offsets are being forgotten."""
         expired = self._table.forgettable(self._table.min_physical)
-        ends = {topic: self._table.deleted[topic].log_end for topic in expired}
+        ends = {topic: self._table.kept_offsets[topic].log_end for topic in expired}
         return ends | self._table.deletions.topics
 
     def apply_deletions(self, deletions: Deletions) -> None:
@@ -85,7 +85,7 @@ class QueueRemoval:
         """Forget the last deletion of topics whose units are back. A flush makes it durable."""
         self._table.set_deletions(self._table.deletions.undone(begins))
         for topic in begins:
-            self._table.deleted.pop(topic, None)
+            self._table.kept_offsets.pop(topic, None)
 
     def hide_before_deletion(self, topics: Iterable[str]) -> None:
         for topic in sorted(topics):  # a seed replays its reads
@@ -99,8 +99,8 @@ class QueueRemoval:
             topic = queue.topic
             queue_id = queue.queue_id
             if 0 < queue.physical_end <= self._table.deletions.floor_of(topic, queue_id):
-                if self._next.topics.get(topic, {}).get(queue_id) == queue.max_offset:
-                    del self._next.topics[topic][queue_id]
+                if self._next.is_at(topic, queue_id, queue.max_offset):
+                    self._next.forget_queue(topic, queue_id)
                 self.remove_queue(queue)
 
     def remove_queue(self, queue: ConsumeQueue) -> None:
@@ -123,7 +123,7 @@ class QueueRemoval:
         # (`hide_deleted`). If those have all expired and there is no new one, remove the files
         # before the deletion is forgotten below. Else a start would restore the topic from them.
         for topic, end in self._table.deletions.topics.items():
-            is_hidden = topic in self._table.topics and topic not in self._table.deleted
+            is_hidden = topic in self._table.topics and topic not in self._table.kept_offsets
             is_over = end <= min_physical and is_hidden and self._table.is_deleted(topic)
             if is_over and not self._next.awaits_dispatch(topic):
                 self._drop_topic(topic, end)
@@ -190,18 +190,18 @@ class QueueRemoval:
     async def _delete_topic(self, topic: str, log_end: int | None) -> None:
         async with self._flusher.lock:
             for queue in self._table.queues_of(topic):
-                self._buffers.write(queue)  # takes a topic that has messages again out of `deleted`
+                self._buffers.write(queue)  # takes a topic with new messages out of `kept_offsets`
             if topic not in self._table.topics and not self._next.awaits_dispatch(topic):
                 self._next.forget(topic)  # It has never had a message.
-            if topic not in self._table.topics or topic in self._table.deleted:
+            if topic not in self._table.topics or topic in self._table.kept_offsets:
                 return
             end = self._table.dispatched_offset if log_end is None else log_end
-            self._table.deleting[topic] = Deleted(self._next.list_for_topic(topic), end)
+            self._table.offsets_to_keep[topic] = Deleted(self._next.list_for_topic(topic), end)
             try:
                 await self._flusher.flush_locked(marks=True)
                 self._drop_topic(topic, end)
             finally:
-                del self._table.deleting[topic]
+                del self._table.offsets_to_keep[topic]
 
     def _drop_topic(self, topic: str, log_end: int) -> None:
         offsets = self._next.list_for_topic(topic)

@@ -2,14 +2,14 @@
 
 The offsets of a queue do not go back when its topic is deleted, because an offset that a consumer
 still has must never refer to another message. So the queues of a deleted topic stay as empty ones
-that begin at their old next offset. A topic is in `deleted` until one of its queues has a message
-again, or until the log has no record that is older than the deletion. At most `DELETED_TOPICS_MAX`
-are kept; the oldest is forgotten first.
+that begin at their old next offset. A topic is in `kept_offsets` until one of its queues has a
+message again, or until the log has no record that is older than the deletion. At most
+`DELETED_TOPICS_MAX` are kept; the oldest is forgotten first.
 
-`deleted` is about queue offsets. `deletions` is about the commit log, which keeps the records of a
-deleted topic: it has the log offsets before which those no longer count. It lists the deletions by
-our brokers (`deletions.topics`) apart from those by Apache's broker. A topic stays listed there
-when it is created again, so `is_deleted` also checks its queues for later messages.
+`kept_offsets` is about queue offsets. `deletions` is about the commit log, which keeps the records
+of a deleted topic: it has the log offsets before which those no longer count. It lists the
+deletions by our brokers (`deletions.topics`) apart from those by Apache's broker. A topic stays
+listed there when it is created again, so `is_deleted` also checks its queues for later messages.
 
 `ConsumeQueues` and its parts share one `QueueTable`.
 """
@@ -36,9 +36,9 @@ class QueueTable:
         self._units = segment_units
         self.guard: UnitGuard | None = None
         self.topics: dict[str, dict[int, ConsumeQueue]] = {}
-        self.deleted: dict[str, Deleted] = {}
+        self.kept_offsets: dict[str, Deleted] = {}  # of deleted topics without a new message
         self.being_deleted: list[str] = []  # new messages of these topics would be deleted too
-        self.deleting: dict[str, Deleted] = {}  # the one of them whose marks are being written
+        self.offsets_to_keep: dict[str, Deleted] = {}  # of one, while its marks are being written
         self.is_changed = False  # a queue was added or removed after the marks were written
         self.min_physical = 0  # The records before this commit-log offset have expired.
         self.dispatched_offset = 0  # All records before this one have their units.
@@ -93,10 +93,10 @@ class QueueTable:
 
     def keep_deleted(self, topic: str, deleted: Deleted) -> None:
         """Add the queues of a deleted topic as empty ones that begin at their next offsets."""
-        if len(self.deleted) >= DELETED_TOPICS_MAX:
-            oldest = next(iter(self.deleted))
-            del self.deleted[oldest], self.topics[oldest]
-        self.deleted[topic] = deleted
+        if len(self.kept_offsets) >= DELETED_TOPICS_MAX:
+            oldest = next(iter(self.kept_offsets))
+            del self.kept_offsets[oldest], self.topics[oldest]
+        self.kept_offsets[topic] = deleted
         for queue_id, offset in deleted.next_offsets.items():
             self.add(self.new(topic, queue_id, offset))
 
@@ -104,21 +104,21 @@ class QueueTable:
         """The deleted topics that have no message in a log that begins at `min_physical`."""
         return [
             topic
-            for topic, deleted in self.deleted.items()
+            for topic, deleted in self.kept_offsets.items()
             if deleted.log_end <= min_physical
             and not any(queue.physical_end for queue in self.topics[topic].values())
         ]
 
     def forget(self, topic: str) -> None:
         """Remove a deleted topic with its next offsets: a new one of that name begins at 0."""
-        del self.deleted[topic], self.topics[topic]
+        del self.kept_offsets[topic], self.topics[topic]
         self.is_changed = True
 
     def remove_queue(self, queue: ConsumeQueue) -> None:
         """Remove one queue with its files. Raises `OSError`."""
         self.is_changed = True
         if len(self.topics[queue.topic]) == 1:
-            self.deleted.pop(queue.topic, None)
+            self.kept_offsets.pop(queue.topic, None)
             self.remove(queue.topic)
             return
         del self.topics[queue.topic][queue.queue_id]
@@ -134,11 +134,11 @@ class QueueTable:
         self.files.remove_directory(CONSUME_QUEUE_DIRECTORY, directory)
 
     def marks(self, physical_end: int, without: Collection[str] = ()) -> Slices[QueueMarks]:
-        """The marks of all queues; topics in `deleting` count as deleted already.
+        """The marks of all queues; topics in `offsets_to_keep` count as deleted already.
 
         `without`: deleted topics to leave out.
         """
-        gone = self.deleted | self.deleting
+        gone = self.kept_offsets | self.offsets_to_keep
         marks = QueueMarks(
             physical_end=physical_end, complete_to=physical_end, min_physical=self.min_physical
         )

@@ -25,12 +25,12 @@ Opening a store that Apache's broker wrote, this one goes back a minute more for
 Apache's sets logicsMsgTimestamp when it *appends* units, and fsyncs a quiet queue only every 60 s.
 """
 
-import errno
 import struct
 from contextlib import closing, suppress
 from typing import Final, NamedTuple
 from zlib import crc32
 
+from broker_trio.model.errors import NO_SPACE
 from broker_trio.runtime.seams import Disk
 from broker_trio.store.snapshot import count_different_bits, read_or_empty
 
@@ -113,7 +113,7 @@ async def mark_open(disk: Disk, process_id: int) -> None:
     try:
         await disk.replace(ABORT_PATH, str(process_id).encode())
     except OSError as error:
-        if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
+        if error.errno not in NO_SPACE:
             raise
         if disk.exists(SPARE_ABORT_PATH):
             disk.rename(SPARE_ABORT_PATH, ABORT_PATH)

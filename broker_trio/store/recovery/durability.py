@@ -13,13 +13,13 @@ flush is repeated, and the first one that succeeds ends the refusal. If the disk
 store opened, the first flush completes the recovery.
 """
 
-import errno
 from collections.abc import Awaitable, Callable
 from typing import Final, final
 
 import msgspec
 import trio
 
+from broker_trio.model.errors import NO_SPACE
 from broker_trio.runtime.seams import Disk
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.dispatcher import LogDispatcher
@@ -240,7 +240,7 @@ class DerivedFlush:
                 await checkpoints.save_checkpoint(self._disk, saved)
                 self._saved = saved
             except OSError as error:
-                if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+                if error.errno in NO_SPACE:
                     return False  # the older watermarks stay, and are still true
                 raise self._log.fail(error) from error
             return True

@@ -18,6 +18,7 @@ from typing import Final, final
 
 import trio
 
+from broker_trio.model.errors import NO_SPACE
 from broker_trio.store import snapshot
 from broker_trio.store.entry import Entry
 from broker_trio.store.integrity.peer import PeerStore, PeerUnavailableError
@@ -144,7 +145,7 @@ class _QueueExtension:
         try:
             await self._queues.flush(marks=True)
         except OSError as error:
-            if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+            if error.errno in NO_SPACE:
                 raise
             raise self._log.fail(error) from error
 

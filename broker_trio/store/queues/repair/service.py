@@ -4,7 +4,6 @@ A rebuild may scan much of the log, so it has a task of its own, which outlives 
 waits for it. A start and a cut cannot wait, and rebuild with blocking reads.
 """
 
-import errno
 from collections.abc import Callable
 from functools import partial
 from math import inf
@@ -14,7 +13,7 @@ import structlog
 import trio
 
 from broker_trio.model.codes import ResponseCode
-from broker_trio.model.errors import Refused
+from broker_trio.model.errors import NO_SPACE, Refused
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.log.suspects import repair_wait_s
 from broker_trio.store.queues.consume_queue import ConsumeQueue
@@ -99,7 +98,7 @@ class QueueRepair:
                     await self._rebuild_waiting(queue, offset)
                 break
             except OSError as error:
-                if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
+                if error.errno not in NO_SPACE:
                     raise self._log.fail(error) from error
                 log.warning("queues.no_space_to_rebuild", path=queue.directory)
                 await trio.sleep(RETRY_S)
