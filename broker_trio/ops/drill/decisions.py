@@ -39,10 +39,14 @@ class Decision(NamedTuple):
 
 @final
 class ActionWatch:
-    """Finds the new automatic actions in the statuses of one replica."""
+    """Finds the new automatic actions in the statuses of one replica.
 
-    def __init__(self, who: str) -> None:
+    `ahead_ms` is by how much the replica's clock is ahead of the ledger's.
+    """
+
+    def __init__(self, who: str, ahead_ms: int) -> None:
         self._who = who
+        self._ahead_ms = ahead_ms
         self._asked_ms = 0
         self._known: tuple[AutomaticAction, ...] | None = None
 
@@ -51,20 +55,27 @@ class ActionWatch:
     ) -> list[DrillMark]:
         """Return a mark for each action that is new since the previous status.
 
-        The first status only sets the baseline. An action keeps the replica's timestamp if that
-        lies between the two polls. Otherwise the replica's clock is off, and `now_ms` is used.
+        The first status only sets the baseline. An action has the replica's timestamp, on the
+        ledger's clock, if that lies between the two polls. Otherwise a clock has been set since it
+        was measured, and `now_ms` is used.
         """
         known = actions if self._known is None else self._known
         since_ms = self._asked_ms
         self._known = actions
         self._asked_ms = asked_ms
-        return [
-            DrillMark(
-                at_ms=one.time_ms if since_ms <= one.time_ms <= now_ms else now_ms,
-                name=AUTOMATIC, text=one.verb, who=self._who, cause=one.cause,
+        marks = []
+        for action in actions:
+            if action in known:
+                continue
+            at_ms = action.time_ms - self._ahead_ms
+            if not since_ms <= at_ms <= now_ms:
+                at_ms = now_ms
+            marks.append(
+                DrillMark(
+                    at_ms=at_ms, name=AUTOMATIC, text=action.verb, who=self._who, cause=action.cause
+                )
             )
-            for one in actions if one not in known
-        ]  # fmt: skip
+        return marks
 
 
 def decisions_in(run: DrillRun, marks: Iterable[DrillMark]) -> list[Decision]:

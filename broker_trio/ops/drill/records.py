@@ -46,6 +46,17 @@ class DrillSafetyCheck(msgspec.Struct, frozen=True):
     fact: str
 
 
+class HostClock(msgspec.Struct, frozen=True):
+    """By how much a replica's clock is ahead of the ledger's, as measured before the drill.
+
+    `ahead_ms` is negative for a clock that is behind. It is exact to ± `error_ms`, which is half
+    the round trip of the measurement.
+    """
+
+    ahead_ms: int = 0
+    error_ms: int = 0
+
+
 class DrillRun(msgspec.Struct, frozen=True, kw_only=True):
     """Plan and settings of a drill, and the roles before it."""
 
@@ -67,6 +78,7 @@ class DrillRun(msgspec.Struct, frozen=True, kw_only=True):
     flush: str = ""  # the replicas' flushDiskType
     versions: dict[str, str] = {}
     config: dict[str, str] = {}  # a fingerprint of each replica's settings
+    clocks: dict[str, HostClock] = {}  # by NAME/ID; releases before 0.13.0 measured none
     rate: float = 0.0  # test messages a second
     timeout_s: float = 0.0  # of one send
     attempts: int = 1  # how often the client may try each send
@@ -86,9 +98,9 @@ class DrillMark(msgspec.Struct, frozen=True, kw_only=True):
 
     The mark of a step that failed has the prefix `not_`, as in `not_promoted`. Two marks use
     further fields. The mark `hit` says that a fault has taken effect on another host, at
-    `by_host_ms` by that host's clock. The mark `automatic` says that the replica `who` took the
-    failover action `text` by itself, because of `cause`. If it did not act in time, the mark is
-    `not_decided`.
+    `by_host_ms`: that host's timestamp, converted to the ledger's clock. The mark `automatic` says
+    that the replica `who` took the failover action `text` by itself, because of `cause`. If it did
+    not act in time, the mark is `not_decided`.
     """
 
     at_ms: int
@@ -143,7 +155,7 @@ class FloodSample(msgspec.Struct, frozen=True, kw_only=True):
 def fault_ms(marks: Sequence[DrillMark]) -> int | None:
     """Return the time of the first fault, or None if there was none.
 
-    The affected host's own timestamp is used if it lies between the marks `fault` and `hit`.
+    The time that the affected host reported is used if it lies between the marks `fault` and `hit`.
     Otherwise the time is that of `fault`, which is written just before the injection.
     """
     noted = first_mark(marks, "fault")

@@ -57,7 +57,6 @@ from broker_trio.ops.ledger.report import Demands, Report, Verdict
 from broker_trio.wire.bodies.facts import SATURATED_RATIO
 
 STEADY_MIN: Final = 10  # acknowledgements before the fault that prove a steady state
-CLOCK_AHEAD_MS: Final = 1_000  # by which the clock of the host that a fault hits may be ahead
 ONE_COPY: Final = ("memory", "disk")  # the durabilities in a receipt that no slave has confirmed
 READS_MIN: Final = 5  # reads during the fault that prove anything
 
@@ -420,7 +419,7 @@ def _clients(directory: Directory, drill: Drill, fault: int | None) -> list[Chec
         enough = len(polls) >= READS_MIN
         found.append(Check("reads go on", "all succeed", text, ok=not wrong if enough else None))
     if drill.causes and fault is not None:
-        causes = _failures(directory, _earliest_effect_ms(directory, fault), healed)
+        causes = _failures(directory, fault, healed)
         wrong = Counter({cause: n for cause, n in causes.items() if cause not in drill.causes})
         wanted = " or ".join(sorted(drill.causes))
         found.append(
@@ -473,17 +472,6 @@ def _writers(directory: Directory) -> list[Check]:
     ]  # fmt: skip
 
 
-def _earliest_effect_ms(directory: Directory, fault: int) -> int:
-    """Return the time from which a failed send counts as an effect of the fault.
-
-    A host whose clock is ahead dates a fault after the first failures that it has caused. So
-    failures just before that time count too, if the injection was already under way.
-    """
-    injection = first_mark(directory.marks, "fault")
-    assert injection is not None, "a fault has its time from this mark, or from a later one"
-    return max(injection, fault - CLOCK_AHEAD_MS)
-
-
 def _check_steady_state(directory: Directory, fault: int | None) -> Check:
     """Check that sends were steady. Only failures in the `steady_s` before the fault count."""
     seconds = directory.run.steady_s
@@ -494,8 +482,7 @@ def _check_steady_state(directory: Directory, fault: int | None) -> Check:
         (m.at_ms for m in directory.marks if m.name == "steady" and m.at_ms < fault), default=0
     )
     acks = sum(outcome.how == "ok" for outcome in _outcomes(directory, since, fault))
-    until = _earliest_effect_ms(directory, fault)
-    failures = _failures(directory, max(since, until - 1_000 * seconds), until)
+    failures = _failures(directory, max(since, fault - 1_000 * seconds), fault)
     ok = True if acks >= STEADY_MIN and not failures else None
     return Check("steady before", wanted, _format_tally(acks, failures), ok)
 
@@ -544,8 +531,8 @@ def _times(
             text = "no send failed" if is_undisturbed else seconds_text(took_s)
         found.append(Check(name, f"at most {max_s:g} s", text, ok))
     if drill.errors_max is not None:
-        since = 0 if fault is None else _earliest_effect_ms(directory, fault)
-        errors = made.ledger.failed + made.ledger.unknown - _failures(directory, 0, since).total()
+        earlier = _failures(directory, 0, fault or 0).total()
+        errors = made.ledger.failed + made.ledger.unknown - earlier
         ok = errors <= drill.errors_max if fault else None
         text = f"{errors:,}" if errors else "none"
         if ok is False and still_s:

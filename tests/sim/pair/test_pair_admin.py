@@ -1,5 +1,7 @@
 """An administrator's commands at a pair of whole brokers."""
 
+from types import SimpleNamespace
+
 import pytest
 import trio
 
@@ -7,6 +9,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.plans import ACK_S, PairPlan, plan_promote, plan_switchover
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.ops.drill.catalogue import find
+from broker_trio.ops.drill.run import preconditions
 from broker_trio.ops.drill.run.preconditions import DrillOptions, before
 from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import World
@@ -92,6 +95,24 @@ async def test_drill_does_not_take_a_slow_master_for_a_missing_one(world) -> Non
         _, checks = await before(cluster, find("kill_master"), DrillOptions(confirm=""))
     (in_sync,) = [check for check in checks if check.name == "the pair is in sync"]
     assert in_sync.ok, in_sync.fact
+
+
+@pytest.mark.parametrize("ahead_ms", [900, -900])
+@simulated(1)
+async def test_drill_measures_the_clock_of_each_replica(world, monkeypatch, ahead_ms) -> None:
+    pair = await started(world, SYNC, "sync")
+    await pair.send(1)
+    clocks = {A: world.nodes["a"].clock, B: world.nodes["b"].clock}
+    ledger = SimpleNamespace(wall_ms=lambda: clocks[A].wall_ms() - ahead_ms)
+    monkeypatch.setattr(preconditions, "RealClock", lambda: ledger)
+    async with client(pair, "operator") as mq:
+        cluster = Cluster(mq.session.calls, mq.session.nameservers)
+        options = DrillOptions(confirm="DefaultCluster", nameservers=mq.admin.hosts.nameservers)
+        run, checks = await before(cluster, find("kill_master"), options)
+    assert run.clocks.keys() == clocks.keys(), checks
+    for who, measured in run.clocks.items():
+        true_ms = clocks[who].wall_ms() - ledger.wall_ms()
+        assert abs(measured.ahead_ms - true_ms) <= measured.error_ms + 1 < 50
 
 
 @simulated(1)

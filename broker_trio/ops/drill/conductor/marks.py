@@ -22,7 +22,7 @@ class MarkFile:
     def add(self, name: str, text: str = "", *, by_host_ms: int = 0) -> int:
         """Record an event that happens now, and return its time.
 
-        `by_host_ms` is for a fault on another host: its time by that host's clock.
+        `by_host_ms` is for a fault on another host: the time at which it took effect there.
         """
         mark = DrillMark(at_ms=wall_ms(), name=name, text=text, by_host_ms=by_host_ms)
         self.append(mark)

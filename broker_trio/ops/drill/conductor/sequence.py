@@ -28,7 +28,7 @@ import trio
 
 from broker_trio.ops.drill.catalogue import BREAKS, CANARY_ALERT, PAGE_MAX_S, RECOVERY_S, Step
 from broker_trio.ops.drill.conductor.marks import MarkFile
-from broker_trio.ops.drill.records import AUTOMATIC, DrillMark, DrillRun, fault_ms, whom
+from broker_trio.ops.drill.records import AUTOMATIC, DrillMark, DrillRun, HostClock, fault_ms, whom
 from broker_trio.ops.drill.run.polling import until
 from broker_trio.ops.drill.wording import (
     automatic_action_text,
@@ -263,7 +263,16 @@ class Conductor:
         else:
             hit_ms = await self._faults.inject(step)
             if is_first and hit_ms is not None and self._is_timed_from_the_hit():
-                self._marks.add("hit", by_host_ms=hit_ms)
+                self._marks.add("hit", by_host_ms=self._convert_host_time(step, hit_ms))
+
+    def _convert_host_time(self, step: Step, host_ms: int) -> int:
+        """Convert a time of the step's host to the earliest that it can be on the ledger's clock.
+
+        So the error of the measurement can make a recovery look longer, but never shorter.
+        """
+        (who,) = whom(step, self._run)
+        clock = self._run.clocks.get(who, HostClock())
+        return host_ms - clock.ahead_ms - clock.error_ms
 
     def _is_timed_from_the_hit(self) -> bool:
         """Whether the fault's time on its host, the mark `hit`, is to be recorded."""

@@ -235,7 +235,7 @@ class Observer:
             await trio.sleep(POLL_S)
 
     async def _watch_replica(self, cluster: Cluster, who: str, address: str) -> None:
-        watch = ActionWatch(who)
+        watch = ActionWatch(who, self.run.clocks[who].ahead_ms)
         while True:
             asked = self.clock.wall_ms()
             status = await status_of(cluster.calls, address, self.run.pair)

@@ -5,7 +5,7 @@ things: the safety checks, any of which may refuse the drill, and the `DrillRun`
 run.json.
 
 before ─▶ StateBefore ─▶ checks   status of both replicas, the master at each nameserver, alerts
-       └▶ DrillRun                roles, versions, settings, durability
+       └▶ DrillRun                roles, versions, settings, durability, clocks
 """
 
 import hashlib
@@ -26,14 +26,21 @@ from broker_trio.model.pair import MemberStatus
 from broker_trio.ops.doctor.cluster_facts import fetch_proxies
 from broker_trio.ops.drill.catalogue import OF_THE_HOST, RECOVERY_S, TOPIC, Drill, fault_seconds
 from broker_trio.ops.drill.modes import drill_of, mode_of
-from broker_trio.ops.drill.records import DrillRun, DrillSafetyCheck, whom
+from broker_trio.ops.drill.records import DrillRun, DrillSafetyCheck, HostClock, whom
 from broker_trio.ops.drill.run.monitoring import firing
 from broker_trio.ops.drill.run.observer import shown_at
-from broker_trio.ops.drill.safety_checks import StateBefore, find_learner, roles, safety_checks_of
+from broker_trio.ops.drill.safety_checks import (
+    StateBefore,
+    find_learner,
+    refused_by,
+    roles,
+    safety_checks_of,
+)
 from broker_trio.ops.errors import Failure, NobodyReached
 from broker_trio.remoting.client import Unreachable
 from broker_trio.runtime.clock import RealClock
 
+CLOCK_SAMPLES: Final = 5  # requests to each replica, of which the fastest measures its clock
 OF_THE_ROLE: Final = frozenset({"brokerId", "brokerRole"})
 """Each failover swaps these settings, so the fingerprint of a configuration leaves them out."""
 OWN: Final = frozenset(
@@ -103,6 +110,8 @@ async def before(
     run = msgspec.structs.replace(
         run,
         beside=await beside(cluster, drill, run),
+        # A refused drill needs no clocks, and an unhealthy replica must not hide the refusal.
+        clocks={} if refused_by(checks) else await measure_clocks(cluster, run.replicas),
         takeover=mode_of(drill, view, human=asked.human),
         goes_on_alone=view.is_automatic
         and all(one.takeover.goes_on_alone for one in replicas.values() if one.takeover),
@@ -123,6 +132,26 @@ async def beside(cluster: Cluster, drill: Drill, run: DrillRun) -> list[str]:
                 status = await status_of(cluster.calls, address, name)
                 found.append(label(status) if isinstance(status, MemberStatus) else name)
     return sorted(found)
+
+
+async def measure_clocks(cluster: Cluster, replicas: dict[str, str]) -> dict[str, HostClock]:
+    """Compare each replica's clock with this host's. `replicas` has the address of each NAME/ID.
+
+    A replica's host dates the fault, and this host the sends. Any difference between their clocks
+    would otherwise be part of the recovery time.
+    """
+
+    async def measure(address: str) -> HostClock:
+        response = await cluster.admin.hosts.facts(address, RealClock().wall_ms)
+        assert response is not None, "only Apache's brokers lack the request, and they have no pair"
+        _, difference = response
+        return HostClock(difference.skew_ms, difference.error_ms)
+
+    clocks = {}
+    for who, address in replicas.items():
+        samples = [await measure(address) for _ in range(CLOCK_SAMPLES)]
+        clocks[who] = min(samples, key=lambda sample: sample.error_ms)
+    return clocks
 
 
 async def proxies_of(cluster: Cluster, nameservers: tuple[str, ...]) -> list[str]:

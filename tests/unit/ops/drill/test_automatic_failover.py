@@ -140,10 +140,18 @@ def test_a_failover_that_the_fault_does_not_need_fails() -> None:
 def test_each_new_action_is_marked_once_and_a_wrong_clock_is_not_believed() -> None:
     """Actions from before the drill are left out."""
     old, new, skewed = (AutomaticAction("degrade", "slave_gone", t, t) for t in (5, 150, 9_000))
-    watch = ActionWatch(ONE)
+    watch = ActionWatch(ONE, 0)
     assert watch.marks((old,), 100, 110) == []
     assert [mark.at_ms for mark in watch.marks((old, new), 200, 210)] == [150]
     assert [mark.at_ms for mark in watch.marks((old, new, skewed), 300, 310)] == [310]
+
+
+@pytest.mark.parametrize("ahead_ms", [40, -40, 60_000, -60_000])
+def test_action_is_dated_on_the_ledgers_clock(ahead_ms: int) -> None:
+    watch = ActionWatch(ONE, ahead_ms)
+    watch.marks((), 100_100, 100_110)
+    action = AutomaticAction("degrade", "slave_gone", 100_150 + ahead_ms, 100_150 + ahead_ms)
+    assert [mark.at_ms for mark in watch.marks((action,), 100_200, 100_210)] == [100_150]
 
 
 def test_a_playbooks_command_is_shown_without_paths_and_addresses() -> None:

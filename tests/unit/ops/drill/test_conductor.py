@@ -16,14 +16,15 @@ import pytest
 import trio
 import trio.testing
 
-from broker_trio.ops.drill.catalogue import Step
+from broker_trio.ops.drill.catalogue import BREAKS, DRILLS, Step
 from broker_trio.ops.drill.conductor.archive import MODULES
 from broker_trio.ops.drill.conductor.marks import MarkFile
-from broker_trio.ops.drill.conductor.sequence import Conductor, command_of
-from broker_trio.ops.drill.records import DrillMark
+from broker_trio.ops.drill.conductor.sequence import TIMED_FROM_THE_HIT, Conductor, command_of
+from broker_trio.ops.drill.records import DrillMark, HostClock
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.lab.processes import wait_until
-from tests.unit.ops.drill.drills import ONE, TWO, run_of
+from tests.unit.ops.drill.drills import FAULT_S, ONE, TWO, Made, run_of
+from tests.unit.ops.ledger.ledgers import wall
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters
 
 KILL = Step("kill", "master")
@@ -152,6 +153,43 @@ async def test_progress_has_the_times_of_the_report_although_the_playbook_is_slo
         f"+1.80 s  {TWO} on 127.0.0.1 started an automatic failover, because it died",
         "+2.60 s  reverting the fault",
     ]
+
+
+@pytest.mark.parametrize("ahead_ms", [0, 40, 1_500, 60_000, -40, -1_500, -60_000])
+async def test_recovery_time_does_not_depend_on_the_clock_of_the_hit_host(
+    rig, monkeypatch, ahead_ms
+):
+    """The fault comes 3 s after its request. The clock was measured 2 ms too low, ± 3 ms."""
+    now_ms = wall(FAULT_S - 3)
+    monkeypatch.setattr("broker_trio.ops.drill.conductor.marks.wall_ms", lambda: now_ms)
+
+    async def inject(_step):
+        nonlocal now_ms
+        now_ms = wall(FAULT_S + 2)
+        return wall(FAULT_S) + ahead_ms
+
+    rig.inject = inject
+    clocks = {ONE: HostClock(ahead_ms - 2, 3), TWO: HostClock(700, 3)}
+    await rig.conduct(KILL, Step("promote", "slave"), HEAL, clocks=clocks)
+    made = Made()
+    made.marks = [
+        rig.marks.latest(mark.name) if mark.name == "fault" else mark for mark in made.marks
+    ]
+    made.marks.append(rig.marks.latest("hit"))
+    outcome = made.outcome()
+    assert (outcome.verdict, outcome.reasons) == ("pass", [])
+    assert outcome.rto_s == pytest.approx(Made().outcome().rto_s + 0.001)
+
+
+def test_every_fault_that_its_host_dates_hits_a_replica():
+    """Only the replicas' clocks are measured."""
+    timed = [
+        drill
+        for drill in DRILLS
+        if drill.automatic or any(step.do in TIMED_FROM_THE_HIT for step in drill.steps)
+    ]
+    targets = {next(step.whom for step in drill.steps if step.do in BREAKS) for drill in timed}
+    assert targets == {"master", "slave"}
 
 
 @pytest.mark.parametrize(("steps", "human"), [((), False), ((Step("promote", "slave"),), True)])

@@ -303,26 +303,15 @@ def test_only_failures_within_the_steady_time_void_a_drill(steady_s, ok) -> None
     assert check.found == "90 succeeded, " + ("none failed" if ok else "10 failed (timeout: 10)")
 
 
-def date_fault_late(made: Made, ahead_s: float) -> None:
-    """Add the report of a host whose clock is ahead by that many seconds."""
-    hit = DrillMark(at_ms=wall(FAULT_S + 2), name="hit", by_host_ms=wall(FAULT_S + ahead_s))
+def test_failure_between_the_request_and_the_fault_is_no_effect_of_the_fault() -> None:
+    made = Made(outage=(FAULT_S + 0.1, FAULT_S + 0.5), run=run_of("lose_nameserver"))
+    hit = DrillMark(at_ms=wall(FAULT_S + 2), name="hit", by_host_ms=wall(FAULT_S + 0.9))
     made.marks = sorted([*made.marks, hit], key=lambda mark: mark.at_ms)
+    outcome = made.outcome()
+    assert (check_of(outcome, "steady before").ok, outcome.verdict) == (None, "inconclusive")
 
 
-@pytest.mark.parametrize(("ahead_s", "ok"), [(0.05, True), (0.9, True), (1.5, None)])
-def test_host_clock_that_is_a_little_ahead_voids_no_drill(ahead_s, ok) -> None:
-    made = Made()
-    date_fault_late(made, ahead_s)
-    assert check_of(made.outcome(), "steady before").ok is ok
-
-
-def test_host_clock_that_is_ahead_does_not_shorten_the_steady_time() -> None:
-    made = Made(outage=(FAULT_S - 5.8, FAULT_S - 5.4), run=run_of(steady_s=6.0))
-    date_fault_late(made, 0.9)
-    assert check_of(made.outcome(), "steady before").ok is None
-
-
-def test_failure_just_before_the_injection_is_not_put_down_to_a_clock() -> None:
+def test_failure_just_before_the_injection_voids_the_drill() -> None:
     made = Made(outage=(FAULT_S - 0.5, FAULT_S - 0.1))
     assert check_of(made.outcome(), "steady before").ok is None
 
@@ -331,19 +320,6 @@ def test_failure_just_before_the_injection_is_not_put_down_to_a_clock() -> None:
 def test_only_failures_since_the_fault_count_against_its_limit(begins, ok) -> None:
     made = Made(outage=(begins, begins + 1), run=run_of("lose_nameserver"))
     assert check_of(made.outcome(), "sends not acknowledged").ok is ok
-
-
-@pytest.mark.parametrize(
-    ("drill", "check"),
-    [("lose_nameserver", "sends not acknowledged"), ("disk_full", "refused by name")],
-)
-def test_failure_that_is_put_down_to_a_clock_counts_against_the_drill(drill, check) -> None:
-    """The check of the steady state excuses it, so otherwise the drill would pass with it."""
-    made = Made(outage=(FAULT_S + 0.1, FAULT_S + 0.5), run=run_of(drill), cause="no answer")
-    date_fault_late(made, 0.9)
-    outcome = made.outcome()
-    assert check_of(outcome, "steady before").ok is True
-    assert check_of(outcome, check).ok is False
 
 
 def test_an_observer_that_stood_still_proves_no_failure_of_others() -> None:
