@@ -24,8 +24,10 @@ from broker_trio.cli.servers.command import (
     log_to_stderr,
     run,
 )
+from broker_trio.cli.up import ports
 from broker_trio.installation import install_hint
-from broker_trio.model.settings.load import load
+from broker_trio.model.addresses import neighbour, port_of
+from broker_trio.model.settings.load import PREFIX, load
 from broker_trio.ops.connection.default_nameservers import ENVIRONMENT
 from broker_trio.ops.errors import Failure
 from broker_trio.proxy import has_client_packages
@@ -68,8 +70,8 @@ def canary(path: Path | None, *, check_only: bool, **given: object) -> None:
     """Send and consume a message each second on every path that clients use.
 
     The paths lead to each master: directly, through its pair's address, and through each proxy.
-    Changes are logged; success and latency are at http://127.0.0.1:9882/metrics. A cluster with
-    accounts or TLS needs --config.
+    Changes are logged; success and latency are at http://127.0.0.1:9882/metrics, or on port 9883
+    if that one is taken. A cluster with accounts or TLS needs --config.
     """
     import_structlog_alone()
     # The server's modules import structlog, so they come after `import_structlog_alone`.
@@ -109,8 +111,22 @@ def _read_options() -> CanaryConfig:
         defaults,
         nameservers=target.nameservers,
         proxies={address: address for address in context.params["proxies"]} or defaults.proxies,
-        listen=context.params["listen"] or defaults.listen,
+        listen=context.params["listen"] or _choose_listen(defaults.listen),
     )
     if problems := check(config):
         raise click.UsageError("\n".join(problems))
     return config
+
+
+def _choose_listen(listen: str) -> str:
+    """Move the default address to the next port if it is taken. A chosen address never moves.
+
+    The Grafana of `up` has the same default port, and users rely on both defaults.
+    """
+    port = int(port_of(listen))
+    if f"{PREFIX}LISTEN" in os.environ or ports.is_free(port):
+        return listen
+    moved = neighbour(listen, 1)
+    holder = ports.holder_of(port) or "another process"
+    warn_of_value(f"{holder} has port {port}, so the metrics are at http://{moved}/metrics")
+    return moved
