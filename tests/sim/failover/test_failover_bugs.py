@@ -93,7 +93,7 @@ def hides_a_cut(patch: pytest.MonkeyPatch) -> None:
         (blames_a_backlog, "pair_auto_unreachable", 15, "I22: b1 takes over"),
         (yields_without_evidence, "pair_auto_unreachable", 21, "I21: no failover"),
         (names_no_master, "pair_auto_cuts", 8, "I21: .* its route has no master"),
-        (hides_a_cut, "pair_auto_cuts", 1, "I50: the ticket is False"),
+        (hides_a_cut, "pair_auto_cuts", 1, "I61: the ticket is False"),
     ],
 )
 def test_planted_bug_is_found(

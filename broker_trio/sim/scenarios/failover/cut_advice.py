@@ -13,7 +13,7 @@ from broker_trio.sim.cluster.pair import BROKERS
 from broker_trio.sim.scenarios.failover.cut_cases import Cut, Direction
 from broker_trio.sim.scenarios.failover.run import NAMESERVERS, Unattended
 
-INVARIANT: Final = "I50"
+INVARIANT: Final = "I61"
 
 
 async def check_not_ok(run: Unattended, sender: RoutedSender, nameserver: str) -> None:

@@ -257,7 +257,7 @@ async def blocked_slave_is_named(run: Unattended) -> None:
     run.block(SLAVE)
     await run.stays(MASTER)
     advice = verdict(await run.base.operator.poll()).instruction
-    run.claim(advice.verb == "reconnect", f"the advice is {advice}", "I50")
+    run.claim(advice.verb == "reconnect", f"the advice is {advice}", "I61")
 
 
 # ---- no evidence against the slave
@@ -286,7 +286,7 @@ async def _check_advice_on_lost_data(run: Unattended) -> None:
     advice = verdict(await run.base.operator.poll()).instruction
     is_named = "drops data" in advice.text and "MTU" in advice.text
     command = f"broker-trio promote {run.base.operator.label(SLAVE)} --one-copy"
-    run.claim(is_named and command in advice.text, f"the advice is {advice}", "I50")
+    run.claim(is_named and command in advice.text, f"the advice is {advice}", "I61")
     run.watch.has_operator = True
     await run.base.operator.promote(SLAVE)
     await run.serves(SLAVE)
