@@ -1,4 +1,4 @@
-"""Tests that the functions by which a reader follows a send and a pull exist."""
+"""Tests that the functions by which a reader follows a send, a pull and a pop exist."""
 
 import ast
 import re
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-PACKAGES = ("access", "broker", "remoting", "runtime", "store")
+PACKAGES = ("access", "broker", "proxy", "remoting", "runtime", "store")
 METHOD = re.compile(r"\b([A-Z][a-z]\w*)\.(\w+)")
 
 
@@ -34,7 +34,7 @@ def read_paths() -> str:
 @pytest.mark.slow
 def test_each_step_of_the_page_names_functions_that_exist():
     rows = [line for line in read_paths().splitlines() if re.match(r"\| (?!step )", line)]
-    assert len(rows) >= 15
+    assert len(rows) >= 28
     assert [row for row in rows if not METHOD.search(row)] == []
     assert set(METHOD.findall(read_paths())) - list_methods() == set()
 
