@@ -58,12 +58,12 @@ def test_a_role_is_its_five_stages(role: str) -> None:
     assert tuple(order) == STAGES
 
 
-def test_table_of_tags_matches_the_roles() -> None:
+def test_documented_tags_match_the_roles() -> None:
     """The page for operators names each role and stage, and no other."""
     text = (ROOT / "docs/operating/playbooks.md").read_text()
-    rows = re.findall(r"^\| `(\w+)_preflight` \|(.*)\|$", text, re.MULTILINE)
-    reported = {role: re.findall(r"`(\w+)`", cells) for role, cells in rows}
-    assert reported == {role: [f"{role}_{each}" for each in STAGES[1:]] for role in OURS}
+    stages, roles = text.partition("\n## Tags\n")[2].split("The roles are")
+    assert tuple(re.findall(r"`(\w+)`", stages)) == STAGES
+    assert sorted(re.findall(r"`(\w+)`", roles)) == sorted(OURS)
 
 
 def tasks_of(path: Path) -> list[dict[str, Any]]:
