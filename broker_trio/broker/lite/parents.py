@@ -60,6 +60,7 @@ class LiteParents:
         self.expired: dict[str, ExpiredCounts] = {}  # by parent, since this process started
         self._started = trio.Event()
         topics.on_change.append(self._start_for_new_parent)
+        topics.on_change.append(self._forget_deleted)
 
     # -- starting the index -----------------------------------------------------------------------
 
@@ -110,8 +111,12 @@ class LiteParents:
             ) from refusal
         finally:
             store.write_out()
-        self.expired.pop(topic, None)
         return True
+
+    def _forget_deleted(self, changed: list[TopicConfig]) -> None:
+        for config in changed:
+            if self._topics.get(config.topic_name) is None:
+                self.expired.pop(config.topic_name, None)
 
     # -- expiring ---------------------------------------------------------------------------------
 

@@ -32,6 +32,7 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.message import TIMERS_SINCE, PendingCount
 from broker_trio.model.names import CANCELLED_TOPIC, TIMER_TOPIC
+from broker_trio.model.topic import TopicConfig
 from broker_trio.runtime.seams import Clock, Disk
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.entry import Entry
@@ -97,6 +98,7 @@ class TimerService:
         self._read = (0, 0)  # the ends of both queues in the index
         self._begin()
         store.arrivals.append(self._note_new_records)
+        topics.on_change.append(self._forget_deleted)
 
     def _begin(self) -> None:
         self.tracker = TimerTracker(self._store, self.events)
@@ -113,6 +115,12 @@ class TimerService:
         ):
             self._seen = seen
             self._wake_within(LINGER_S)
+
+    def _forget_deleted(self, changed: list[TopicConfig]) -> None:
+        for config in changed:
+            if self._topics.get(config.topic_name) is None:
+                self.stored.pop(config.topic_name, None)
+                self.delivered.pop(config.topic_name, None)
 
     def _wake_within(self, seconds: float) -> None:
         self._pause.deadline = min(self._pause.deadline, trio.current_time() + seconds)
