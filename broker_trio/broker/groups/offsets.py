@@ -32,6 +32,7 @@ consumerOffset.json too.
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final, final
 
+import msgspec
 import structlog
 
 from broker_trio.broker.groups.collaborators import (
@@ -57,6 +58,13 @@ ENTRIES_MAX: Final = 500_000  # (topic, group, queue) triples
 NONE: Final = -1
 BACKWARDS_LOG_S: Final = 1.0
 PUSH_AGAIN_S: Final = 30.0  # Java 4.9 takes 10 s to follow a reset, and rebalances every 20 s.
+
+
+class ResetNotice(msgspec.Struct):
+    """How the consumer of a queue has been told of its pending reset."""
+
+    is_announced: bool = False  # in the response to a pull
+    pushed_at: float = float("-inf")  # when the broker last sent it as a request
 
 
 @final
@@ -87,8 +95,7 @@ class ConsumerOffsets:
         self.backwards = 0  # commits that lowered an offset
         self.on_backwards: list[Callable[[str, int], None]] = []  # for the simulator's checks
         self.refused = 0
-        self._announced_resets: dict[str, set[int]] = {}  # pending resets already sent to a pull
-        self._pushed_resets: dict[str, dict[int, float]] = {}  # when each was last pushed
+        self._reset_notices: dict[str, dict[int, ResetNotice]] = {}  # by key and queue id
         self._queues = queues
         self._pulls = pulls
         self._clock = clock
@@ -270,8 +277,7 @@ class ConsumerOffsets:
         return 0 if tally is None else min(tally.first_read, self.query(group, topic, queue_id))
 
     def set_generation(self, key: str, generation: int) -> None:
-        self._announced_resets.pop(key, None)
-        self._pushed_resets.pop(key, None)
+        self._reset_notices.pop(key, None)
         self.stored.set_generation(key, generation)
 
     def tallies_text(self, key: str) -> str:
@@ -364,12 +370,12 @@ class ConsumerOffsets:
         if not self.tallies.has_pending_reset(key, queue_id):
             return None
         offset = self.query(group, topic, queue_id)
-        announced = self._announced_resets.setdefault(key, set())
-        if queue_id in announced and pull_offset == offset:
+        notice = self._find_notice(key, queue_id)
+        if notice.is_announced and pull_offset == offset:
             if not is_paused:  # Until it gets messages, a consumer may commit its old offset.
                 self.end_reset(group, topic, queue_id)
             return None
-        announced.add(queue_id)
+        notice.is_announced = True
         return offset
 
     def is_reset_push_due(self, group: str, topic: str, queue_id: int) -> bool:
@@ -377,20 +383,22 @@ class ConsumerOffsets:
         key = f"{topic}@{group}"
         if not self.tallies.has_pending_reset(key, queue_id):
             return False
-        if queue_id in self._announced_resets.get(key, ()):
-            return False
-        pushed_at = self._pushed_resets.get(key, {}).get(queue_id)
-        return pushed_at is None or self._clock.monotonic() - pushed_at >= PUSH_AGAIN_S
+        notice = self._find_notice(key, queue_id)
+        since_push_s = self._clock.monotonic() - notice.pushed_at
+        return not notice.is_announced and since_push_s >= PUSH_AGAIN_S
 
     def note_reset_pushed(self, group: str, topic: str, queue_id: int) -> None:
-        self._pushed_resets.setdefault(f"{topic}@{group}", {})[queue_id] = self._clock.monotonic()
+        self._find_notice(f"{topic}@{group}", queue_id).pushed_at = self._clock.monotonic()
+
+    def _find_notice(self, key: str, queue_id: int) -> ResetNotice:
+        return self._reset_notices.setdefault(key, {}).setdefault(queue_id, ResetNotice())
 
     def end_reset(self, group: str, topic: str, queue_id: int) -> None:
         """Accept commits again, because the queue's consumer has followed its reset, if any."""
         key = f"{topic}@{group}"
         if self.tallies.has_pending_reset(key, queue_id):
             self.tallies.set_pending_reset(key, queue_id, is_pending=False)
-            self._announced_resets.get(key, set()).discard(queue_id)
+            self._find_notice(key, queue_id).is_announced = False
             self.stored.save_at_once()  # or a crash would move the consumer back once more
 
     # -- many queues ---------------------------------------------------------------------------
@@ -432,8 +440,7 @@ class ConsumerOffsets:
             if key in self.generations or len(self.generations) < self.entries_max:
                 self.set_generation(key, self.stored.next_generation(key))
                 self.stored.deleted.add(key)
-            self._announced_resets.pop(key, None)
-            self._pushed_resets.pop(key, None)
+            self._reset_notices.pop(key, None)
             self.stored.save_at_once()
             self.drop_leases(key)
             self.tallies.forget(key)
