@@ -39,7 +39,7 @@ from broker_trio.proxy.calls.messages import ID_CHARS_MAX, BrokerMessage, to_bro
 from broker_trio.proxy.calls.tokens import TransactionId, read_transaction_id
 from broker_trio.proxy.cluster.facts import BrokerQueue, BrokerResponse, KnownTopic
 from broker_trio.proxy.cluster.masters import MasterAttempt
-from broker_trio.proxy.cluster.send_window import SendWindow
+from broker_trio.proxy.cluster.send_window import SendWindow, WindowPart
 from broker_trio.proxy.grpc.call import GrpcCall
 from broker_trio.proxy.grpc.schema import Proto, pb
 from broker_trio.proxy.status import CallRefused, StatusCode, refusal_of
@@ -134,21 +134,21 @@ class ProduceCalls:
     def _start_attempt(self, send: OpenSend, queue: BrokerQueue) -> bool:
         """Send the first message now. Return False if it must wait."""
         broker = queue.broker_name
-        is_shared = self._windows[broker].enter_nowait(send.sender.client_id)
-        if is_shared is None:
+        part = self._windows[broker].enter_nowait(send.sender.client_id)
+        if part is None:
             return False
         message = send.messages[0]
         header = _make_send_header(send.sender, send.topic, queue, message)
-        on_end = partial(self._end_attempt, send, is_shared)
+        on_end = partial(self._end_attempt, send, part)
         if self._masters.start_attempt(broker, _SEND, header, send.deadline, message.body, on_end):
             return True
-        self._windows[broker].leave(send.sender.client_id, is_shared=is_shared)
+        self._windows[broker].leave(send.sender.client_id, part)
         return False
 
     def _end_attempt(
-        self, send: OpenSend, is_shared: bool, attempt: MasterAttempt, outcome: CallOutcome
+        self, send: OpenSend, part: WindowPart, attempt: MasterAttempt, outcome: CallOutcome
     ) -> None:
-        self._windows[attempt.broker_name].leave(send.sender.client_id, is_shared=is_shared)
+        self._windows[attempt.broker_name].leave(send.sender.client_id, part)
         if not self._finish_if_stored(send, attempt.broker_name, outcome):
             first = partial(self._conclude, attempt, outcome)
             self._run_in_task(send.call, partial(self._store_all, send, first))
@@ -216,14 +216,14 @@ class ProduceCalls:
         header = _make_send_header(send.sender, send.topic, queue, message)
         window = self._windows[broker]
         with _ending_when_lost(send.call):
-            is_shared = await window.enter(send.sender.client_id, send.deadline)
+            part = await window.enter(send.sender.client_id, send.deadline)
         check = partial(_require_awaited, send.call)
         try:
             response = await self._masters.attempt(
                 broker, _SEND, header, send.deadline, message.body, check
             )
         finally:
-            window.leave(send.sender.client_id, is_shared=is_shared)
+            window.leave(send.sender.client_id, part)
         return BrokerResponse(broker, response)
 
     async def _store(

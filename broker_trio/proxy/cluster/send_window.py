@@ -8,7 +8,7 @@ proxy/calls/produce.py has one `SendWindow` for each broker. It calls `enter` be
 `leave` when the broker has responded or the attempt has failed.
 """
 
-from typing import Final, final
+from typing import Final, Literal, final
 
 import trio
 
@@ -17,6 +17,9 @@ from broker_trio.proxy.status import CallRefused, StatusCode
 OWN_SENDS: Final = 8
 SHARED_SENDS: Final = 128
 RESPONSE_S: Final = 0.5  # Time before a send's deadline that is kept for the broker's response.
+
+WindowPart = Literal["own", "shared"]
+"""The part of the window in which a send is under way."""
 
 
 @final
@@ -27,32 +30,32 @@ class SendWindow:
         self._own: dict[str, int] = {}
         self._shared = trio.Semaphore(SHARED_SENDS)
 
-    def enter_nowait(self, client_id: str) -> bool | None:
+    def enter_nowait(self, client_id: str) -> WindowPart | None:
         """As `enter`, but return None if the send must wait."""
         own = self._own.get(client_id, 0)
         if own < OWN_SENDS:
             self._own[client_id] = own + 1
-            return False
+            return "own"
         if self._shared.value:
             self._shared.acquire_nowait()
-            return True
+            return "shared"
         return None
 
-    async def enter(self, client_id: str, deadline: float) -> bool:
-        """Wait until a send may leave, and return whether it is shared. Raises `CallRefused`."""
-        if (is_shared := self.enter_nowait(client_id)) is not None:
-            return is_shared
+    async def enter(self, client_id: str, deadline: float) -> WindowPart:
+        """Wait until a send may leave, and return its part for `leave`. Raises `CallRefused`."""
+        if (part := self.enter_nowait(client_id)) is not None:
+            return part
         with trio.move_on_at(deadline - RESPONSE_S):
             await self._shared.acquire()
-            return True
+            return "shared"
         raise CallRefused(
             StatusCode.TOO_MANY_REQUESTS,
             "the broker, its disk or its slave is behind with the earlier sends of this client, "
             "and the message was not stored: send more slowly, or raise the client's timeout",
         )
 
-    def leave(self, client_id: str, *, is_shared: bool) -> None:
-        if is_shared:
+    def leave(self, client_id: str, part: WindowPart) -> None:
+        if part == "shared":
             self._shared.release()
             return
         self._own[client_id] -= 1

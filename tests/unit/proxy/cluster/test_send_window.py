@@ -16,5 +16,5 @@ async def test_a_full_window_holds_back_only_its_heavy_client(autojump_clock):
     with pytest.raises(CallRefused, match="not stored"):
         await window.enter("heavy", deadline=3)
     assert 2 < trio.current_time() < 3
-    window.leave("heavy", is_shared=True)
-    assert await window.enter("heavy", deadline=3)
+    window.leave("heavy", "shared")
+    assert await window.enter("heavy", deadline=3) == "shared"
