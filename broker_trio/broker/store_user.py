@@ -5,15 +5,20 @@ implements by delegation. Messages may be needed by a consumer group that has no
 other replica, or by pending work.
 """
 
-from typing import final
+from collections.abc import Mapping
+from typing import Final, final
 
 from broker_trio.broker.balance.unread import UnreadFinder
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.lite.service import BrokerLite
 from broker_trio.broker.pending.register import PendingWork
 from broker_trio.broker.role import BrokerRole
+from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.space import SpacePolicy
 from broker_trio.store.user import UnreadBy
+from broker_trio.timeline.recorder import record_event
+
+NAMED_READERS_MAX: Final = 3  # in one event, whose text is short
 
 
 @final
@@ -52,6 +57,24 @@ class BrokerStoreUser:
         """Return the other replica's range of commit-log offsets; None if it does not respond."""
         pair = self._role.pair
         return range(0) if pair is None else await pair.ask_other_log()
+
+    async def note_expired(self, expired: Mapping[ConsumeQueue, range]) -> None:
+        """Record an event if groups had not consumed these messages, naming those that lose most.
+
+        A slave records none: its master may still have the messages, or records the loss itself.
+        """
+        if not self._role.is_master():
+            return
+        unread = await self._unread.count_expired(expired)
+        if not unread:
+            return
+        losses = [
+            f"about {count:,} of topic {reader.topic} for group {reader.group}"
+            for reader, count in unread.most_common(NAMED_READERS_MAX)
+        ]
+        if len(unread) > NAMED_READERS_MAX:
+            losses.append("more for other groups or topics")
+        record_event("loss", f"retention deleted unconsumed messages: {'; '.join(losses)}")
 
     def restart_topic(self, topic: str) -> None:
         """Reset a topic's groups, because its queues begin at offset 0 again."""

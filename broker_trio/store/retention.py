@@ -327,7 +327,8 @@ class Retention:
             count += await self._delete_for_space()
             if self._has_dropped:
                 self._has_dropped = False
-                await self._queues.delete_expired(self._log.min_offset)
+                if expired := await self._queues.delete_expired(self._log.min_offset):
+                    await self._user.note_expired(expired)
                 await self._index.delete_expired(self._log.min_offset)
         except OSError as error:
             raise self._log.fail(error) from error

@@ -8,8 +8,10 @@ constructor. It deletes nothing until `Store.attach` was called. A broker attach
 (broker/store_user.py); tools, tests and the simulator attach `NoBroker`.
 """
 
+from collections.abc import Mapping
 from typing import NamedTuple, Protocol, final
 
+from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.space import SpacePolicy
 
 
@@ -44,6 +46,10 @@ class StoreUser(Protocol):
         """Return the offsets that the other replica has, or None if it does not respond."""
         ...
 
+    async def note_expired(self, expired: Mapping[ConsumeQueue, range], /) -> None:
+        """Take note that retention has deleted the messages at these queue offsets."""
+        ...
+
     def restart_topic(self, topic: str, /) -> None:
         """Take note that the queues of an expired topic begin at offset 0 again."""
         ...
@@ -72,6 +78,9 @@ class NoBroker:
 
     async def ask_other_log(self) -> range | None:
         return range(0)
+
+    async def note_expired(self, _expired: Mapping[ConsumeQueue, range], /) -> None:
+        """No group has missed them."""
 
     def restart_topic(self, _topic: str, /) -> None:
         """No group has an offset."""

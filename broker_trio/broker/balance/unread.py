@@ -9,7 +9,7 @@ no group reads.
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final, final
 
 import trio
@@ -18,6 +18,7 @@ from broker_trio.broker.balance.wanted import WantedMessages, find_first_wanted,
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.model.names import is_retry
+from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.user import UnreadBy
 
 CHECKED_A_STEP: Final = 50  # pairs of group and topic
@@ -67,6 +68,28 @@ class UnreadFinder:
                 counts[reader] += max(0, end - first)
             await trio.lowlevel.checkpoint()
         return counts
+
+    async def count_expired(self, expired: Mapping[ConsumeQueue, range]) -> Counter[UnreadBy]:
+        """Count the messages at these offsets that each reader had not consumed, if any.
+
+        Their records are gone, so messages that a reader's filter would have rejected count too.
+        """
+        counts = Counter[UnreadBy]()
+        for number, reader in enumerate(self._list_candidates(), 1):
+            if count := self._count_expired_for(reader, expired):
+                counts[reader] = count
+            if number % CHECKED_A_STEP == 0:
+                await trio.lowlevel.checkpoint()
+        return counts
+
+    def _count_expired_for(self, reader: UnreadBy, expired: Mapping[ConsumeQueue, range]) -> int:
+        group, topic = reader
+        count = 0
+        for queue in self._wanted.list_kept_queues(group, topic):
+            if gone := expired.get(queue):
+                first = find_first_wanted(self._offsets, group, queue, queue_start=gone.start)
+                count += len(range(max(first, gone.start), gone.stop))
+        return count
 
     def list_new_groups(self) -> list[str]:
         """Return the groups that have no offset and no subscription, and so keep no message."""

@@ -29,11 +29,14 @@ def is_tool_group(group: str) -> bool:
     return group in TOOL_GROUPS or group == names.CONSUME_GROUP or names.is_system_group(group)
 
 
-def find_first_wanted(offsets: ConsumerOffsets, group: str, queue: ConsumeQueue) -> int:
+def find_first_wanted(
+    offsets: ConsumerOffsets, group: str, queue: ConsumeQueue, *, queue_start: int | None = None
+) -> int:
     """Return the offset of the group's first unconsumed message, which may have been deleted.
 
     That is its committed offset, moved past the messages that the queue's tally shows as filtered
     out. Without a commit it is where a connected member began to pull, or else the queue's start.
+    `queue_start` replaces the min offset as that start, to count messages that have just expired.
     """
     key = f"{queue.topic}@{group}"
     offset = offsets.query_chosen(group, queue.topic, queue.queue_id)
@@ -43,7 +46,7 @@ def find_first_wanted(offsets: ConsumerOffsets, group: str, queue: ConsumeQueue)
     reads = offsets.tallies.find_reads(key, queue.queue_id)
     if reads is not None and reads.is_held:
         return reads.begin  # A member has chosen its start, and has not committed yet.
-    return queue.min_offset
+    return queue.min_offset if queue_start is None else queue_start
 
 
 @final

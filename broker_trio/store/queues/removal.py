@@ -108,13 +108,20 @@ class QueueRemoval:
         self._buffers.discard(queue)
         self._table.remove_queue(queue)
 
-    async def delete_expired(self, min_physical: int) -> int:
-        """Delete the files whose records are all before `min_physical`; returns their number."""
+    async def delete_expired(self, min_physical: int) -> dict[ConsumeQueue, range]:
+        """Delete the files whose records are all before `min_physical`.
+
+        Return the offsets that have expired now, for each queue that has some.
+        """
         await trio.lowlevel.checkpoint()
         dropped = 0
+        expired = {}
         for queue in list(self._table):
             if self._table.get(queue.topic, queue.queue_id) is queue:
+                first = queue.min_offset
                 dropped += await queue.expire(min_physical)
+                if queue.min_offset > first:
+                    expired[queue] = range(first, queue.min_offset)
             await trio.lowlevel.checkpoint()
         self._table.min_physical = max(self._table.min_physical, min_physical)
         self._unnamed.log_min = self._table.min_physical
@@ -134,7 +141,7 @@ class QueueRemoval:
         )
         await self._forget_deleted(min_physical)
         self._table.is_changed |= dropped > 0
-        return dropped
+        return expired
 
     async def _forget_deleted(self, min_physical: int) -> None:
         """Forget the next offsets of topics that were deleted before the log's first record.

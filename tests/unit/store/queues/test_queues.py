@@ -368,9 +368,11 @@ async def test_retention(disk: SimDisk) -> None:
     queues, log = new_queues(disk), Log()
     queues.put_all(log.many(90))
     await queues.flush()
-    assert await queues.delete_expired(50 * SIZE) == 3 * 2
+    expired = await queues.delete_expired(50 * SIZE)
+    assert expired == {queue: range(queue.min_offset) for queue in queues}
+    assert queues.removal.expired_files == 3 * 2
     assert queues.min_offset("A", 0) == 17
-    assert await queues.delete_expired(50 * SIZE) == 0
+    assert await queues.delete_expired(50 * SIZE) == {}
     assert queues.removal.expired_files == 6
 
 
