@@ -4,9 +4,14 @@ import json
 import random
 import xml.etree.ElementTree as ET
 from collections import Counter
+from contextlib import nullcontext
+from types import SimpleNamespace
 
 import pytest
+import trio
+from trio.testing import MockClock
 
+from broker_trio.client.errors import ClientError
 from broker_trio.ops.ledger.report import Report
 from tests.bench.soak.chores import remove_divergent_tails
 from tests.bench.soak.load import note_report
@@ -14,8 +19,9 @@ from tests.bench.soak.plateau import judge_trends
 from tests.bench.soak.record import Sample, SoakFailed, SoakRecord
 from tests.bench.soak.report import list_lines, save
 from tests.bench.soak.schedule import CYCLE_S
-from tests.bench.soak.servers import require_no_restored_topic
+from tests.bench.soak.servers import ServerLog
 from tests.bench.soak.verdict import INGREDIENTS, judge_run
+from tests.bench.soak.visitors import UNDONE_S_MAX, Visitors
 
 HOUR_S = 3_600
 NAMESERVER, SURVIVOR, VICTIM = "nameserver-1", "broker-a/1", "broker-a/2"
@@ -43,8 +49,11 @@ def record_of(seconds=2 * HOUR_S, **replaced):
         "nameserver": samples_of(NAMESERVER, seconds),
         "survivor": samples_of(SURVIVOR, seconds),
         "victim": samples_of(VICTIM, seconds, life_s=CYCLE_S),
+        "survivor_of_three": samples_of("broker-b/1", seconds),
+        "second_of_three": samples_of("broker-b/2", seconds, life_s=2 * CYCLE_S),
+        "third_of_three": samples_of("broker-b/3", seconds, life_s=2 * CYCLE_S),
     } | replaced
-    counts = Counter(dict.fromkeys(INGREDIENTS, seconds // CYCLE_S))
+    counts = Counter({name: seconds // cycle_s for name, cycle_s in INGREDIENTS.items()})
     return SoakRecord(seconds, [one for each in samples.values() for one in each], counts)
 
 
@@ -131,9 +140,33 @@ def test_run_in_which_most_visitors_fail_does_not_pass():
     assert judge_run(record).result == "fail"
 
 
-def test_consumer_that_stalls_fails_the_run():
+@pytest.mark.parametrize(
+    "what",
+    [
+        "learners that replaced a killed slave",
+        "learners that replaced a killed master",
+        "killed replicas that returned as the learner",
+        "messages verified",
+    ],
+)
+def test_pair_does_not_make_up_for_what_the_set_of_three_never_did(what):
+    record = record_of(1_800)
+    record.count("broker-a", what, record.counts.pop(f"broker-b: {what}"))
+    verdict = judge_run(record)
+    assert verdict.result == "fail"
+    assert verdict.findings == [f"broker-b: {what}: 0, expected at least 5"]
+
+
+@pytest.mark.parametrize("server", ["survivor_of_three", "second_of_three", "third_of_three"])
+def test_run_without_samples_of_one_of_three_does_not_pass(server):
+    assert judge_run(record_of(**{server: []})).result == "inconclusive"
+
+
+@pytest.mark.parametrize("name", ["broker-a", "broker-b"])
+def test_consumer_that_stalls_fails_the_run(name):
     record = record_of()
-    record.counts.update({"messages acknowledged": 720_000, "messages consumed": 360_000})
+    record.count(name, "messages acknowledged", 720_000)
+    record.count(name, "messages consumed", 360_000)
     assert judge_run(record).result == "fail"
 
 
@@ -141,7 +174,7 @@ def test_lost_message_stops_the_run_and_is_named():
     report = Report(verdict="fail", reasons=["1 lost"])
     report.lost.add("w #7")
     with pytest.raises(SoakFailed, match="round-3 fails: 1 lost, such as w #7"):
-        note_report(SoakRecord(), "round-3", report, 100)
+        note_report(SoakRecord(), "broker-a", "round-3", report, 100)
 
 
 def test_finding_fails_even_a_short_run():
@@ -152,9 +185,10 @@ def test_finding_fails_even_a_short_run():
 
 def test_messages_that_retention_deleted_unread_do_not_count_as_verified():
     record = record_of()
-    before = record.counts["messages verified"]
-    note_report(record, "round-3", Report(reasons=["its queue begins behind it by now"]), 100)
-    assert record.counts["messages verified"] == before
+    before = record.total("messages verified")
+    report = Report(reasons=["its queue begins behind it by now"])
+    note_report(record, "broker-a", "round-3", report, 100)
+    assert record.total("messages verified") == before
     assert judge_run(record).result == "inconclusive"
 
 
@@ -167,24 +201,101 @@ def test_removal_of_divergent_tails_hides_no_other_file(tmp_path):
     assert sorted(path.name for path in tmp_path.rglob("*.*")) == ["leaked.log", "leaked.tmp"]
 
 
+def append(path, text):
+    with path.open("a") as file:
+        file.write(text)
+
+
+def restored(*topics):
+    return f"level=warning event=topics.restored topics={list(topics)}\n"
+
+
 def test_restored_topic_in_a_log_is_a_finding_and_a_restored_slave_is_not(tmp_path):
-    log = tmp_path / "out.log"
-    log.write_text("level=info event=pair.restored\n")
-    require_no_restored_topic(log)
-    log.write_text("level=warning event=topics.restored topics=['visitor-7']\nlevel=info\n")
+    path = tmp_path / "out.log"
+    log = ServerLog(path)
+    append(path, "level=info event=pair.restored\nlevel=warning event=topics.res")
+    log.check()
+    append(path, "tored topics=['visitor-7']\nlevel=info\n")
     with pytest.raises(SoakFailed, match="visitor-7"):
-        require_no_restored_topic(log)
+        log.check()
 
 
 def test_only_an_unconfirmed_deletion_may_be_undone(tmp_path):
-    log = tmp_path / "out.log"
-    log.write_text("event=topics.restored topics=['visitor-7']\n")
-    require_no_restored_topic(log, {"visitor-7"})
+    path = tmp_path / "out.log"
+    path.write_text(restored("visitor-7"))
+    ServerLog(path).check({"visitor-7"})
     with pytest.raises(SoakFailed):
-        require_no_restored_topic(log, {"visitor-70", ""})
-    log.write_text("event=topics.restored topics=['visitor-6', 'visitor-7']\n")
+        ServerLog(path).check({"visitor-70", ""})
+    path.write_text(restored("visitor-6", "visitor-7"))
     with pytest.raises(SoakFailed):
-        require_no_restored_topic(log, {"visitor-7"})
+        ServerLog(path).check({"visitor-7"})
+
+
+def test_killed_replica_may_undo_only_the_deletion_that_its_kill_met(tmp_path):
+    path = tmp_path / "out.log"
+    log = ServerLog(path)
+    log.unconfirmed_at_kill = {"visitor-7"}
+    append(path, restored("visitor-7"))
+    log.check()
+    append(path, restored("visitor-8"))
+    with pytest.raises(SoakFailed, match="visitor-8"):
+        log.check()
+
+
+class OneTopic:
+    """Stands for the servers and their topics. `outcomes` says what each deletion does."""
+
+    NAME = "visitor-7"
+
+    def __init__(self, path, outcomes):
+        path.touch()
+        self._path = path
+        self._outcomes = list(outcomes)
+        self._exists = True
+        self.check_logs = ServerLog(path).check
+
+    async def names(self, system=False):
+        return [self.NAME] if self._exists and system else []
+
+    async def delete(self, topic, accept_loss):
+        outcome = self._outcomes.pop(0)
+        if outcome == "hangs":
+            await trio.sleep_forever()
+        if outcome == "undone":
+            self.restore()
+        self._exists = outcome == "undone"
+        if outcome != "confirmed":
+            raise ClientError("no response")
+
+    def restore(self):
+        append(self._path, restored(self.NAME))
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "seconds", "may_return"),
+    [
+        (["confirmed"], 60, False),
+        (["hangs"], 60, True),
+        (["undone", "confirmed"], 60, False),
+        (["done without a response"], 60, True),
+        (["done without a response"], UNDONE_S_MAX + 60, False),
+    ],
+)
+def test_topic_may_return_only_while_its_deletion_is_in_doubt(
+    tmp_path, outcomes, seconds, may_return
+):
+    cluster, record = OneTopic(tmp_path / "out.log", outcomes), SoakRecord()
+    mq = SimpleNamespace(admin=SimpleNamespace(topics=cluster, groups=cluster))
+
+    async def sweep():
+        with trio.move_on_after(seconds):
+            await Visitors(cluster, record).sweep(mq)
+
+    trio.run(sweep, clock=MockClock(autojump_threshold=0))
+    cluster.check_logs(record.unconfirmed_deletions)
+    cluster.restore()
+    with nullcontext() if may_return else pytest.raises(SoakFailed, match=cluster.NAME):
+        cluster.check_logs(record.unconfirmed_deletions)
 
 
 def test_results_are_saved_and_printed(tmp_path):
@@ -193,5 +304,5 @@ def test_results_are_saved_and_printed(tmp_path):
     save(tmp_path, record, verdict, 100)
     saved = json.loads((tmp_path / "soak.json").read_text())
     assert (saved["result"], len(saved["samples"])) == ("pass", len(record.samples))
-    assert len(ET.parse(tmp_path / "soak.svg").findall(".//{*}polyline")) == 12
+    assert len(ET.parse(tmp_path / "soak.svg").findall(".//{*}polyline")) == 24
     assert list_lines(record, verdict)[-1] == "PASS after 20 min"

@@ -20,7 +20,7 @@ from typing import Self
 import trio
 
 from broker_trio import __version__
-from broker_trio.cli.up.plan import make_plan, toml_of
+from broker_trio.cli.up.plan import UpPlan, make_plan, toml_of
 from broker_trio.cli.up.secure import ADMIN, SecureFiles
 from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.model.access.policy import read_entry
@@ -171,6 +171,7 @@ class OurCluster(Cluster):
 
     `settings` are environment variables of the brokers, and `sections` is TOML for brokers and
     nameserver. `module` runs in the place of `broker_trio`, for example to add instruments.
+    `plan` replaces the single broker name that `is_pair` and `has_learner` describe.
     """
 
     def __init__(
@@ -184,10 +185,11 @@ class OurCluster(Cluster):
         settings: Mapping[str, str] = {},
         sections: str = "",
         module: str = "broker_trio",
+        plan: UpPlan | None = None,
     ) -> None:
         super().__init__(directory, is_secured=is_secured)
         self._version = version
-        self.plan = make_plan(
+        self.plan = plan or make_plan(
             directory, pairs=1, nameservers=1, nameserver_port=0, broker_port=0,
             single=not is_pair, replicas=3 if has_learner else 2,
             free_block=lambda _offsets, _taken: take_port(),

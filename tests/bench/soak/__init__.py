@@ -1,4 +1,4 @@
-"""Runs a synchronous pair for hours, and checks that it loses nothing and stops growing.
+"""Runs a pair and a set of three for hours, and checks that they lose nothing and stop growing.
 
 servers.py    starts and kills the processes; short_hours.py: is the program that they run
 warm_up.py    fills their timelines before anything is measured

@@ -1,4 +1,4 @@
-"""Runs a local synchronous pair under changing load, with backups, retention and failovers.
+"""Runs a local pair and a set of three under changing load, with backups, retention and failovers.
 
 It exits with 0 if nothing acknowledged was lost and the servers have stopped growing, with 1 on a
 finding, and with 5 if it cannot tell, as after less than 20 minutes. A broker warms up for half an
@@ -25,7 +25,10 @@ def read_arguments():
     parser = argparse.ArgumentParser(prog="python -m tests.bench.soak", description=__doc__)
     parser.add_argument("--duration", default="2h", help="such as 30m (default: %(default)s)")
     parser.add_argument(
-        "--rate", type=int, default=100, help="mean messages a second (default: %(default)s)"
+        "--rate",
+        type=int,
+        default=100,
+        help="mean messages a second to each set (default: %(default)s)",
     )
     parser.add_argument(
         "--out", type=Path, help="an empty directory for the results (default: a temporary one)"

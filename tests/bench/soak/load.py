@@ -19,25 +19,31 @@ from broker_trio.ops.ledger.write import WritingPlan
 from tests.bench.soak.record import SoakFailed
 from tests.bench.soak.schedule import RATE_FACTORS, ROUND_S
 
-TOPIC = "soak-ledger"
 MESSAGE_BYTES = 512
 SEND_TIMEOUT_S = 5.0
 READ_PATIENCE_S = 30.0
 
 
+def ledger_topic(name):
+    """Each set has a topic of its own, so that its sends cannot evade its faults."""
+    return f"soak-ledger-{name}"
+
+
 class LedgerLoad:
     """`roles_lock` keeps a failover out of a reading: a slave may report an earlier end."""
 
-    def __init__(self, nameserver, directory, record, roles_lock):
+    def __init__(self, nameserver, name, directory, record, roles_lock):
+        self._name = name
+        self._topic = ledger_topic(name)
         self._nameserver = nameserver
         self._directory = directory
         self._record = record
         self._roles_lock = roles_lock
-        directory.mkdir()
+        directory.mkdir(parents=True)
 
     async def run(self, rate, ending):
         """Send until the event `ending` is set, and judge all that was sent."""
-        options = options_of(WritingPlan(topic=TOPIC), SEND_TIMEOUT_S)
+        options = options_of(WritingPlan(topic=self._topic), SEND_TIMEOUT_S)
         async with connect(self._nameserver, **options) as mq, trio.open_nursery() as nursery:
             # The writer waits for a reader that falls behind, since retention would not.
             written, to_judge = trio.open_memory_channel(0)
@@ -51,10 +57,10 @@ class LedgerLoad:
 
     async def _write(self, mq, number, rate):
         path = self._directory / f"round-{number + 1}.ledger"
-        plan = WritingPlan(topic=TOPIC, rate=rate, size=MESSAGE_BYTES, seconds=ROUND_S)
+        plan = WritingPlan(topic=self._topic, rate=rate, size=MESSAGE_BYTES, seconds=ROUND_S)
         async with open_writer(mq, path, plan) as writer:
             await writer.run()
-        self._record.counts["messages acknowledged"] += writer.tally.ok
+        self._record.count(self._name, "messages acknowledged", writer.tally.ok)
         self._record.client_errors.update(
             {f"send: {cause}": times for cause, times in writer.tally.causes.items()}
         )
@@ -64,10 +70,13 @@ class LedgerLoad:
         earlier = []
         reading = self._directory / "read.ledger"
         async for path, acknowledged in to_judge:
-            async with self._roles_lock, open_reader(mq, reading, TOPIC, READ_PATIENCE_S) as reader:
+            async with (
+                self._roles_lock,
+                open_reader(mq, reading, self._topic, READ_PATIENCE_S) as reader,
+            ):
                 await reader.run()
             report = await trio.to_thread.run_sync(_judge_files, [*earlier, path, reading])
-            note_report(self._record, path.stem, report, acknowledged)
+            note_report(self._record, self._name, path.stem, report, acknowledged)
             for done in (*earlier, reading):
                 done.unlink()
             earlier = [path]
@@ -77,13 +86,14 @@ def _judge_files(paths):
     return judge(load_paths(paths))
 
 
-def note_report(record, name, report, acknowledged):
+def note_report(record, name, round_name, report, acknowledged):
     """Count a round's messages as verified, or say why they are not. Raises `SoakFailed`."""
     reasons = "; ".join(report.reasons)
+    ledger = f"{name}: the ledger of {round_name}"
     if report.verdict == "fail":
         examples = [found.examples[0] for _, found in report.broken() if found.count]
-        raise SoakFailed(f"the ledger of {name} fails: {reasons}, such as {'; '.join(examples)}")
+        raise SoakFailed(f"{ledger} fails: {reasons}, such as {'; '.join(examples)}")
     if report.verdict == "pass":
-        record.counts["messages verified"] += acknowledged
+        record.count(name, "messages verified", acknowledged)
     else:
-        record.doubts.append(f"the ledger of {name} is inconclusive: {reasons}")
+        record.doubts.append(f"{ledger} is inconclusive: {reasons}")

@@ -3,7 +3,7 @@
 import math
 from html import escape
 
-COLUMNS, WIDTH, HEIGHT = 3, 290, 160
+WIDTH, HEIGHT = 290, 160
 
 
 def number(value):
@@ -11,16 +11,16 @@ def number(value):
     return f"{value:,.0f}" if value >= 10 else f"{value:.2g}"
 
 
-def plots(unit, sizes, figures):
+def plots(unit, sizes, figures, columns):
     """Both scales are linear and begin at 0, so that proportional cost is a straight line."""
-    width, height = COLUMNS * WIDTH, math.ceil(len(figures) / COLUMNS) * HEIGHT
+    width, height = columns * WIDTH, math.ceil(len(figures) / columns) * HEIGHT
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" width="{width}" '
         f'height="{height}" font-family="sans-serif" font-size="11" fill="#24292f">',
         f'<rect width="{width}" height="{height}" fill="white"/>',
     ]
     for at, (title, values) in enumerate(figures.items()):
-        row, column = divmod(at, COLUMNS)
+        row, column = divmod(at, columns)
         inner = "".join(_plot(title, unit, sizes, values))
         lines.append(f'<g transform="translate({column * WIDTH} {row * HEIGHT})">{inner}</g>')
     return "\n".join([*lines, "</svg>\n"])

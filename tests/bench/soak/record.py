@@ -29,9 +29,13 @@ class SoakRecord:
     client_errors: Counter[str] = field(default_factory=Counter)  # Failovers cause some.
     findings: list[str] = field(default_factory=list)
     doubts: list[str] = field(default_factory=list)
-    deleting_topic: str = ""  # the topic whose deletion has no response yet
-    failed_deletions: set[str] = field(default_factory=set)  # topics; refused or without response
+    # The topics whose last deletion has failed or has no response yet, and when it began.
+    unconfirmed_deletions: dict[str, float] = field(default_factory=dict)
 
-    @property
-    def unconfirmed_deletions(self) -> set[str]:
-        return self.failed_deletions | {self.deleting_topic}
+    def count(self, name: str, what: str, number: int = 1) -> None:
+        """Count something for the set with this broker name, so that no other makes up for it."""
+        self.counts[f"{name}: {what}"] += number
+
+    def total(self, what: str) -> int:
+        """Return the sum of all sets."""
+        return sum(number for key, number in self.counts.items() if key.endswith(f": {what}"))

@@ -19,14 +19,15 @@ def say(text):
 
 
 def describe_progress(record, at_s, seconds):
-    counts = record.counts
+    total = record.total
     latest = {sample.server: sample for sample in record.samples}
     memory = " ".join(f"{sample.memory_mb:.0f}" for sample in latest.values())
     return (
-        f"{span_text(at_s)} of {span_text(seconds)}: verified {counts['messages verified']:,}, "
-        f"visits {counts['visits completed']:,}, switchovers {counts['switchovers']}, "
-        f"backups {counts['backups restored and read back']}, "
-        f"kills {counts['failovers after a kill']}, memory {memory} MB"
+        f"{span_text(at_s)} of {span_text(seconds)}: verified {total('messages verified'):,}, "
+        f"visits {record.counts['visits completed']:,}, switchovers {total('switchovers')}, "
+        f"backups {total('backups restored and read back')}, "
+        f"failovers {total('failovers after a kill')}, "
+        f"slaves replaced {total('learners that replaced a killed slave')}, memory {memory} MB"
     )
 
 
@@ -76,4 +77,4 @@ def draw(samples):
         for name, figure in FIGURES.items()
         for server, groups in grouped.items()
     }
-    return plots("s", list(ends.values()), figures)
+    return plots("s", list(ends.values()), figures, columns=len(grouped))

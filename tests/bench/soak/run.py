@@ -7,7 +7,7 @@ import trio
 
 from broker_trio import TopicConfig, connect
 from tests.bench.soak.chores import Chores
-from tests.bench.soak.load import TOPIC, LedgerLoad
+from tests.bench.soak.load import LedgerLoad, ledger_topic
 from tests.bench.soak.record import SoakFailed, SoakRecord
 from tests.bench.soak.report import describe_progress, say
 from tests.bench.soak.samples import Sampler
@@ -25,7 +25,7 @@ async def soak(directory, seconds, rate):
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_end_on_signal, ending)
-            say(f"starting a nameserver and a pair in {directory}")
+            say(f"starting a nameserver, a pair and a set of three in {directory}")
             for server in servers.plan.processes:
                 await servers.start(server)
             async with connect(servers.nameserver) as mq:
@@ -39,24 +39,29 @@ async def soak(directory, seconds, rate):
 
 
 async def _exercise(mq, servers, directory, record, seconds, rate, ending):
-    roles_lock = trio.Lock()
-    chores = Chores(mq, servers, directory, record, roles_lock)
-    load = LedgerLoad(servers.nameserver, directory / "ledgers", record, roles_lock)
-    await chores.wait_until_healthy()
-    await mq.admin.topics.put(TopicConfig(TOPIC, QUEUES, QUEUES))
+    all_chores, loads = [], []
+    for name in servers.sets:
+        own, roles_lock = directory / name, trio.Lock()
+        chores = Chores(mq, servers, name, own, record, roles_lock)
+        await chores.wait_until_healthy()
+        await mq.admin.topics.put(TopicConfig(ledger_topic(name), QUEUES, QUEUES), broker=name)
+        all_chores.append(chores)
+        loads.append(LedgerLoad(servers.nameserver, name, own / "ledgers", record, roles_lock))
     say("filling the timelines")
     await fill_timelines(mq, servers)
     began = trio.current_time()
     try:
         async with trio.open_nursery() as background:
             background.start_soon(Sampler(servers, record).run, began)
-            background.start_soon(Visitors(servers.nameserver, record).run, mq)
+            background.start_soon(Visitors(servers, record).run, mq)
             background.start_soon(_show_progress, record, began, seconds)
             load_ending = trio.Event()
             async with trio.open_nursery() as loading:
-                loading.start_soon(load.run, rate, load_ending)
+                for load in loads:
+                    loading.start_soon(load.run, rate, load_ending)
                 async with trio.open_nursery() as operating:
-                    operating.start_soon(chores.run, ending)
+                    for chores in all_chores:
+                        operating.start_soon(chores.run, ending)
                     with trio.move_on_after(seconds):
                         await ending.wait()
                     ending.set()

@@ -5,24 +5,33 @@ from typing import Literal
 
 from broker_trio.ops.text import span_text
 from tests.bench.soak.plateau import FIGURES, JUDGED_S_MIN, Trend, judge_trends
-from tests.bench.soak.schedule import CYCLE_S
+from tests.bench.soak.schedule import CYCLE_S, PAIR, THREE, THREE_CYCLE_S
 
-REPLICAS = ("broker-a/1", "broker-a/2")
-NEVER_KILLED = ("nameserver-1", "broker-a/1")
+REPLICAS = (f"{PAIR}/1", f"{PAIR}/2", f"{THREE}/1", f"{THREE}/2", f"{THREE}/3")
+NEVER_KILLED = ("nameserver-1", f"{PAIR}/1", f"{THREE}/1")
 CONSUMED_RATIO_MIN = 0.98  # The consumer may be a little behind when the run ends.
-INGREDIENTS = (
+OF_EACH_SET = (
     "messages verified",
     "messages consumed",
-    "visits completed",
-    "topics deleted",
-    "groups deleted",
     "switchovers",
     "failovers after a kill",
     "backups taken",
     "backups restored and read back",
-    *(f"segments deleted by {name}" for name in REPLICAS),
-    *(f"scrub passes of {name}" for name in REPLICAS),
 )
+OF_THREE = (
+    "switchovers to the learner",
+    "learners that replaced a killed slave",
+    "learners that replaced a killed master",
+    "killed replicas that returned as the learner",
+)
+# What must happen, and the seconds in which it is due at least once.
+INGREDIENTS = {
+    **dict.fromkeys(("visits completed", "topics deleted", "groups deleted"), CYCLE_S),
+    **{f"{PAIR}: {what}": CYCLE_S for what in OF_EACH_SET},
+    **{f"{THREE}: {what}": THREE_CYCLE_S for what in (*OF_EACH_SET, *OF_THREE)},
+    **{f"segments deleted by {name}": CYCLE_S for name in REPLICAS},
+    **{f"scrub passes of {name}": CYCLE_S for name in REPLICAS},
+}
 
 
 @dataclass(frozen=True)
@@ -61,22 +70,23 @@ def _describe_growth(trend):
 def _list_missing_ingredients(record):
     """Each is due at least once in a cycle, and must have been seen in every second one."""
     counts = record.counts
-    needed = max(1, int(record.seconds / CYCLE_S / 2))
-    missing = [
-        f"{name}: {counts[name]}, expected at least {needed}"
-        for name in INGREDIENTS
-        if counts[name] < needed
-    ]
+    missing = []
+    for name, cycle_s in INGREDIENTS.items():
+        needed = max(1, int(record.seconds / cycle_s / 2))
+        if counts[name] < needed:
+            missing.append(f"{name}: {counts[name]}, expected at least {needed}")
     if counts["visits failed"] > counts["visits completed"]:
         missing.append(f"most short-lived clients failed: {dict(record.client_errors)}")
-    consumed, acknowledged = counts["messages consumed"], counts["messages acknowledged"]
-    if consumed < CONSUMED_RATIO_MIN * acknowledged:
-        missing.append(f"the consumer got only {consumed:,} of {acknowledged:,} messages")
+    for name in (PAIR, THREE):
+        consumed = counts[f"{name}: messages consumed"]
+        sent = counts[f"{name}: messages acknowledged"]
+        if consumed < CONSUMED_RATIO_MIN * sent:
+            missing.append(f"{name}: the consumer got only {consumed:,} of {sent:,} messages")
     return missing
 
 
 def _list_unjudged(trends):
-    """The replica that is killed runs the same code as the other, so only its store must count."""
+    """A replica that is killed runs the same code as replica 1, so only its store must count."""
     judged = {(trend.server, trend.figure) for trend in trends if trend.state != "too short"}
     return [
         f"{server} has too few samples to judge ({figure.title})"

@@ -31,7 +31,8 @@ async def fill_timelines(mq, servers):
         await mq.admin.groups.put(SubscriptionGroupConfig(name, retry_max_times=number))
 
     await _fill(calls, servers.plan.nameservers[0], delete_route)
-    await _fill(calls, servers.survivor, change_group)
+    for survivor, *_ in servers.sets.values():
+        await _fill(calls, survivor, change_group)
 
 
 async def _fill(calls, server, make_change):
