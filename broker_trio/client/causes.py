@@ -49,6 +49,8 @@ def describe_decode_error(error: Exception) -> str:
     """The text of an error of msgspec, without values and positions."""
     if isinstance(error, UnicodeDecodeError):
         return "a text in it is not UTF-8"
+    if isinstance(error, RecursionError):
+        return "it is nested too deeply"
     text = _BYTE_POSITION.sub("", str(error))
     text = _LIST_INDEX.sub("[*]", text)
     return _REFUSED_VALUE.sub(r"\1", text)

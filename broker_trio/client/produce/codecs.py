@@ -190,7 +190,7 @@ class Json(Generic[T]):
     def decode(self, body: bytes, /) -> T:
         try:
             value: T = self._decode(body)
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             why = describe_decode_error(error)
             raise BodyUnreadable(f"not the JSON that is expected: {why}") from error
         return value
@@ -213,7 +213,7 @@ class Msgpack(Generic[T]):
     def decode(self, body: bytes, /) -> T:
         try:
             value: T = self._decode(body)
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             why = describe_decode_error(error)
             raise BodyUnreadable(f"not the MessagePack that is expected: {why}") from error
         return value
