@@ -64,6 +64,7 @@ NAMES: Final = {
     "clientID": "hostile", "namespace": "hostile", "statsName": "TOPIC_PUT_NUMS", "msgId": "00",
     "perm": "6", "readQueueNums": "2", "writeQueueNums": "2", "maxMsgNums": "32",
     "suspendTimeoutMillis": "10", "expressionType": "TAG", "sysFlag": "4", "maxNum": "32",
+    "floatingAddr": "10.9.9.8:10911", "masterAddr": "10.9.9.7:10911",
     "a": "hostile", "b": "hostile", "c": "TBW102", "d": "2", "f": "0", "i": "KEYS\x01k\x02",
 }  # fmt: skip
 LEFT_OUT: Final = frozenset({"j", "l", "reconsumeTimes", "maxReconsumeTimes", "bodyCrc32"})
@@ -78,7 +79,11 @@ TOPIC: Final = {
 }  # fmt: skip
 GROUP: Final = {
     "groupName": "hostile", "retryQueueNums": 1, "retryMaxTimes": 16, "consumeEnable": True,
-    "attributes": {"a": "b"}, "subscriptionDataSet": [{"topic": "hostile", "expression": "*"}],
+    "attributes": {
+        "+filter.wait.seconds": "60",
+        "+filter.differing": '[["hostile","TAG","a"],["hostile","TAG","b"]]',
+    },
+    "subscriptionDataSet": [{"topic": "hostile", "expression": "*"}],
     "groupRetryPolicy": {"type": "CUSTOMIZED", "customizedRetryPolicy": {"next": [1, 2]}},
 }  # fmt: skip
 VERSION: Final = {"stateVersion": 0, "timestamp": 1, "counter": 1}
@@ -95,7 +100,7 @@ TREES: Final[dict[int, Any]] = {
             {
                 "groupName": "hostile", "consumeType": "CONSUME_PASSIVELY",
                 "messageModel": "CLUSTERING", "consumeFromWhere": "CONSUME_FROM_LAST_OFFSET",
-                "unitMode": False, "subscriptionDataSet": [SUBSCRIPTION],
+                "unitMode": False, "subscriptionDataSet": [SUBSCRIPTION], "asksForFilterWait": True,
             }
         ],
     },

@@ -1,0 +1,102 @@
+"""No nonsense in what is saved or reported about a group's filters stops a broker or a command."""
+
+import random
+
+import cbor2
+import msgspec
+
+from broker_trio.broker.consume.known_filters import GroupFilters, decode_filters, encode_filters
+from broker_trio.broker.groups.queue_tally import FilteredRange, QueueTally, SkippedRange
+from broker_trio.broker.groups.table import _parse_tallies
+from broker_trio.client.admin.connections import Track, judge_passed
+from broker_trio.model.group import FILTER_WAIT, SubscriptionGroupConfig, filter_wait_s
+from broker_trio.model.message import MessageExt
+from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
+from broker_trio.wire.bodies.offsets import OffsetWrapper
+from broker_trio.wire.frames.command import Serialize
+from tests.fuzz.mutate import forge, hunt, survives
+from tests.seeds import short_and_long
+
+SAVED = [["orders", "TAG", "a || b"], ["orders", "TAG", "*"], ["orders", "SQL92", "amount > 5"]]
+TALLY = QueueTally(
+    0, start=1, has_filter=True, filtered=6, filtered_from=2, filtered_to=20, rejected=2,
+    skips=[SkippedRange(20, 22, 0)], seen_to=30, unseen=((24, 26),),
+    filters=(
+        FilteredRange(4, 8, (97, 98)),
+        FilteredRange(8, 12, None),
+        FilteredRange(12, 20, "amount > 5"),
+    ),
+)  # fmt: skip
+MESSAGES = [
+    MessageExt(
+        topic="orders", queue_id=0, queue_offset=offset, physical_offset=0,
+        properties={"TAGS": "c", "amount": "3"},
+    )
+    for offset in range(0, 40, 3)
+]  # fmt: skip
+
+
+def adopt_filters(data):
+    """What a new master has read, it saves again for the next one."""
+    group = GroupFilters(SubscriptionGroupConfig("g"), 600)
+    for subscription in decode_filters(data.decode(errors="replace")):
+        group.note(subscription, 0.0, has_room=True)
+    differing = group.list_differing()
+    if differing:
+        try:
+            assert decode_filters(encode_filters(differing))
+        except ValueError as error:
+            raise AssertionError("what it has saved is refused") from error
+
+
+@short_and_long(1, 300, 30_000)
+def test_forged_saved_filters_are_adopted_or_a_value_error(seed, rounds):
+    rng = random.Random(seed)
+    forged = (forge(rng, SAVED, msgspec.json.encode) for _ in range(rounds))
+    assert {survives(adopt_filters, one, ValueError) for one in forged} == {True, False}
+
+
+@short_and_long(1, 300, 30_000)
+def test_any_saved_filter_wait_is_a_number_or_unset(seed, rounds):
+    found = set()
+
+    def read(data):
+        attributes = {FILTER_WAIT: data.decode(errors="replace")}
+        found.add(type(filter_wait_s(SubscriptionGroupConfig("g", attributes=attributes))))
+
+    hunt(read, [b"600", "6²".encode(), b"9" * 400], rounds, seed, refusal=())
+    assert found == {int, type(None)}
+
+
+def track_messages(data):
+    ranges = decode_body(data, Serialize.CBOR, OffsetWrapper).undelivered or []
+    for message in MESSAGES:
+        judge_passed(message, ranges, Track("g", "consumed", 40))
+
+
+def is_tally_used(data):
+    """A broker drops the tallies that it cannot read. It reports the others, and counts on."""
+    tallies = _parse_tallies("orders@g", data.decode(errors="replace"))
+    for tally in tallies or ():
+        progress = OffsetWrapper(undelivered=tally.list_undelivered(40))
+        for serialize in Serialize:
+            decode_body(encode_body(progress, serialize), serialize, OffsetWrapper)
+        tally.add_filtered(30, 35, frozenset({97}), 0)
+        tally.rewind(10)
+    return tallies is not None
+
+
+@short_and_long(1, 300, 20_000)
+def test_forged_tally_is_dropped_or_can_be_reported(seed, rounds):
+    rng = random.Random(seed)
+    saved = msgspec.to_builtins([TALLY])
+    forged = (forge(rng, saved, msgspec.json.encode) for _ in range(rounds))
+    assert set(map(is_tally_used, forged)) == {True, False}
+
+
+@short_and_long(1, 200, 10_000)
+def test_forged_undelivered_ranges_give_a_track_or_a_protocol_error(seed, rounds):
+    rng = random.Random(seed)
+    body = {"undelivered": msgspec.to_builtins(TALLY.list_undelivered(40))}
+    forged = (forge(rng, body, cbor2.dumps) for _ in range(rounds))
+    assert {survives(track_messages, one) for one in forged} == {True, False}
