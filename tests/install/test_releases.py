@@ -4,23 +4,28 @@ import json
 import os
 import re
 import subprocess
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
 import trio
 
 from broker_trio import __version__
+from broker_trio.client import blocking
+from broker_trio.client.admin.pairs.verdict import verdict
+from broker_trio.model.group import DIFFERING_FILTERS
 from broker_trio.ops.backup.locations import open_backups
 from broker_trio.ops.backup.recovery import choose_backup
 from broker_trio.runtime.disk import RealDisk
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.index import repair
 from tests.bench import large_log
+from tests.bench.harness.servers import AS_DEPLOYED, OurCluster
 from tests.fleet.controller import export
 from tests.install.environments import ALONE
 from tests.install.release_program import ORDERS
-from tests.releases import COMMITS, python_with, running
+from tests.interop.clusters import Cluster
+from tests.releases import COMMITS, PREVIOUS_VERSION, python_with, running, switch_to
 from tests.sim.store import store_workload
 from tests.unit.ops.backup.directory.backup_host import run_backup, run_restore
 from tests.waiting import until, wait_for
@@ -111,7 +116,7 @@ def check_live_settings(release, cluster):
     assert settings["fileReservedTime"] == ("168" if FORMATS[release] >= 6 else "72")
 
 
-@pytest.mark.parametrize("release", FORMATS)
+@pytest.mark.parametrize("release", COMMITS)
 def test_work_that_a_release_began_is_finished_after_the_upgrade(release, tmp_path):
     """The servers are upgraded first, so the release's client and commands meet ours."""
     store_format = FORMATS[release]
@@ -127,7 +132,7 @@ def test_work_that_a_release_began_is_finished_after_the_upgrade(release, tmp_pa
             assert "orders-readers" in command(version, new, "group lag --json")
 
 
-@pytest.mark.parametrize("release", FORMATS)
+@pytest.mark.parametrize("release", COMMITS)
 def test_work_in_the_backup_of_a_release_is_finished_after_a_restore(release, tmp_path):
     with running(release, tmp_path / "lost", pair=True) as old:
         begin_work(release, old)
@@ -150,7 +155,7 @@ def test_work_in_the_backup_of_a_release_is_finished_after_a_restore(release, tm
         assert "nonsense" in command(__version__, new, "dlq peek cashiers --json")
 
 
-@pytest.mark.parametrize("release", [name for name, number in FORMATS.items() if number >= 2])
+@pytest.mark.parametrize("release", [name for name in COMMITS if FORMATS[name] >= 2])
 def test_accounts_of_a_release_keep_their_secrets_and_rights(release, tmp_path):
     secure = tmp_path / "secure"
     admin = f"--ca-file {secure}/ca.pem --user admin --secret-file {secure}/admin.secret"
@@ -198,3 +203,77 @@ def test_program_written_for_the_releases_works_with_this_client(tmp_path):
         python(__version__, PROGRAM, "begin", cluster.nameserver, str(newest))
         received = python(__version__, PROGRAM, "finish", cluster.nameserver, str(newest))
     assert json.loads(received) == expected_of(newest)
+
+
+def is_pair_of_first_two(cluster):
+    with blocking.connect(cluster.nameserver) as mq:
+        view = mq.wait(mq.client.admin.pairs.look, "broker-a")
+    is_in_sync = verdict(view).instruction.is_slave_in_sync
+    return is_in_sync and {one.replica_id for one in view.replicas.values()} == {1, 2}
+
+
+@contextmanager
+def waiting_for_filters(cluster):
+    """Leave a group with a filter wait whose members differ, and one that has filtered."""
+    for line in ("topic create tagged --queues 1", "group create differing --filter-wait 1m"):
+        command(__version__, cluster, line)
+    with blocking.connect(cluster.nameserver) as mq, blocking.connect(cluster.nameserver) as other:
+        with mq.subscribe("tagged", group="filtering", filter="a", start="first") as messages:
+            for tag in ("noise", "a"):
+                mq.send("tagged", tag, tag=tag)
+            with messages.handling(next(messages)) as message:
+                assert message.body == b"a"
+        with (
+            mq.subscribe("tagged", group="differing", filter="a"),
+            other.subscribe("tagged", group="differing", filter="b"),
+        ):
+            (config,) = mq.wait(mq.client.admin.groups.configs, "differing").values()
+            assert DIFFERING_FILTERS in config.attributes
+            yield
+
+
+def check_after_rollback(cluster, step):
+    store_format = FORMATS[PREVIOUS_VERSION]
+    received = python(PREVIOUS_VERSION, PROGRAM, step, cluster.nameserver, str(store_format))
+    assert json.loads(received) == expected_of(store_format)
+    check_live_settings(PREVIOUS_VERSION, cluster)
+    command(PREVIOUS_VERSION, cluster, "group change differing --retries 3")
+    lag = json.loads(command(PREVIOUS_VERSION, cluster, "group lag filtering --json"))
+    (balance,) = [one for one in lag["groups"][0]["balances"] if one["topic"] == "tagged"]
+    assert (balance["done"], balance["filtered"], balance["unknown"]) == (1, 1, 0)
+
+
+def test_previous_release_finishes_the_work_of_three_replicas_and_of_their_backup(tmp_path):
+    """The third replica has been the master, and is removed first, as the manual demands."""
+    three = OurCluster(tmp_path / "three", is_pair=True, has_learner=True, settings=AS_DEPLOYED)
+    with three:
+        three.start()
+        first, second, third = three.brokers
+        cluster = Cluster("three", three.nameserver.address, first.address, "broker-a")
+        command(__version__, cluster, "cluster config broker-a --set retention_hours=7d")
+        command(__version__, cluster, "switchover broker-a/1 broker-a/3 --yes")
+        assert three.wait_until_in_sync() == (third, first)
+        python(__version__, PROGRAM, "begin", cluster.nameserver, str(max(FORMATS.values())))
+        master = three.plan.brokers[2]
+        with waiting_for_filters(cluster):
+            wait_for(lambda: has_saved_offset(master.store), "the group's offset in its file")
+            take = f"backup take --config {master.config} --to {tmp_path}/backups --json"
+            command(__version__, cluster, take)
+        third.stop()
+        wait_for(lambda: is_pair_of_first_two(cluster), "replica 2 in the place of replica 3")
+        for server in (second, first, three.nameserver):
+            server.stop()
+            switch_to(PREVIOUS_VERSION, server)
+        for replica in three.plan.brokers:
+            settings, _, more = replica.config.read_text().partition("[replication]")
+            more = re.sub(r"(?m)^others = .*\n", "", more)
+            replica.config.write_text(f"{settings}[replication]{more}")
+        for server in (three.nameserver, first, second):
+            server.start()
+        wait_for(lambda: is_pair_of_first_two(cluster), "the old pair")
+        check_after_rollback(cluster, "finish")
+    store = tmp_path / "restored/broker-a-1/store"
+    restore = f"backup restore broker-a --backups {tmp_path}/backups --to {store}"
+    python(PREVIOUS_VERSION, "-m", "broker_trio", *restore.split())
+    with running(PREVIOUS_VERSION, tmp_path / "restored", pair=True) as old:
+        check_after_rollback(old, "finish-restored")
