@@ -50,13 +50,13 @@ def python_with(version: str) -> str:
     return str(python)
 
 
-def install_proxy_extra(version: str) -> None:
-    """Add the packages of its extra `proxy` to an earlier release's environment."""
+def install_extra(version: str, extra: str) -> None:
+    """Add the packages of one of its extras to an earlier release's environment."""
     python, home = python_with(version), cache_directory().with_name("releases")
     with locked(home / "lock"), tempfile.TemporaryDirectory() as directory:
         project = export(COMMITS[version], Path(directory, "source")) / "pyproject.toml"
         extras = tomllib.loads(project.read_text())["project"]["optional-dependencies"]
-        run("uv", "pip", "install", "--python", python, *extras["proxy"], cwd=home)
+        run("uv", "pip", "install", "--python", python, *extras[extra], cwd=home)
 
 
 def switch_to(version: str, server: ServerProcess) -> None:

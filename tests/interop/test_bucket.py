@@ -14,7 +14,7 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from broker_trio import connect
+from broker_trio import __version__, connect
 from broker_trio.broker.config import BrokerConfig, check
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.settings.load import load
@@ -32,16 +32,19 @@ from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.security.certificates import Authority
 from broker_trio.ops.security.inventory import secure_inventory
 from broker_trio.runtime.disk import RealDisk
+from tests.install.environments import run as run_alone
 from tests.interop import raw
 from tests.interop.damage import BORN_TIME, flip_bit
 from tests.interop.pairs import NAME, PROBE, Pair, Probe, logs_agree
 from tests.open_transaction import commit_during, leave_transaction_open
 from tests.ports import take_port
+from tests.releases import COMMITS, PREVIOUS_VERSION, install_extra, python_with, running
 from tests.s3 import SECRETS, serve_s3
 from tests.waiting import wait_for
 
 TOPIC = PROBE["topic"]
 SEGMENT_BYTES = 1 << 20
+RELEASES_THAT_SHIP = list(COMMITS)[list(COMMITS).index("0.10.0") :]
 SETTINGS = {
     "BROKER_TRIO__STORE__COMMIT_LOG_SEGMENT_BYTES": str(SEGMENT_BYTES),
     "BROKER_TRIO__STORE__MESSAGE_SIZE_MAX": str(SEGMENT_BYTES // 4),
@@ -437,3 +440,26 @@ def test_single_broker_keeps_its_lineage_until_its_store_is_lost(site):
     start_empty()
     with pytest.raises(SafetyRefusal, match="are those of other stores"):
         site.ship(site.a)
+
+
+@pytest.mark.parametrize(
+    ("writer", "reader"),
+    [*((one, __version__) for one in RELEASES_THAT_SHIP), (__version__, PREVIOUS_VERSION)],
+)
+def test_backup_that_one_release_shipped_is_restored_by_another(s3, tmp_path, writer, reader):
+    def command(version, line, stdin=""):
+        words = (python_with(version), "-m", "broker_trio", *line.split())
+        return run_alone(*words, cwd=tmp_path, stdin=stdin)
+
+    (earlier,) = {writer, reader} - {__version__}
+    install_extra(earlier, "backup")
+    bucket_file = s3.write_settings(tmp_path / "bucket.toml", tmp_path.name)
+    sent = [f"order-{number}" for number in range(20)]
+    with running(writer, tmp_path / "lost", pair=True) as lost:
+        command(writer, f"produce orders -n {lost.nameserver}", stdin="\n".join(sent))
+        ship = f"backup ship --once --config lost/{NAME}-1/config.toml --backups {bucket_file}"
+        command(writer, f"{ship} -n {lost.nameserver}")
+    command(reader, f"backup restore {NAME} --backups {bucket_file} --to new/{NAME}-1/store")
+    with running(reader, tmp_path / "new", pair=True) as new:
+        consume = f"consume orders --group g --from-first --count {len(sent)} -n {new.nameserver}"
+        assert sorted(command(reader, consume).split()) == sorted(sent)

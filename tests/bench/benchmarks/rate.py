@@ -77,7 +77,7 @@ def measure_beside_apache(run: Run, *, is_secured: bool) -> Table:
 
 
 def measure_beside_release(run: Run) -> Table:
-    releases.install_proxy_extra(PREVIOUS)
+    releases.install_extra(PREVIOUS, "proxy")
     start = partial(run.start, OurCluster, is_pair=True)
     sides = {
         OURS: start(settings=AS_DEPLOYED),
