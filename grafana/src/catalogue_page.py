@@ -3,6 +3,8 @@
 Its tables come from the *catalogue*, in which the servers declare each metric family.
 """
 
+from collections.abc import Iterable
+
 from broker_trio.metrics import catalogue
 from broker_trio.metrics.families import Family, FamilyStatus, MetricKind
 from grafana.src.upstream import DIFFERENCES
@@ -19,7 +21,8 @@ Each process exposes its own metrics at `/metrics`, by default on port 10913 (br
 - Unless its row says otherwise, a missing gauge means unknown, not 0.
 - Consumer lag comes from committed offsets, so it keeps growing after the last consumer disconnects.
 - Beyond {limit:,} series (`http.series_max`), a server first drops series of topics and groups that no alert reads, and counts them in `brokertrio_metrics_dropped_series_total`. Most series of deleted topics and groups disappear at once.
-- Nameservers with equal route tables have the same `brokertrio_ns_route_fingerprint`. The recording rule `cluster:brokertrio_ns_route_tables:count` counts the different tables in a cluster.
+- Unless its row says otherwise, a histogram has the buckets {buckets}.
+- The recording rule `cluster:brokertrio_ns_route_tables:count` counts the different route tables in a cluster.
 """
 
 COMPARED = """
@@ -43,13 +46,19 @@ SECTIONS = (
     ("Hosts (through the node exporter)", catalogue.HOST_FAMILIES),
     ("Workers", catalogue.WORKER_FAMILIES),
 )
+USUAL_BUCKETS = catalogue.CATALOGUE["brokertrio_store_put_duration_seconds"].buckets
+"""Those of most histograms, which the page names once."""
+
+
+def write_buckets(buckets: Iterable[float]) -> str:
+    return ", ".join(f"{bound:.10g}" for bound in buckets)
 
 
 def page() -> str:
     """The whole document."""
     listed = {family.name for _, families in SECTIONS for family in families}
     assert listed == catalogue.CATALOGUE.keys(), "a table of the catalogue is missing in SECTIONS"
-    parts = [HEAD.format(limit=catalogue.SERIES_MAX)]
+    parts = [HEAD.format(limit=catalogue.SERIES_MAX, buckets=write_buckets(USUAL_BUCKETS))]
     for title, families in SECTIONS:
         now = [family for family in families if family.status is FamilyStatus.NOW]
         later = [family for family in families if family.status is FamilyStatus.LATER]
@@ -78,6 +87,6 @@ def row(family: Family) -> str:
         for name, values in known.items()
     )
     text = family.help
-    if family.kind is MetricKind.HISTOGRAM:
-        text += " Buckets: " + ", ".join(f"{bound:.10g}" for bound in family.buckets) + "."
+    if family.kind is MetricKind.HISTOGRAM and family.buckets != USUAL_BUCKETS:
+        text += f" Buckets: {write_buckets(family.buckets)}."
     return f"| `{family.name}` | {family.kind} | {labels or '–'} | {text} |\n"

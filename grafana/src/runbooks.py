@@ -7,12 +7,15 @@ ships with the package, for `broker-trio runbook` and the web console.
 
 import json
 import re
+from collections.abc import Iterable
 from typing import Final
 
-from grafana.src.alerts import ALERTS, names
+from grafana.src.alerts import ALERTS, BY_GROUP, names
 from grafana.src.alerts.alert import AlertRule
 from grafana.src.thresholds import THRESHOLDS
 
+SEVERITIES: Final = ("page", "ticket", "info")
+RULES_ON_MONITOR: Final = "/etc/prometheus/broker-trio/rules"
 PLACEHOLDERS: Final = {
     "HOST": "the host's address",
     "INSTANCE": "the name after the @ in `systemctl list-units --all 'broker-trio*'` on the host",
@@ -29,8 +32,8 @@ LABELS: Final = {
 """Example values of labels. The commands of runbooks use the same names."""
 
 
-def example(alert: AlertRule, template: str) -> str:
-    """Return an alert's text with example values, as a notification would show it."""
+def example_summary(alert: AlertRule) -> str:
+    """Return an alert's summary with example values, as a notification would show it."""
     values = LABELS | names.EXAMPLES | alert.examples
 
     def value(found: re.Match[str]) -> str:
@@ -38,8 +41,7 @@ def example(alert: AlertRule, template: str) -> str:
             raise ValueError(f'{alert.name} needs examples={{"{found[1]}": "…"}} for its runbook')
         return values[found[1]]
 
-    without_lookups = re.sub(r"\{\{ (?:range .*? query|with \S+|end) \}\}", "", template)
-    return re.sub(r"\{\{ (?:\$labels\.|\.Labels\.|\$|\.)(\w+)[^}]*\}\}", value, without_lookups)
+    return re.sub(r"\{\{ \$(?:labels\.)?(\w+)[^}]*\}\}", value, alert.summary)
 
 
 def placeholders(steps: str) -> str:
@@ -54,17 +56,18 @@ def runbook(alert: AlertRule) -> str:
     last_resort = ""
     if alert.if_that_fails:
         last_resort = f"## If that does not help\n\n{alert.if_that_fails}\n\n"
-    when = "at once" if alert.wait == "0s" else f"when its condition has held for {alert.wait}"
+    when = "at once" if alert.wait == "0s" else f"after {alert.wait}"
+    (group,) = (group for group, alerts in BY_GROUP.items() if alert in alerts)
     return (
         f"# {alert.name}\n\n"
         f"This `{alert.severity}` alert fires {when}. For example:\n\n"
-        f"> **{example(alert, alert.summary)}.** {example(alert, alert.description)}\n\n"
+        f"> **{example_summary(alert)}.**\n\n"
         f"## Meaning\n\n{alert.meaning}\n\n"
         f"## Impact\n\n{alert.affected}\n\n"
         f"## What to do\n{placeholders(steps)}\n{steps}\n"
         f"{last_resort}"
-        f"## Rule\n\nSee the panel *{alert.panel}* of the dashboard `{alert.dashboard}`.\n\n"
-        f"```promql\n{alert.expr}\n```\n"
+        f"## Rule\n\nSee `{RULES_ON_MONITOR}/{group}.yml`, "
+        f"and the panel *{alert.panel}* of the dashboard `{alert.dashboard}`.\n"
     )
 
 
@@ -74,7 +77,7 @@ def packaged_runbooks() -> str:
         {
             "name": alert.name,
             "severity": alert.severity,
-            "summary": example(alert, alert.summary),
+            "summary": example_summary(alert),
             "text": runbook(alert),
         }
         for alert in sorted(ALERTS, key=lambda alert: alert.name)
@@ -82,12 +85,19 @@ def packaged_runbooks() -> str:
     return json.dumps(runbooks, indent=1) + "\n"
 
 
+def link_runbooks(alerts: Iterable[AlertRule], severity: str) -> str:
+    return ", ".join(
+        f"[{alert.name}](runbooks/{alert.name}.md)"
+        for alert in alerts
+        if alert.severity == severity
+    )
+
+
 def alerts_page() -> str:
     """docs/operating/alerts.md"""
     rows = "".join(
-        f"| [{alert.name}](runbooks/{alert.name}.md) | {alert.severity} | {alert.wait} "
-        f"| {example(alert, alert.summary)}. |\n"
-        for alert in ALERTS
+        f"| {group} | {' | '.join(link_runbooks(alerts, severity) for severity in SEVERITIES)} |\n"
+        for group, alerts in BY_GROUP.items()
     )
     thresholds = "".join(
         f"| {name} | {one.meaning} | `{one.default}` |\n" for name, one in THRESHOLDS.items()
@@ -96,12 +106,12 @@ def alerts_page() -> str:
     return (
         "# Alerts\n\n"
         "A `page` means that users are affected, or will be within hours. A `ticket` needs attention this week. An `info` notifies nobody.\n"
-        "Each name links to its runbook, and *for* is how long the condition must hold. The summaries show example values.\n"
-        "The package has the runbooks too: `broker-trio runbook NAME` prints one, and [alerts link](monitoring.md#runbooks) to those of the console.\n"
+        "Each name links to its runbook, which names the file of its rule on a monitor; a checkout has those in `grafana/rules/`. *Fires after 2m* means that the condition must hold for that long.\n"
+        "`broker-trio runbook` lists the alerts with their summaries, and `broker-trio runbook NAME` prints a runbook, as [the console](monitoring.md#runbooks) does.\n"
         "Without an alert, start [from the symptom](runbooks/Symptoms.md).\n"
         "If no runbook helps, leave the stores unchanged: the [playbook](playbooks.md) `support_bundle` collects the logs of all hosts in one file.\n"
         "`python -m grafana.src` generates this page; `grafana/README.md` explains how to add an alert.\n\n"
-        "| alert | severity | for | summary |\n|---|---|---|---|\n"
+        f"| group | {' | '.join(SEVERITIES)} |\n|---|---|---|---|\n"
         f"{rows}\n## Thresholds\n\n"
         "The inventory can [change](monitoring.md#tune-alerts) these thresholds, and any alert's duration and severity.\n\n"
         f"| alert | threshold | default |\n|---|---|---|\n{thresholds}\n"

@@ -16,7 +16,7 @@ from grafana.src.scrapes import hold_over_missed_scrape
 
 PLAY: Final = "ansible-playbook -i inventory/mine broker_trio.cluster."
 """The start of a playbook's command in a runbook."""
-PAIR: Final = "`broker-trio pair status broker-a` shows both replicas, and a verdict on what to do."
+PAIR: Final = "`broker-trio pair status broker-a` shows the replicas and a verdict."
 """The first step of many runbooks."""
 ASK_PAIR: Final = "Next: broker-trio pair status {{ $labels.node_id }}"
 """Ends the description of a paging alert on a pair. Only this command tells its states apart."""
@@ -57,13 +57,13 @@ class AlertRule:
     """It names a replica as `{{ $broker }}`, `{{ $server }}` or `{{ $slave }}`: see names.py."""
     description: str
     examples: dict[str, str] = field(default_factory=dict)
-    """What the runbook shows for `$value`, and for labels that `runbooks.LABELS` lacks."""
+    """The summary's example of `$value`, and of labels that `runbooks.LABELS` lacks."""
     dashboard: str = "bt-overview"
     panel: str
     """The title of the panel on that dashboard that shows the cause. The alert links to it."""
 
     meaning: str
-    """The runbook's section "Meaning": what has happened."""
+    """The runbook's section "Meaning": the condition of `expr` in words, and its causes."""
     affected: str
     """Its section "Impact": who notices, and how."""
     steps: list[str]

@@ -69,7 +69,7 @@ BACKUPS: Final = (
         description="Its newest backup there is too old, or none was seen.",
         dashboard="bt-backups",
         panel="Age of the bucket's newest backup",
-        meaning="Uploads fail, or are slower than the producers. The first upload of a large store raises this alert too.",
+        meaning="The newest backup is over 90 s old, because uploads fail or are slower than the producers. The first upload of a large store raises this alert too.",
         affected="None yet. If the site is lost, so is everything since the newest backup.",
         steps=[
             "`broker-trio pair status broker-a` shows whether the pair runs, and on which hosts.",

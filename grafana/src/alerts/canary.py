@@ -43,9 +43,9 @@ CANARIES = (
         expr=f'label_replace({OF_BROKERS} or {OF_PROXIES} or {OF_NAMESERVERS}, "node_id", "$1", "broker_name", "(.*)")',
         summary="Client path fails: {{ $labels.path }} {{ $labels.broker_name }} {{ $labels.target }}",
         description="Every probe of the canary on {{ $labels.host }} has failed for {{ $value | humanizeDuration }}.",
-        examples={"path": "direct", "target": "10.0.0.1:10911", "host": "monitor1", "value": "35s"},
+        examples={"path": "direct", "target": "10.0.0.1:10911"},
         panel="Failing paths",
-        meaning="The canary, a test client, cannot send and consume on this path: `direct` to the master, through the `pair_address`, or through a `proxy` that is ready. With `nameservers` it gets no routes. If no other alert fires, the servers are healthy, and the fault lies between them and the clients.",
+        meaning="For 25 s the canary, a test client, could not send and consume on this path: `direct` to the master, through the `pair_address`, or through a `proxy` that is ready. With `nameservers` it gets no routes. If no other alert fires, the servers are healthy, and the fault lies between them and the clients.",
         affected="All clients that use this path from the canary's network. Open connections may still work.",
         steps=[
             f"{LOG} shows the cause in the event `canary.path_fails`. If a name is not resolved, repair DNS and restart nothing. A timeout means dropped packets or a server that hangs; a refusal quotes the server. If a certificate or the account is refused, go to the last step.",

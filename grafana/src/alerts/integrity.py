@@ -41,7 +41,7 @@ INTEGRITY = (
         description="The other replica may have the only good copy. Do not empty either store.",
         dashboard="bt-broker",
         panel="Unrepaired damage",
-        meaning="The disk returned other bytes than the broker wrote, or a file is gone. The repair fails because the other replica is down or older than 0.10.0, or because this disk refuses it.",
+        meaning="The disk returned other bytes than the broker wrote, or a file is gone. The repair fails because the other replica is down or older than 0.10.0, or because this disk refuses it. Do not empty either store: the other replica may have the only good copy.",
         affected="Consumers of this replica stall at the damaged messages, or skip them if either replica is older than 0.10.0. Its start may stall too.",
         steps=[
             f"{LAST} lists the messages, and what prevents their repair. If the broker is still starting, `broker-trio doctor --host` on its host says what it waits for.",
@@ -105,7 +105,7 @@ INTEGRITY = (
         description="Damage may go unnoticed until the other copy is gone too.",
         dashboard="bt-broker",
         panel="Verification overdue",
-        meaning="A broker reads and checks its whole store once in every `store.scrub_interval_s`, by default a day. For two such intervals, no pass of this replica has succeeded: each was unfinished, or left damage that it could not repair.",
+        meaning="A broker reads and checks its whole store once in every `store.scrub_interval_s`, by default a day. For two such intervals, no pass of this replica has succeeded: each was unfinished, or left damage that it could not repair. Damage may thus go unnoticed until the other copy is gone too.",
         affected="None yet.",
         steps=[
             f"{LAST} shows for both replicas how far the pass is, and any unrepaired damage. If there is damage, follow [StoreCorruption](StoreCorruption.md).",

@@ -35,10 +35,9 @@ LOAD = (
         description="Its saturation is {{ $value | humanizePercentage }}."
         + name_heaviest("client", "brokertrio_heaviest_client_work_ratio")
         + name_heaviest("topic", "brokertrio_heaviest_topic_messages_per_second"),
-        examples={"value": "97%", "client": "importer@4711 as shop from 10.0.3.7"},
         dashboard="bt-broker",
         panel="Saturation",
-        meaning="For minutes, clients have asked for as much as this broker can handle, or more. The limit is its one core, its disk or its slave.",
+        meaning="Clients ask for over 90% of what this broker can handle. The limit is its one core, its disk or its slave.",
         affected="The heaviest clients are slowed. Their sends may time out yet be stored, so retries make duplicates.",
         steps=[
             "`broker-trio doctor` names the five heaviest clients and topics. The panels *Heaviest clients* and *Heaviest topics* show since when.",

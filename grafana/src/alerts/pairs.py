@@ -81,7 +81,6 @@ DEGRADED_AGAIN = (
     f' > max by (cluster, node_id) (max_over_time({EPOCHS}{{order="takeover"}}[20m]) > 0) + 2'
 )
 """The two epochs after a failover are its own degrade and the return of the slave."""
-EXAMPLE_ACTION = {"epoch": "7", "Value": "2026-11-23 09:00:15 +0000 UTC"}
 LAST_ACK = "brokertrio_replication_last_ack_timestamp_seconds"
 NO_SLAVE = last_minute('brokertrio_replication_sends_refused_total{reason="no_slave"}')
 TIMEOUTS = last_minute('brokertrio_receipts_total{durability="slave_timeout"}')
@@ -119,7 +118,7 @@ PAIRS = (
         description="If the master fails too, the broker is unavailable and may lose messages.",
         dashboard="bt-ha",
         panel="Slaves",
-        meaning="No slave is connected to the master. A starting slave first recovers its store: see the panel *Time left*.",
+        meaning="No slave is connected to the master, so its failure would stop the broker. A starting slave first recovers its store: see the panel *Time left*.",
         affected='With automatic failover, the master runs degraded by default: it accepts sends and keeps one copy. A synchronous pair that is manual, paused, or set to `alone = "refuse"` refuses sends until the slave is back or you degrade it.',
         steps=[
             f"{PAIR} Any lines under *automatic failover: on* show whether the master runs degraded, or what prevents that.",
@@ -160,7 +159,6 @@ PAIRS = (
         summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} refuses sends because no slave is in sync",
         description="It refuses {{ $value | humanize }} sends per second without storing them. "
         + ASK_PAIR,
-        examples={"value": "120"},
         dashboard="bt-ha",
         panel="Waiting and refused sends",
         meaning="A synchronous pair needs two copies of each message, and only the master is available. Automatic failover would continue with one copy (degrade), so if it is on, something prevents that.",
@@ -185,10 +183,9 @@ PAIRS = (
         wait="1m",
         summary="Sends to {{ $labels.node_id }} in {{ $labels.cluster }} time out waiting for the slave",
         description="{{ $value | humanize }} sends per second get FLUSH_SLAVE_TIMEOUT. " + ASK_PAIR,
-        examples={"value": "20"},
         dashboard="bt-broker",
         panel="Sends by durability",
-        meaning="The slave is connected, but does not acknowledge messages in time.",
+        meaning="The slave is connected, but does not acknowledge messages in time, so sends get FLUSH_SLAVE_TIMEOUT.",
         affected="Producers wait for the full timeout, and their retries create duplicates.",
         steps=[PAIR, "Check the slave's disk with the panel *Flush latency*."],
         remedy="If the slave stays slow, stop it and degrade the pair to one copy, as [BrokerSlaveDown](BrokerSlaveDown.md) describes.",
@@ -203,10 +200,9 @@ PAIRS = (
         wait="2m",
         summary="Replica {{ $slave }} is falling behind",
         description="It is {{ $value | humanize1024 }}B behind the master and is not catching up.",
-        examples={"value": "80Mi"},
         dashboard="bt-ha",
         panel="Replication lag",
-        meaning="The slave replicates more slowly than the master writes.",
+        meaning="The slave is over 64 MiB behind, and replicates no faster than the master writes.",
         affected="None yet. Promoting the slave now would lose the messages that it lacks.",
         steps=[
             PAIR,
@@ -226,10 +222,9 @@ PAIRS = (
         wait="30s",
         summary="Replica {{ $slave }} is connected but makes no progress",
         description="It is {{ $value | humanize1024 }}B behind the master and acknowledges nothing new.",
-        examples={"value": "4Mi"},
         dashboard="bt-ha",
         panel="Time since slave progress",
-        meaning="The slave sends heartbeats but writes nothing, usually because its disk hangs. A slave that sends no heartbeats is disconnected after ten seconds and raises [BrokerSlaveDown](BrokerSlaveDown.md) instead.",
+        meaning="The slave sends heartbeats but has written nothing for 30 s, usually because its disk hangs. A slave that sends no heartbeats is disconnected after ten seconds and raises [BrokerSlaveDown](BrokerSlaveDown.md) instead.",
         affected="New messages have only one copy. In a synchronous pair that does not run degraded, sends fail and another alert pages.",
         steps=[
             PAIR,
@@ -256,7 +251,7 @@ PAIRS = (
         wait="2m",
         summary="The replicas of {{ $labels.node_id }} cannot connect to each other ({{ $labels.reason }})",
         description="{{ $server }} counted {{ $value | humanize }} refused replication connections in one minute.",
-        examples={"value": "12", "reason": "key"},
+        examples={"reason": "key"},
         dashboard="bt-ha",
         panel="Refused replication connections",
         meaning="The reason `key` means that the replicas' key files differ; `cluster` and `version` mean a wrong peer; `epoch` and `record` mean that a replica must first rejoin as the slave, and `log` that the logs disagree.",
@@ -307,7 +302,6 @@ PAIRS = (
         expr=f"({counted('brokertrio_replication_cut_bytes_total')}) unless on (cluster, node_id) ({latest(WANTED)} > 1 and on (cluster, node_id) ({FAILED_OVER}))",
         summary="Replica {{ $broker }} truncated messages that the master does not have",
         description="It saved {{ $value | humanize1024 }}B to a file before it truncated its commit log.",
-        examples={"value": "12ki"},
         dashboard="bt-ha",
         panel="Role changes and reconnects",
         meaning="A replica, usually the former master, rejoined as the slave with messages that the new master never received. The rule ignores this for 20 minutes after an automatic failover (`takeover`) of a synchronous pair (`brokertrio_copies_wanted` above 1). Of acknowledged messages, such a failover loses only those sent with `WAIT=false`.",
@@ -335,11 +329,11 @@ PAIRS = (
         expr=each_action(FAILOVERS),
         summary="Pair {{ $labels.node_id }} in {{ $labels.cluster }} failed over automatically ({{ $labels.cause }})",
         description="{{ $server }} became the master" + write_epoch_and_time("PairTookOver") + ".",
-        examples={"cause": "master_dead", **EXAMPLE_ACTION},
+        examples={"cause": "master_dead"},
         dashboard="bt-ha",
         panel="Automatic failover actions",
-        meaning="The slave promoted itself. The causes are: the master's process was gone (`master_dead`), its host did not respond (`master_silent`), its disk hung (`master_disk`), it was not allowed to write (`master_idle`), or most nameservers could not connect to it (`master_unreachable`) or did not hear it (`master_unheard`).",
-        affected="Producers waited a few seconds, and a send that got no response may be stored twice. A synchronous pair lost no acknowledged message, unless sent with `WAIT=false`; an asynchronous one lost what its slave lacked. Until the old master is back in sync, the pair has one copy and survives no further failure.",
+        meaning="The slave promoted itself within the last ten minutes. The causes are: the master's process was gone (`master_dead`), its host did not respond (`master_silent`), its disk hung (`master_disk`), it was not allowed to write (`master_idle`), or most nameservers could not connect to it (`master_unreachable`) or did not hear it (`master_unheard`).",
+        affected="Producers waited a few seconds, and a send that got no response may be stored twice. A synchronous pair lost no acknowledged message, unless sent with `WAIT=false`; an asynchronous one lost what its slave lacked. Until the old master or a learner is in sync, the pair has one copy and survives no further failure.",
         steps=[
             f"{PAIR} With `ok`, the pair is healthy, and the roles can stay.",
             "Find out why the old master failed with `broker-trio doctor --host` on its host.",
@@ -356,10 +350,10 @@ PAIRS = (
         description="{{ $server }} began to acknowledge sends alone"
         + write_epoch_and_time("PairWentOnAlone")
         + ".",
-        examples={"cause": "slave_gone", **EXAMPLE_ACTION},
+        examples={"cause": "slave_gone"},
         dashboard="bt-ha",
         panel="Automatic failover actions",
-        meaning="The slave was down (`slave_gone`) or stopped replicating (`slave_stalled`), so the master continued without it.",
+        meaning="Within the last ten minutes, the master continued without its slave, which was down (`slave_gone`) or had stopped replicating (`slave_stalled`). The alert ignores a clean stop, and the degrade that is part of a failover.",
         affected="Sends waited for up to two seconds. Until the slave is in sync again, new messages have one copy and automatic failover is not possible.",
         steps=[
             f"{PAIR} With `ok`, the pair is healthy again.",

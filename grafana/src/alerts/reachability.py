@@ -26,7 +26,6 @@ REACHABILITY = (
         summary="The master of {{ $labels.broker_name }} in {{ $labels.cluster }} runs, but its port is unreachable",
         description="Most nameservers cannot connect to it: check the firewall and the IP address of its host. Replicas in sync: {{ $value }}. With one, the master runs degraded, so its slave cannot replace it. "
         + ASK_PAIR.replace("node_id", "broker_name"),
-        examples={"value": "1"},
         dashboard="bt-ha",
         panel="Unreachable master",
         meaning="The master's outgoing connections work, but for 15 s most nameservers have been unable to connect to it, which they could before. No automatic failover has replaced it.",

@@ -19,10 +19,9 @@ TIMERS = (
         wait="2m",
         summary="Broker {{ $labels.node_id }} delivers timer messages late",
         description="The oldest pending timer was due {{ $value | humanizeDuration }} ago.",
-        examples={"value": "1m 30s"},
         dashboard="bt-broker",
         panel="Timer delivery lag",
-        meaning="The master cannot store messages that are due, or more are due than it can deliver at once.",
+        meaning="A timer is over a minute late. The master cannot store messages that are due, or more are due than it can deliver at once.",
         affected="Consumers receive timer messages late. None is lost.",
         steps=[
             "`broker-trio timer status` shows how many timers are pending. If the number falls, the broker is catching up.",
@@ -41,10 +40,9 @@ TIMERS = (
         wait="5m",
         summary="Broker {{ $labels.node_id }} will soon refuse timer messages",
         description="Its timers use {{ $value | humanizePercentage }} of timers.pending_max.",
-        examples={"value": "90%"},
         dashboard="bt-broker",
         panel="Timer limit",
-        meaning="Each pending or recalled timer uses memory until it is due, so their number is limited.",
+        meaning="The timers are above 80% of `timers.pending_max`. Each pending or recalled one uses memory until it is due.",
         affected="None yet. At the limit, this broker refuses timer messages.",
         steps=[
             "`broker-trio timer status` shows their topics, and `broker-trio timer list` when they are due."

@@ -76,6 +76,16 @@ def test_runbook_shows_summary_without_template_leftovers(alert: Any) -> None:
     assert not re.search(r"\{\{|\$labels|\$value|`value`", text)
 
 
+@pytest.mark.parametrize("alert", ALERTS, ids=lambda a: a.name)
+def test_runbook_names_the_file_in_which_a_monitor_has_its_rule(alert: Any) -> None:
+    variables = (ROOT / "playbooks/roles/prometheus/vars/main.yml").read_text()
+    (directory,) = re.findall(r"(?m)^prometheus_etc: (.*)", variables)
+    text = (RUNBOOKS / f"{alert.name}.md").read_text()
+    (name,) = re.findall(rf"`{directory}/rules/(.*?)`", text)
+    lines = (ROOT / "grafana/rules" / name).read_text().splitlines()
+    assert f"- alert: {alert.name}" in map(str.strip, lines)
+
+
 def test_runbooks_name_only_panels_that_exist() -> None:
     titles = {panel["title"] for path in BOARDS for panel in board(path)["panels"]}
     steps = " ".join(step for alert in ALERTS for step in (*alert.all_steps, alert.if_that_fails))
