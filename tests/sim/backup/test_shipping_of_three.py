@@ -3,14 +3,12 @@
 import pytest
 
 from broker_trio.ops.backup.cluster_state import LeftToMembers
-from broker_trio.sim.cluster.cluster import sound
 from broker_trio.sim.cluster.pair import LEARNER
-from broker_trio.sim.scenarios.catalogue import silence
-from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE, Play, perform
+from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE
 from broker_trio.sim.scenarios.failover.three import members_are
-from broker_trio.sim.simulate import simulate
 from broker_trio.sim.time import until
 from tests.sim.backup.shipping_rig import Site
+from tests.sim.failover.three_replicas import play
 
 pytestmark = pytest.mark.medium
 
@@ -38,5 +36,4 @@ def test_replica_that_has_stepped_in_goes_on_with_the_backups():
         second = hosts[LEARNER].status.newest
         assert (second.lineage, second.end > first.end) == (first.lineage, True)
 
-    with silence():
-        simulate(0, lambda world: perform(world, sound, [Play(script, "D")], replicas=3))
+    play(script)

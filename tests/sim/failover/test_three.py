@@ -9,23 +9,18 @@ from broker_trio.client.admin.pairs.plans import plan_force, plan_switchover
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.model.pair import PairState
 from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.cluster.cluster import sound
 from broker_trio.sim.cluster.pair import LEARNER
 from broker_trio.sim.cluster.pair_operator import RISK
 from broker_trio.sim.scenarios.catalogue import silence
 from broker_trio.sim.scenarios.failover import cuts, three
 from broker_trio.sim.scenarios.failover.cut_cases import Direction, ReplicaOutage, Variation
 from broker_trio.sim.scenarios.failover.faults import no_send_fails
-from broker_trio.sim.scenarios.failover.run import MASTER, NAMESERVERS, SLAVE, Play, perform
+from broker_trio.sim.scenarios.failover.run import MASTER, NAMESERVERS, SLAVE
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.time import until
+from tests.sim.failover.three_replicas import play
 
 pytestmark = pytest.mark.slow
-
-
-def play(script):
-    with silence():
-        simulate(0, lambda world: perform(world, sound, [Play(script, "D")], replicas=3))
 
 
 async def judge(run):

@@ -4,20 +4,13 @@ import pytest
 import trio
 
 from broker_trio.model.group import SubscriptionGroupConfig
-from broker_trio.sim.cluster.cluster import sound
 from broker_trio.sim.cluster.pair import LEARNER
-from broker_trio.sim.scenarios.catalogue import silence
-from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE, Play, perform
+from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE
 from broker_trio.sim.scenarios.failover.three import members_are
-from broker_trio.sim.simulate import simulate
 from broker_trio.wire.retention import HoldCause
+from tests.sim.failover.three_replicas import play
 
 pytestmark = pytest.mark.slow
-
-
-def play(script):
-    with silence():
-        simulate(0, lambda world: perform(world, sound, [Play(script, "D")], replicas=3))
 
 
 async def list_slave_holds(run):

@@ -9,14 +9,12 @@ from broker_trio.broker.metrics.pair_samples import pair_samples
 from broker_trio.cli.pair.status import _row, failover_lines
 from broker_trio.console.pages.cluster import _card
 from broker_trio.metrics.collector import sample
-from broker_trio.sim.cluster.cluster import sound
 from broker_trio.sim.cluster.pair import LEARNER
-from broker_trio.sim.scenarios.catalogue import silence
 from broker_trio.sim.scenarios.damage.hosts import BROKER
-from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE, Play, perform
+from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE
 from broker_trio.sim.scenarios.failover.three import members_are
-from broker_trio.sim.simulate import simulate
 from tests.sim.damage.damage_steps import on_rig
+from tests.sim.failover.three_replicas import play
 
 pytestmark = pytest.mark.medium
 
@@ -49,8 +47,7 @@ def test_console_has_a_box_for_a_learner_that_is_well_or_away():
         await run.kill(LEARNER)
         assert await list_boxes(run) == ("warn", [*members, ("no response", "fail")])
 
-    with silence():
-        simulate(0, lambda world: perform(world, sound, [Play(script, "D")], replicas=3))
+    play(script)
 
 
 def test_pair_status_shows_a_learner_as_no_fault_and_the_last_replica_as_automatic():
@@ -65,5 +62,4 @@ def test_pair_status_shows_a_learner_as_no_fault_and_the_last_replica_as_automat
         await run.serves(LEARNER)
         assert failover_lines(await run.base.operator.poll(), "")[0] == "automatic failover: on"
 
-    with silence():
-        simulate(0, lambda world: perform(world, sound, [Play(script, "D")], replicas=3))
+    play(script)
