@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from broker_trio.client.admin.pairs.cuts import describe_cut, loses_data
+from broker_trio.client.admin.pairs.cuts import describe_cut, list_cut_off, loses_data
 from broker_trio.client.admin.pairs.verdict import Instruction, PairVerdict, _name_cut, verdict
 from broker_trio.model.pair import (
     FailoverStatus,
@@ -13,6 +13,7 @@ from broker_trio.model.pair import (
     PairState,
     ProbeReport,
     Reach,
+    ReplicaSet,
     ReplicationLag,
     Sighting,
     Vitals,
@@ -20,9 +21,11 @@ from broker_trio.model.pair import (
 from tests.unit.client.admin.pairs.views import (
     ADDRESSES,
     NAMESERVERS,
+    NEW,
     A,
     B,
     followed_master,
+    record,
     replica,
     view,
 )
@@ -169,3 +172,18 @@ def test_futile_command_is_dropped_however_it_is_worded(named, verb):
     seen = view(followed_master(**missing(*NAMESERVERS)), hearing=UNHEARD)
     advice = Instruction("degrade", "why", "the command, in other words", replica=named)
     assert _name_cut(seen, PairVerdict("", "a problem", advice)).instruction.verb == verb
+
+
+@pytest.mark.parametrize(
+    ("state", "known", "expected"),
+    [
+        (PairState.LEARNER, record(3, A, B), []),
+        (PairState.MASTER, record(2, NEW, B), ["broker-a/3"]),
+    ],
+    ids=["learner", "replaced master"],
+)
+def test_third_replica_counts_as_cut_off_only_while_it_claims_to_be_master(state, known, expected):
+    third = replica(2, state, known, store=NEW, **missing(is_cut_off=True))
+    third = replace(third, replica_id=3, address="third:1")
+    master = followed_master(replica_set=ReplicaSet({ADDRESSES[2]: 2, third.address: 3}))
+    assert list_cut_off(view(master, slave(), third)) == expected

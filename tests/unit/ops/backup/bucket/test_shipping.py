@@ -63,6 +63,21 @@ def test_master_stops_when_the_slave_catches_up_with_its_upload(
     assert master.status.newest.end == end
 
 
+def test_master_finishes_its_upload_although_a_stalled_slave_marks_a_new_piece(monkeypatch):
+    monkeypatch.setattr(turns, "MARKED_BYTES", 10)
+    master, slave = make_pair()
+    slave.ship(10)
+    slave.lineage.mark_begun(10)
+    assert master.ship(50, overdue_s=1) == []
+
+    def read_piece(begin, confirmed):
+        slave.lineage.mark_begun(begin)
+        return slave.read_piece(begin, confirmed)
+
+    master.ship(50, after_s=300, overdue_s=1, read_piece=read_piece)
+    assert master.status.newest.end == 50
+
+
 def test_damaged_or_deleted_base_is_not_built_on():
     master, slave = make_pair()
     for end in (10, 20):
