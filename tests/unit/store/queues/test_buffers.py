@@ -167,6 +167,13 @@ async def test_count_is_that_of_the_buffered_units(autojump_clock, operation):
     assert rig.queues.buffered_count == 0
 
 
+async def test_no_queue_is_dirty_after_a_flush(autojump_clock):
+    queues = Rig().queues
+    assert queues.unflushed_count == 2
+    await queues.flush()
+    assert queues.unflushed_count == 0
+
+
 @pytest.mark.parametrize("name", BUFFER_CHANGERS)
 async def test_operations_reach_each_method_that_changes_a_buffer(autojump_clock, name):
     method = getattr(ConsumeQueue, name)

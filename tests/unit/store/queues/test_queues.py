@@ -54,6 +54,12 @@ def test_assigns_ahead_of_dispatch(disk: SimDisk) -> None:
     assert queues.next_offset("T", 2) == 0
 
 
+def test_messages_of_a_burst_get_consecutive_offsets_in_each_queue(disk: SimDisk) -> None:
+    queues = new_queues(disk)
+    assert queues.assign(["T", "U", "T", "T"], [0, 0, 0, 1]) == [0, 0, 1, 0]
+    assert queues.next_offset("T", 0) == 2
+
+
 def test_unknown_queue(disk: SimDisk) -> None:
     """What nobody wrote to is no queue, and has the offsets 0."""
     queues = new_queues(disk)
