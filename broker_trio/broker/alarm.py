@@ -1,7 +1,7 @@
 """Lets synchronous code wake a sleeping background task, at once or within a given time.
 
 The task loops on `await alarm.wait()`. Code that has work for it calls `alarm.within(seconds)`.
-The lease journal of pop, for example, uses this to batch its writes.
+The reservation journal of pop, for example, uses this to batch its writes.
 """
 
 from math import inf

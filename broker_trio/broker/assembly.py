@@ -272,7 +272,7 @@ class BrokerParts(BrokerCore):
             self.offsets,
             clock,
             config,
-            table=self._leases,
+            table=self._reservations,
         )
         self.retry_mover = RetryMover(
             store=self.store,

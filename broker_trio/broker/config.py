@@ -121,13 +121,13 @@ class PullSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 class PopSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Limits of pop consumption.
 
-    A lease is a popped message that is not yet acknowledged. At a limit of leases, pops return only
-    redeliveries.
+    A popped message has a reservation until it is acknowledged. At a limit of reservations, pops
+    return only redeliveries.
     """
 
-    # leases of all groups together; a million take about 35 MB of memory
+    # reservations of all groups together; a million take about 35 MB of memory
     leases_max: Since08[int] = 1_000_000
-    group_leases_max: Since08[int] = 250_000  # leases of one group in one topic
+    group_leases_max: Since08[int] = 250_000  # reservations of one group in one topic
     lite_subscriptions_max: Since09[int] = 100_000  # subscriptions to lite topics, of all clients
 
 

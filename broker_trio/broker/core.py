@@ -30,8 +30,8 @@ from broker_trio.broker.groups.returned_letters import ReturnedLetters
 from broker_trio.broker.groups.table import OffsetTable
 from broker_trio.broker.lite.parents import LiteParents
 from broker_trio.broker.pair.stream.table_sync import Tables
-from broker_trio.broker.pop.state import PoppedLeases
-from broker_trio.broker.pop.table import LeaseTable
+from broker_trio.broker.pop.state import PoppedReservations
+from broker_trio.broker.pop.table import ReservationTable
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.produce.dead_letters import DeadLetterWriter
 from broker_trio.broker.produce.delays import DelayedDelivery
@@ -134,7 +134,7 @@ class BrokerCore:
     def _build_groups(self, clock: Clock, disk: Disk, config: BrokerConfig) -> None:
         self.held = HeldPulls(clock, config.pull.held_pulls_max)
         self.sessions = Sessions(self.topics, self.groups, self.held, clock)
-        self._leases = LeaseTable(clock)
+        self._reservations = ReservationTable(clock)
         persist_s = config.pull.offsets_persist_interval_ms / 1_000
         stored = OffsetTable(disk, clock, persist_interval_s=persist_s)
         self.offsets = self._add_table(
@@ -143,7 +143,7 @@ class BrokerCore:
                 queues=self.store.queues,
                 members=self.sessions,
                 pulls=self.held,
-                popped=PoppedLeases(self._leases, stored),
+                popped=PoppedReservations(self._reservations, stored),
                 clock=clock,
             )
         )

@@ -36,7 +36,7 @@ SERIES_MAX: Final = 50_000
 GROWING_LABELS: Final = frozenset({"topic", "consumer_group", "producer_group"})
 READ_BY_ALERTS: Final = (
     # These six come before the lag. They have few series, and a lag without its group's
-    # connections or leases would raise a false alert.
+    # connections or reservations would raise a false alert.
     "brokertrio_store_kept_unread",
     "brokertrio_transactions_unanswered",
     "brokertrio_consumer_subscriptions",

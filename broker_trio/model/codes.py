@@ -198,7 +198,7 @@ class RequestCode(IntEnum):
     MARK_RETURNED = 26_152
     GROUP_STARTED = 26_153  # ours: a broker tells the others of a group's start in a topic
     DISMISS_DEAD_LETTERS = 26_160  # ours: see broker/balance/dismissals.py
-    READ_LITE_TOPIC = 26_161  # ours: messages of one lite topic, without a lease
+    READ_LITE_TOPIC = 26_161  # ours: messages of one lite topic, without a reservation
     GET_ALL_KV_CONFIG = 26_190  # ours: the key-value settings of all namespaces
     LIST_TIMERS = 26_311  # ours: pending timers, see wire/timers.py
     ACCOUNTS = 26_201  # ours: servers compare and merge their tables of accounts
@@ -214,7 +214,7 @@ class RequestCode(IntEnum):
     FREE_SPACE = 26_333
     NOTE_BACKUP = 26_334
     PROXY_CLIENTS = 26_401  # ours: the clients of a proxy, see wire/pop/bodies.py
-    POP_DEAD_LETTER = 26_402  # ours: a leased message becomes a dead letter
+    POP_DEAD_LETTER = 26_402  # ours: a reserved message becomes a dead letter
     LIST_LEASES = 26_403  # ours: the popped messages of a queue that are not acknowledged
     LIST_LITE_TOPICS = 26_410  # ours: a page of a parent's lite topics, see wire/lite/listing.py
     PROXY_HEARTBEAT = 26_420  # ours: a proxy is there, see namesrv/proxies.py

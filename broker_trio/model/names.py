@@ -28,7 +28,7 @@ OFFSET_MOVED_EVENT: Final = "OFFSET_MOVED_EVENT"
 CHECKPOINT_TOPIC: Final = "CHECKPOINT_TOPIC"
 TIMER_TOPIC: Final = "rmq_sys_wheel_timer"
 CANCELLED_TOPIC: Final = "rmq_sys_cancelled_work"  # ours, see store/cancellations.py
-LEASES_TOPIC: Final = "rmq_sys_pop_leases"  # ours, see broker/pop/records.py
+RESERVATIONS_TOPIC: Final = "rmq_sys_pop_leases"  # ours, see broker/pop/records.py
 DISMISSALS_TOPIC: Final = "rmq_sys_dismissals"  # ours, see broker/balance/dismissals.py
 LITE_EVENTS_TOPIC: Final = "rmq_sys_lite_events"  # ours, see store/lite/records.py
 CANARY_TOPIC: Final = "rmq_sys_canary"  # ours, see canary/
@@ -62,7 +62,7 @@ SYSTEM_TOPICS: Final = frozenset(
 NOT_SENDABLE: Final = frozenset(
     {
         SCHEDULE_TOPIC, TRANS_HALF_TOPIC, TRANS_OP_HALF_TOPIC, TRANS_CHECK_MAX_TIME_TOPIC,
-        SELF_TEST_TOPIC, OFFSET_MOVED_EVENT, TIMER_TOPIC, CANCELLED_TOPIC, LEASES_TOPIC,
+        SELF_TEST_TOPIC, OFFSET_MOVED_EVENT, TIMER_TOPIC, CANCELLED_TOPIC, RESERVATIONS_TOPIC,
         LITE_EVENTS_TOPIC, DISMISSALS_TOPIC,
     }
 )  # fmt: skip

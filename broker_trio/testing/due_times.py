@@ -1,8 +1,8 @@
 """Finds when a broker's waiting messages are due, and delivers them after a jump of the clock.
 
 `RocketMQ.jump` uses this, so that a test need not wait for a delay. Messages wait in three ways: as
-timers, in the delay levels, and in the leases of pop, which hide a popped message until it is due
-again. A retry may be in any of them.
+timers, in the delay levels, and in the reservations of pop, which hide a popped message until it is
+due again. A retry may be in any of them.
 """
 
 from typing import Final
@@ -10,7 +10,7 @@ from typing import Final
 import trio
 
 from broker_trio.broker.assembly import BrokerParts
-from broker_trio.broker.pop.leases import READY, WAITING, PopLease, QueueLeases
+from broker_trio.broker.pop.reservations import READY, WAITING, QueueReservations, Reservation
 from broker_trio.model.names import SCHEDULE_TOPIC
 from broker_trio.store.queues.units import decode_unit
 
@@ -23,16 +23,17 @@ async def find_due_times(parts: BrokerParts, now_ms: int) -> list[int]:
     if parts.timers.tracker.pending.messages:
         found.append((_find_next_timer_second(parts) + 1) * 1_000)
     table_ms = parts.pop.state.table.now_ms()
-    found += [now_ms + lease.due_ms - table_ms for _, lease in _find_pop_retries(parts)]
+    found += [now_ms + reservation.due_ms - table_ms for _, reservation in _find_pop_retries(parts)]
     return found
 
 
 async def deliver_due(parts: BrokerParts, now_ms: int, jumped_ms: int) -> None:
     """Return when consumers can get all that is due, or when the broker cannot store it."""
     table = parts.pop.state.table
-    for queue, lease in _find_pop_retries(parts):  # Leases ignore the wall clock, so move them.
-        due_ms = lease.due_ms - jumped_ms
-        table.put(queue, lease._replace(due_ms=due_ms if due_ms > table.now_ms() else READY))
+    # Reservations ignore the wall clock, so move them.
+    for queue, reservation in _find_pop_retries(parts):
+        due_ms = reservation.due_ms - jumped_ms
+        table.put(queue, reservation._replace(due_ms=due_ms if due_ms > table.now_ms() else READY))
     await parts.timers.next_round()
     while parts.timers.late_ms and not parts.timers.is_stalled:
         await parts.timers.next_round()
@@ -66,11 +67,11 @@ async def _find_due_times_of_levels(parts: BrokerParts) -> list[int]:
     return found
 
 
-def _find_pop_retries(parts: BrokerParts) -> list[tuple[QueueLeases, PopLease]]:
-    """The leases that wait for a time, without those of running handlers."""
+def _find_pop_retries(parts: BrokerParts) -> list[tuple[QueueReservations, Reservation]]:
+    """The reservations that wait for a time, without those of running handlers."""
     return [
-        (queue, lease)
+        (queue, reservation)
         for queue in parts.pop.state.table.queues()
-        for lease in queue.leases_from(0)
-        if lease.state & WAITING and lease.due_ms != READY
+        for reservation in queue.reservations_from(0)
+        if reservation.state & WAITING and reservation.due_ms != READY
     ]

@@ -112,7 +112,7 @@ class Balance(msgspec.Struct, kw_only=True, rename="camel"):
         counts["done"] = max(counts["done"], 0)
         # A message counts twice if its copy exists while its original is not committed, or is
         # read again after a reset. The surplus is taken from these states in order, down to floors.
-        # Leases come last, because they prove that their messages will be delivered again.
+        # Reservations come last, because they prove that their messages will be delivered again.
         floors: tuple[tuple[MessageState, int], ...] = (
             ("done", 0),
             ("unknown", 0),

@@ -129,11 +129,11 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Consumer group {{ $labels.consumer_group }} leaves many messages of topic {{ $labels.topic }} unacknowledged"
-          description: "The group is near pop.group_leases_max at broker {{ $labels.node_id }}, or that broker is near pop.leases_max and this group has the most leases."
+          description: "The group is near pop.group_leases_max at broker {{ $labels.node_id }}, or that broker is near pop.leases_max and this group has the most reservations."
           next: "broker-trio group why {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-lag
-          panel: "Lease limits"
-          panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=712866{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
+          panel: "Reservation limits"
+          panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=704339{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook PopLeasesNearLimit
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}PopLeasesNearLimit{{ end }}"
           symptoms: broker-trio runbook Symptoms

@@ -67,7 +67,7 @@ THRESHOLDS: Final = {
         "ratio", "80%", "age of the oldest unconsumed message, as a share of the oldest message's",
         (("() 0.8 *", "() THRESHOLD *"),), may_exceed_whole=True,
     ),
-    "PopLeasesNearLimit": Threshold("ratio", "80%", "used share of leases"),
+    "PopLeasesNearLimit": Threshold("ratio", "80%", "used share of reservations"),
     "TimersLate": Threshold("duration", "1m", "delay of the oldest due timer"),
     "TimersNearLimit": Threshold("ratio", "80%", "used share of timers"),
     "RouteNotFound": Threshold("ratio", "5%", "share of route requests for unknown topics"),

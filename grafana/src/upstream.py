@@ -51,5 +51,5 @@ DIFFERENCES: Final = (
         "rocketmq_timer_dequeue_lag|rocketmq_timer_enqueue_latency_milliseconds|rocketmq_timer_message_snapshot", "apache", {},
         "Three gauges of RocketMQ's timer wheel are absent. `rocketmq_timing_messages` counts the pending timers.",
     ),
-    Difference("rocketmq_pop_*", "apache", {}, "The `rocketmq_pop_*` metrics are absent. `brokertrio_pop_leases` counts the leases of POP consumers."),
+    Difference("rocketmq_pop_*", "apache", {}, "The `rocketmq_pop_*` metrics are absent. `brokertrio_pop_leases` counts the reservations of POP consumers."),
 )  # fmt: skip

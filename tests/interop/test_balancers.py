@@ -224,7 +224,7 @@ async def test_response_that_ends_with_a_buffer_of_nginx_is_delivered_once(
     assert received == sizes
 
 
-def test_listener_that_outlasts_the_first_lease_gets_its_message_once(
+def test_listener_that_outlasts_the_first_reservation_gets_its_message_once(
     secured_site, balancers, start
 ):
     """All balancers share the 70 s that the listener takes."""

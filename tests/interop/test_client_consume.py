@@ -165,7 +165,7 @@ async def pop_settles_each_way(program: Program, topic: str, group: str) -> None
         elif body == "m1":
             message.reject("no use")
         elif body == "m2":
-            # This is longer than its lease, and than Apache takes to notice an expiry.
+            # This is longer than its reservation, and than Apache takes to notice an expiry.
             await anyio.to_thread.run_sync(let_last, "a slow handler", 7)
 
     async with program.connect() as mq:

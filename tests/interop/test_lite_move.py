@@ -82,7 +82,7 @@ def subscribe(connection: raw.Connection, *names: str) -> None:
     body = json.dumps({"subscriptionSet": [{"action": "COMPLETE_ADD", **change}]}).encode()
 
     def is_subscribed() -> bool:
-        """A new master is busy until it has read the leases in its commit log."""
+        """A new master is busy until it has read the reservations in its commit log."""
         response = connection.ask(RequestCode.LITE_SUBSCRIPTION_CTL, body=body)
         assert response.code in {0, ResponseCode.SYSTEM_BUSY}, response.remark
         return response.code == 0

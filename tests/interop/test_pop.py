@@ -67,7 +67,7 @@ def test_java_push_consumer_pops_after_set_consume_mode(ours, driver, topic, gro
 
 
 @pytest.mark.slow
-def test_older_release_copies_the_leases_and_repeats_from_the_offset(pair, group):
+def test_older_release_copies_the_reservations_and_repeats_from_the_offset(pair, group):
     """It is the slave, then the master at which the group pulls, and then the slave again."""
     new, old = pair.a, pair.b
     switch_to("0.4.0", old)
@@ -96,9 +96,9 @@ def test_older_release_copies_the_leases_and_repeats_from_the_offset(pair, group
     pair.wait_healthy(new)
     listed = ext(consumerGroup=group, topic="jobs", queueId=0, count=9)
 
-    def leases():
+    def reservations():
         body = raw.ask(new.address, Code.LIST_LEASES, listed).body
         return [at for at in range(5) if b'"offset":%d' % at in body]
 
-    wait_for(lambda: leases() == [2, 4], "the leases that the commit has not passed")
+    wait_for(lambda: reservations() == [2, 4], "the reservations that the commit has not passed")
     assert logs_agree(pair, new)

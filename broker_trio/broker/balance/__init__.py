@@ -7,7 +7,8 @@ its group for another try) or *dismissed* (marked as needing no attention).
 
 Two sources feed a balance (broker/groups/ keeps the tallies):
 
-    queues, offsets, leases, tallies ──▶ queues.py: one queue ───┐
+    queues, offsets, reservations,
+    tallies ───────────────────────────▶ queues.py: one queue ───┐
     delay levels, timers, retry and                              ├─▶ balances.py ─▶ lag, overview,
     dead-letter topics ────────────────▶ copies.py: by origin ───┘                  metrics
 

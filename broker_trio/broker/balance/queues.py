@@ -5,7 +5,7 @@ The states lie along the queue's offsets as follows, for a group that pulls and 
     pull   … skipped, filtered, done │ in flight │ deleted by retention │ waiting │
                                   offset       pulled                 first      end
 
-    pop    … the same, and leases among them     │ deleted by retention │ waiting │
+    pop    … the same, some with reservations    │ deleted by retention │ waiting │
                                                cursor
 
 `offset` is that of the group's first unconsumed message (wanted.py). Later messages that the
@@ -108,7 +108,7 @@ def queue_balance(
 
 
 def _add_tally(balance: Balance, progress: QueueProgress) -> None:
-    """Add the messages before the offset, without the leased ones.
+    """Add the messages before the offset, without the reserved ones.
 
     In a tally, offsets before `origin` belong to a deleted topic of the same name, and nobody
     counted those from `start` to `unknown_to`. broker/groups/queue_tally.py defines seen and unseen
@@ -122,8 +122,8 @@ def _add_tally(balance: Balance, progress: QueueProgress) -> None:
     balance.filtered = tally.filtered
     balance.lost_at_ms = tally.lost_at_ms or None
     seen, unseen = tally.count_passed(offset)
-    # It is not known whether filtered and leased messages were seen. Subtracting them from the seen
-    # ones never overstates `acknowledged`. Only an excess is subtracted from the unseen ones.
+    # It is not known whether filtered and reserved messages were seen. Subtracting them from the
+    # seen ones never overstates `acknowledged`. Only an excess is subtracted from the unseen ones.
     acknowledged = seen - tally.filtered
     if progress.popped is not None:
         acknowledged -= progress.in_flight + progress.retry_leases

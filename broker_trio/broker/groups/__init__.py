@@ -8,8 +8,8 @@
     consumerOffset.json ◀────── table.py ◀─────────────────┘
     the slave                   what is saved ─▶ new_starts.py ─▶ broker/confirming.py
 
-Every reset, clone and deletion begins a new *generation* of the key `topic@group`. Leases and the
-offsets of the other replica carry theirs, and count only in that one. deleted_keys.py says when
+Every reset, clone and deletion begins a new *generation* of the key `topic@group`. Reservations and
+the offsets of the other replica carry theirs, and count only in that one. deleted_keys.py says when
 that of a deletion is forgotten. A master recognises a slave's outdated offsets by their generation,
 which is a counter.
 

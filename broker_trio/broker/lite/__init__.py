@@ -2,16 +2,16 @@
 
 A *name* is one lite topic: an ordered stream of messages within a *parent* topic, such as one for
 each chat session. A *lite group* is *bound* to one parent by its attribute `lite.bind.topic`. A
-name is *in work* for a group while the group is consuming it, so that it has a queue in the lease
-table, and *idle* otherwise. A *wildcard group* consumes all names of its parent without
+name is *in work* for a group while the group is consuming it, so that it has a queue in the
+reservation table, and *idle* otherwise. A *wildcard group* consumes all names of its parent without
 subscribing. In an *exclusive* group, each name has at most one subscriber. A *start option* says
 where a new subscriber begins, such as at the first message or a given offset.
 
-The *lease table* (broker/pop/) has the unacknowledged messages in memory, and a *cursor* is a
+The *reservation table* (broker/pop/) has the unacknowledged messages in memory, and a *cursor* is a
 group's offset in a name. Subscriptions and pops pass through the modules as follows:
 
     subscribing ─▶ subscriptions ─▶ ready: the names that a client can pop now
-    popping ─▶ ready ─▶ cursors: a name in work is an ordered queue of the lease table
+    popping ─▶ ready ─▶ cursors: a name in work is an ordered queue of the reservation table
                           │ once it is idle: a record of its cursor
                           ▼
                         the index of the store, in which an idle name is only rows

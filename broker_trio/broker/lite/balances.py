@@ -10,8 +10,8 @@ The store's index keeps running totals over all names. For the parent, `stored` 
 `passed` sums cursor - origin, and `passed_live` the part of that from `first` on.
 
 The totals are based on the cursors saved in the index. A name in work has a newer cursor in the
-lease table, which tracks popped messages in memory, so only those names are visited to correct the
-totals.
+reservation table, which tracks popped messages in memory, so only those names are visited to
+correct the totals.
 
 A group consumes the names in which it has a cursor, and the messages of all others count as
 filtered out. A wildcard group *is owed* every name of its parent topic, even one in which it has no
@@ -24,7 +24,7 @@ from typing import Final, final
 import trio
 
 from broker_trio.broker.lite.skips import count_by_cause
-from broker_trio.broker.pop.leases import QueueLeases, lite_part_of
+from broker_trio.broker.pop.reservations import QueueReservations, lite_part_of
 from broker_trio.broker.pop.state import PopState
 from broker_trio.store.lite.state import GroupTotals, ParentTotals
 from broker_trio.wire.balance import STATES, Balance
@@ -54,15 +54,16 @@ class LiteBalances:
         # What a cursor has passed without skipping it was acknowledged. That is certain, because
         # cursors and acks are in the commit log.
         acknowledged = 0 if own is None else own.passed - sum(count_by_cause(own.skipped).values())
-        leases = self._table.lite.get((parent, group))
-        for queue in leases.queues.values() if leases is not None else ():
+        reservations = self._table.lite.get((parent, group))
+        for queue in reservations.queues.values() if reservations is not None else ():
             balance.in_flight += queue.count - queue.waiting
             balance.retry_leases += queue.waiting
             try:
                 passed = self._correct(balance, skipped, queue, is_owed=is_owed)
                 acknowledged += passed - queue.count
             except trio.WouldBlock:
-                # The name's entry is not in the index's cache, so only its leases can be deducted.
+                # The name's entry is not in the index's cache, so only its reservations can be
+                # deducted.
                 balance.waiting = max(balance.waiting - queue.count, 0)
                 balance.estimated |= CORRECTED_STATES
         balance.acknowledged = max(acknowledged, 0)
@@ -95,7 +96,7 @@ class LiteBalances:
         )
 
     def _correct(
-        self, balance: Balance, skipped: Counter[str], queue: QueueLeases, *, is_owed: bool
+        self, balance: Balance, skipped: Counter[str], queue: QueueReservations, *, is_owed: bool
     ) -> int:
         """Replace a name's share of the totals by that of its queue. Raises `trio.WouldBlock`.
 

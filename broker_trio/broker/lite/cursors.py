@@ -1,10 +1,10 @@
-"""Moves a group's cursor in a lite topic between the store's index and the lease table.
+"""Moves a group's cursor in a lite topic between the store's index and the reservation table.
 
-There may be millions of names, so only those in work are in memory, in the lease table. The cursors
-of all others are only in the index, on disk. A name moves between the two states like this:
+There may be millions of names, so only those in work are in memory, in the reservation table. The
+cursors of all others are only in the index, on disk. A name moves between the two states like this:
 
-    idle: a row of the index ── a pop, a reset ──▶ in work: an ordered queue of the lease table
-              ▲                                       │ has no lease
+    idle: a row of the index ── a pop, a reset ──▶ in work: an ordered queue of the table
+              ▲                                       │ has no reservation
               └── applied: the queue is dropped ◀── a record of the cursor
 
 While the queue exists its cursor counts, and the row may be older. A row is updated by a record in
@@ -13,9 +13,9 @@ deletes those messages first, and the record never has to be written again.
 
 In the index, a `LiteTopic` has three offsets: `origin` is the first that it ever saw, `first` the
 first that retention has kept, and `end` the next to be written. In a queue, `lowest` is the first
-unacknowledged offset, and `count` the number of leases. `skipped` counts, by cause, the messages
-that the group passed without getting them. popping.py opens names, and service.py retires the idle
-ones every second.
+unacknowledged offset, and `count` the number of reservations. `skipped` counts, by cause, the
+messages that the group passed without getting them. popping.py opens names, and service.py retires
+the idle ones every second.
 """
 
 from collections.abc import Iterable
@@ -27,9 +27,9 @@ import trio
 from broker_trio.broker.consume.sql_filters import QueuePosition
 from broker_trio.broker.groups.queue_tally import Wanted
 from broker_trio.broker.lite.skips import add_skip, take_back_skips
-from broker_trio.broker.pop.leases import QueueLeases, lite_part_of
+from broker_trio.broker.pop.reservations import QueueReservations, lite_part_of
 from broker_trio.broker.pop.state import PopState
-from broker_trio.broker.pop.table import LiteLeases
+from broker_trio.broker.pop.table import LiteReservations
 from broker_trio.broker.pop.taking import BYTES_MAX
 from broker_trio.model.lite import lite_queue_name, split_lite_queue_name
 from broker_trio.store.lite.records import CursorChange, lite_offset_of
@@ -61,28 +61,30 @@ class LiteCursors:
 
     # -- opening ----------------------------------------------------------------------------------
 
-    def find(self, parent: str, name: str, group: str) -> QueueLeases | None:
+    def find(self, parent: str, name: str, group: str) -> QueueReservations | None:
         """Return the queue of a name that is in work."""
-        leases = self._table.lite.get((parent, group))
-        return None if leases is None else leases.queues.get(name)
+        reservations = self._table.lite.get((parent, group))
+        return None if reservations is None else reservations.queues.get(name)
 
     def find_leased_end(self, parent: str, name: str) -> int:
-        """Return a name's highest cursor in work. Raises `Refused` until the leases are read."""
+        """Return a name's highest cursor in work. Raises `Refused` until the table is read."""
         self._journal.check_leads()
         cursors = [
-            leases.queues[name].cursor
-            for (leased_parent, _), leases in self._table.lite.items()
-            if leased_parent == parent and name in leases.queues
+            reservations.queues[name].cursor
+            for (reserved_parent, _), reservations in self._table.lite.items()
+            if reserved_parent == parent and name in reservations.queues
         ]
         return max(cursors, default=0)
 
     def may_open(self, parent: str, group: str) -> bool:
-        leases = self._table.lite.get((parent, group))
-        if leases is not None and len(leases.queues) >= GROUP_IN_WORK_MAX:
+        reservations = self._table.lite.get((parent, group))
+        if reservations is not None and len(reservations.queues) >= GROUP_IN_WORK_MAX:
             return False
         return self._table.lite_queue_count < IN_WORK_MAX
 
-    def open(self, parent: str, topic: LiteTopic, group: str, *, is_owed: bool) -> QueueLeases:
+    def open(
+        self, parent: str, topic: LiteTopic, group: str, *, is_owed: bool
+    ) -> QueueReservations:
         """Return a name's queue, which is made if needed. Without a cursor it is at the start.
 
         `is_owed` says that the group was to get all messages of the name, as a wildcard group is.
@@ -102,7 +104,7 @@ class LiteCursors:
 
     def _open_at(
         self, parent: str, name: str, group: str, cursor: int, skipped: dict[str, int]
-    ) -> QueueLeases:
+    ) -> QueueReservations:
         queue = self._table.open(f"{lite_queue_name(parent, name)}@{group}", 0, cursor)
         queue.restored_cursor = cursor
         part = lite_part_of(queue)
@@ -110,14 +112,14 @@ class LiteCursors:
         part.skipped = skipped
         return queue
 
-    def _adopt(self, queue: QueueLeases, topic: LiteTopic) -> None:
+    def _adopt(self, queue: QueueReservations, topic: LiteTopic) -> None:
         """Complete a queue that an earlier master has left, which may have lost its last record."""
         part = lite_part_of(queue)
         if part.skipped is None:
             part.skipped = dict(topic.skipped_of(queue.group))
             self._table.skip_to(queue, topic.cursor_of(queue.group) or 0)
 
-    def _find_topic(self, queue: QueueLeases) -> LiteTopic | None:
+    def _find_topic(self, queue: QueueReservations) -> LiteTopic | None:
         part = lite_part_of(queue)
         topic = self._index.find_nowait(part.parent, part.name)
         if topic is not None:
@@ -126,8 +128,8 @@ class LiteCursors:
 
     # -- skips and resets -------------------------------------------------------------------------
 
-    def move(self, queue: QueueLeases, offset: int, cause: SkipCause) -> QueueLeases:
-        """Make a group go on at an offset, and end its leases there. Raises `Refused`."""
+    def move(self, queue: QueueReservations, offset: int, cause: SkipCause) -> QueueReservations:
+        """Make a group go on at an offset, and end its reservations there. Raises `Refused`."""
         topic = self._find_topic(queue)
         assert topic is not None, "the caller has opened the queue in this step"
         self.skip_deleted(queue)
@@ -144,7 +146,7 @@ class LiteCursors:
         self._table.drop(queue)
         return self._open_at(part.parent, part.name, queue.group, offset, skipped)
 
-    def skip_deleted(self, queue: QueueLeases) -> None:
+    def skip_deleted(self, queue: QueueReservations) -> None:
         """Pass and count the messages that retention has deleted. Raises `Refused`."""
         topic = self._find_topic(queue)
         if topic is None or queue.lowest >= topic.first:
@@ -153,7 +155,9 @@ class LiteCursors:
         self._write_skip(queue, "retention", count, topic.first)
         self._journal.count_deleted(queue, self._table.skip_to(queue, topic.first))
 
-    def _write_skip(self, queue: QueueLeases, cause: SkipCause, count: int, cursor: int) -> None:
+    def _write_skip(
+        self, queue: QueueReservations, cause: SkipCause, count: int, cursor: int
+    ) -> None:
         """Log a count before the cursor moves, so that no crash keeps the move without it."""
         part = lite_part_of(queue)
         skipped = dict(part.skipped or {})
@@ -163,7 +167,7 @@ class LiteCursors:
 
     # -- `MessageSource`: the reads of a pop ------------------------------------------------------
 
-    def find_end(self, queue: QueueLeases) -> int:
+    def find_end(self, queue: QueueReservations) -> int:
         topic = self._find_topic(queue)
         return 0 if topic is None else topic.end
 
@@ -180,16 +184,16 @@ class LiteCursors:
     def offset_of(self, record: bytes) -> int:
         return lite_offset_of(record)
 
-    def note_lost(self, queue: QueueLeases, offset: int, cause: SkipCause) -> None:
+    def note_lost(self, queue: QueueReservations, offset: int, cause: SkipCause) -> None:
         if offset >= self.find_end(queue):
             cause = "damaged"  # The index was built after the message was lost.
         self._write_skip(queue, cause, 1, queue.lowest)
 
     def note_read(
-        self, queue: QueueLeases, read: range, leased: GetResult, _wanted: Wanted
+        self, queue: QueueReservations, read: range, reserved: GetResult, _wanted: Wanted
     ) -> None:
-        if not leased.count:  # a read ends before a gap, so it has either records or a gap
-            cause: SkipCause = "damaged" if leased.damaged else "retention"
+        if not reserved.count:  # a read ends before a gap, so it has either records or a gap
+            cause: SkipCause = "damaged" if reserved.damaged else "retention"
             self._write_skip(queue, cause, len(read), read.stop)
 
     # -- records ----------------------------------------------------------------------------------
@@ -208,16 +212,16 @@ class LiteCursors:
         return end
 
     async def retire_idle(self) -> None:
-        """Log the cursors of the names without leases, and drop their queues. Raises `Refused`.
+        """Log the cursors of names without reservations, and drop their queues. Raises `Refused`.
 
         A queue is dropped only once the index has applied its record. It stays if a pop or a reset
         has used it during that wait, or if this broker is no longer the master.
         """
-        cursors: dict[QueueLeases, int] = {}
+        cursors: dict[QueueReservations, int] = {}
         end = 0
-        for (parent, group), leases in list(self._table.lite.items()):
-            await self._log_start(parent, group, leases)
-            idle = [queue for queue in leases.queues.values() if not queue.count]
+        for (parent, group), reservations in list(self._table.lite.items()):
+            await self._log_start(parent, group, reservations)
+            idle = [queue for queue in reservations.queues.values() if not queue.count]
             for begin in range(0, len(idle), RETIRED_A_STEP):
                 queues = await self.load(parent, idle[begin : begin + RETIRED_A_STEP])
                 queues = [queue for queue in queues if not queue.count]
@@ -237,18 +241,22 @@ class LiteCursors:
                 await trio.lowlevel.checkpoint()
 
     async def log_busy(self, parent: str, group: str) -> None:
-        """Log the cursors that are new or have moved in names with leases. Raises `Refused`.
+        """Log the cursors that are new or have moved in names with reservations. Raises `Refused`.
 
-        If the leases are lost, as under an older release, a name goes on from the index. One that
-        never falls idle would repeat all its messages.
+        If the reservations are lost, as under an older release, a name goes on from the index. One
+        that never falls idle would repeat all its messages.
         """
-        leases = self._table.lite.get((parent, group))
-        busy = [] if leases is None else [one for one in leases.queues.values() if one.count]
+        reservations = self._table.lite.get((parent, group))
+        busy = (
+            []
+            if reservations is None
+            else [one for one in reservations.queues.values() if one.count]
+        )
         for begin in range(0, len(busy), RETIRED_A_STEP):
             queues = await self.load(parent, busy[begin : begin + RETIRED_A_STEP])
             self._write(map(_describe, filter(self._is_ahead_of_index, queues)))
 
-    def _is_ahead_of_index(self, queue: QueueLeases) -> bool:
+    def _is_ahead_of_index(self, queue: QueueReservations) -> bool:
         topic = self._find_topic(queue)
         if topic is None:
             return False
@@ -256,14 +264,14 @@ class LiteCursors:
         # Without a row, the totals count the name as one that the group does not consume.
         return indexed is None or queue.lowest > indexed
 
-    async def _log_start(self, parent: str, group: str, leases: LiteLeases) -> None:
+    async def _log_start(self, parent: str, group: str, reservations: LiteReservations) -> None:
         """Log one cursor of a new group now, because its losses count from its first cursor."""
         totals = self._index.totals(parent)
         if totals is not None and totals.of_group(group) is None:
-            queues = await self.load(parent, list(islice(leases.queues.values(), 1)))
+            queues = await self.load(parent, list(islice(reservations.queues.values(), 1)))
             self._write(map(_describe, queues))
 
-    async def load(self, parent: str, queues: list[QueueLeases]) -> list[QueueLeases]:
+    async def load(self, parent: str, queues: list[QueueReservations]) -> list[QueueReservations]:
         """Load the names of queues, and return those that still exist. Raises `Refused`."""
         await trio.lowlevel.checkpoint()
         await self._index.load(parent, [lite_part_of(queue).name for queue in queues])
@@ -273,8 +281,8 @@ class LiteCursors:
                 self._table.drop(queue)  # its name is gone, as after a rebuild of the index
         return [queue for queue in queues if not queue.is_dropped]
 
-    def release(self, queue: QueueLeases) -> None:
-        """End the leases of a loaded name, whose messages then count as never delivered."""
+    def release(self, queue: QueueReservations) -> None:
+        """End the reservations of a loaded name, whose messages then count as never delivered."""
         part = lite_part_of(queue)
         self._table.drop(queue)
         self._open_at(part.parent, part.name, queue.group, queue.lowest, part.skipped or {})
@@ -287,18 +295,20 @@ class LiteCursors:
         The named queues' cursors are logged first, since expiry counts unread messages by them.
         """
         self._state.check_leads()
-        groups = [leases for key, leases in self._table.lite.items() if key[0] == parent]
+        groups = [
+            reservations for key, reservations in self._table.lite.items() if key[0] == parent
+        ]
         if names is None:
-            queues = [queue for leases in groups for queue in leases.queues.values()]
+            queues = [queue for reservations in groups for queue in reservations.queues.values()]
         else:
-            named = (leases.queues.get(name) for name in names for leases in groups)
+            named = (reservations.queues.get(name) for name in names for reservations in groups)
             queues = [queue for queue in named if queue is not None]
             self._write(map(_describe, filter(self._is_loaded, queues)))
         for queue in queues:
             self._table.drop(queue)
         self._journal.write()
 
-    def _is_loaded(self, queue: QueueLeases) -> bool:
+    def _is_loaded(self, queue: QueueReservations) -> bool:
         try:
             return self._find_topic(queue) is not None
         except trio.WouldBlock:
@@ -338,11 +348,11 @@ def _split_position(position: QueuePosition) -> tuple[str, str, int]:
     return *parent_and_name, offset
 
 
-def _count_unacknowledged(queue: QueueLeases, end: int) -> int:
-    leased = sum(1 for lease in queue.leases_from(0) if lease.offset < end)
-    return leased + max(end - queue.cursor, 0)
+def _count_unacknowledged(queue: QueueReservations, end: int) -> int:
+    reserved = sum(1 for reservation in queue.reservations_from(0) if reservation.offset < end)
+    return reserved + max(end - queue.cursor, 0)
 
 
-def _describe(queue: QueueLeases) -> CursorChange:
+def _describe(queue: QueueReservations) -> CursorChange:
     part = lite_part_of(queue)
     return CursorChange(part.parent, part.name, queue.group, queue.lowest, part.skipped or {})

@@ -5,8 +5,8 @@ line, a queue of long polls (broker/pop/waiting.py). Each client has its own, ex
 group shares one.
 
 A lite pop is an ordered pop whose queues are the first names of its client's ready list. One batch
-may have messages of many names. Each gets a lease, which blocks its name until the ack or a
-timeout. The response waits for one record in the commit log that has all these leases.
+may have messages of many names. Each gets a reservation, which blocks its name until the ack or a
+timeout. The response waits for one record in the commit log that has all these reservations.
 
 A `PopWish` holds the fields of a pop. `Unfinished` is raised when a pop must wait, as for a read
 from disk, and be tried again.
@@ -23,13 +23,13 @@ from broker_trio.broker.lite.read_ahead import ReadAhead
 from broker_trio.broker.lite.ready import ReadyLists
 from broker_trio.broker.lite.subscriptions import LiteClient, LiteSubscriptions, name_line
 from broker_trio.broker.lite.watermarks import LiteWatermarks
-from broker_trio.broker.pop.leases import QueueLeases, lite_part_of
 from broker_trio.broker.pop.popping import (
     check_wish,
     limit_invisible_ms,
     name_attempt,
     respond_not_notified,
 )
+from broker_trio.broker.pop.reservations import QueueReservations, lite_part_of
 from broker_trio.broker.pop.responses import build_lite_response
 from broker_trio.broker.pop.service import BrokerPop
 from broker_trio.broker.pop.taking import PopBatch, PopTaker, PopWish
@@ -98,7 +98,7 @@ class LitePopRequests:
         return (Route(code, header, self.pop, rights, "local", processor="pop"),)
 
     def pop(self, request: Request, header: PopLiteMessageRequestHeader) -> Response | Parked:
-        """POP_LITE_MESSAGE (200070): lease messages of the client's lite topics, or wait."""
+        """POP_LITE_MESSAGE (200070): reserve messages of the client's lite topics, or wait."""
         wish = PopWish(
             group=header.consumer_group,
             topic=header.topic,
@@ -167,13 +167,13 @@ class LitePopRequests:
     def _find_client(self, asker: LiteAsker, config: SubscriptionGroupConfig) -> LiteClient | None:
         """Return the requesting client, or None if its request must wait. Raises `Refused`.
 
-        It waits while the lease table is not loaded, while the group is paused, and while the
+        It waits while the reservation table is not loaded, while the group is paused, and while the
         client has no subscription here. The client of a wildcard group needs none, and joins by
         this request. A client that sets `needs_subscription` is refused until it has sent its
         complete set of names, so that it resends the set at once, as after a broker's restart.
         """
         if not self._state.journal.leads:
-            return None  # The request is woken when the lease table is loaded.
+            return None  # The request is woken when the reservation table is loaded.
         client = self._subscriptions.client(asker.group, asker.client_id)
         if is_wildcard_group(config):
             client = client or self._members.join(config, asker.client_id, asker.request.session)
@@ -212,13 +212,13 @@ class LitePopRequests:
         response = build_lite_response(batch, pop_time, len(client.ready), self._broker_name)
         return self._pops.respond_when_durable(asker.request, batch, response)
 
-    def _find_attempted(self, client: LiteClient, wish: PopWish) -> list[QueueLeases]:
-        """Return the client's names that an earlier pop with the same attempt id has leased."""
+    def _find_attempted(self, client: LiteClient, wish: PopWish) -> list[QueueReservations]:
+        """Return the client's names that an earlier pop with the same attempt id has reserved."""
         grant = self._state.table.attempts.get((wish.group, wish.holder, wish.attempt_id))
         if grant is None:
             return []
         is_wildcard = self._subscriptions.groups[client.group].binding.is_wildcard
-        queues = dict.fromkeys(queue for queue, _ in grant.leases if queue.lite is not None)
+        queues = dict.fromkeys(queue for queue, _ in grant.reservations if queue.lite is not None)
         return [one for one in queues if is_wildcard or lite_part_of(one).name in client.names]
 
     def _take(self, client: LiteClient, batch: PopBatch) -> None:
@@ -245,9 +245,10 @@ class LitePopRequests:
                     arguments = (batch.wish, client.ready, name.parent, unfinished.wait)
                     raise Unfinished(partial(self._read_ahead.read, *arguments)) from None
                 client.ready.discard(name)
-                # If no lease blocks the name, as after its messages became dead letters, it is
-                # listed again for any further ones. Otherwise the end of the lease lists it.
-                if not queue.has_running_lease:
+                # If no reservation blocks the name, as after its messages became dead letters, it
+                # is listed again for any further ones. Otherwise the end of the reservation lists
+                # it.
+                if not queue.has_running_reservation:
                     self._lists.offer(group, name)
         except (Unfinished, Refused):
             if not batch.deliveries:

@@ -85,7 +85,7 @@ class ReadAhead:
         for name in names:
             topic = self._index.find_nowait(parent, name)
             queue = self._cursors.find(parent, name, group)
-            if topic is None or (queue is not None and queue.has_running_lease):
+            if topic is None or (queue is not None and queue.has_running_reservation):
                 continue
             cursor = topic.cursor_of(group) if queue is None else queue.lowest
             offset = max(cursor or 0, topic.first)

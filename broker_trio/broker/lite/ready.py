@@ -2,11 +2,11 @@
 
 popping.py takes names from the lists with `find_next`. Events fill the lists in this way:
 
-    a message arrives, a lease ends or is due, a client subscribes, a cursor is reset
-        ─▶ offer: does the name have a message for the group, and no running lease?
+    a message arrives, a reservation ends or is due, a client subscribes, a cursor is reset
+        ─▶ offer: does the name have a message for the group, and no running reservation?
         ─▶ the list of each subscriber ─▶ its waiting pops are woken
 
-A *running lease* is a popped message that still waits for its ack, and so blocks its name.
+A *running reservation* is a popped message that still waits for its ack, and so blocks its name.
 
 A pop applies the same test again, and drops the names that fail it. A name that is not in memory is
 listed untested. A wildcard group has one list for all its clients. That list has a limited length,
@@ -28,7 +28,7 @@ import trio
 from broker_trio.broker.alarm import Alarm
 from broker_trio.broker.lite.cursors import LiteCursors
 from broker_trio.broker.lite.subscriptions import LiteGroup, LiteName, LiteSubscriptions, ReadyNames
-from broker_trio.broker.pop.leases import QueueLeases, lite_part_of
+from broker_trio.broker.pop.reservations import QueueReservations, lite_part_of
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.pop.waiting import Unfinished
 
@@ -69,7 +69,7 @@ class ReadyLists:
         for group in self._subscriptions.by_parent.get(parent, ()):
             self.offer(group, LiteName(parent, name))
 
-    def offer_queue(self, queue: QueueLeases) -> None:
+    def offer_queue(self, queue: QueueReservations) -> None:
         part = lite_part_of(queue)
         group = self._subscriptions.groups.get(queue.group)
         if group is not None and part.parent in {group.binding.parent, group.retry_parent}:
@@ -83,7 +83,8 @@ class ReadyLists:
             lists = [client.ready for client in group.subscribers.get(name.name, ())]
         if not lists or not self._table.is_logged:  # Nobody subscribes, or this is not the master.
             return
-        # `queue` has the name's cursor and leases, and is None unless the group is consuming it.
+        # `queue` has the name's cursor and reservations, and is None unless the group is consuming
+        # it.
         queue = self._cursors.find(name.parent, name.name, group.name)
         try:
             if not self._has_message(group, name, queue):
@@ -101,9 +102,11 @@ class ReadyLists:
                 self._search_soon(group, name.parent)
             self._state.waiting.wake(group.name, ready.line)
 
-    def _has_message(self, group: LiteGroup, name: LiteName, queue: QueueLeases | None) -> bool:
+    def _has_message(
+        self, group: LiteGroup, name: LiteName, queue: QueueReservations | None
+    ) -> bool:
         """Return whether a pop could take a message from this name. Raises `trio.WouldBlock`."""
-        if queue is not None and queue.has_running_lease:
+        if queue is not None and queue.has_running_reservation:
             return False
         topic = self._index.find_nowait(name.parent, name.name)
         if topic is None:
@@ -123,8 +126,8 @@ class ReadyLists:
     def poll_again(self, group: LiteGroup, client_id: str | None = None) -> None:
         """List all names of a group or of one client, as if nothing was known about them."""
         for parent in (group.binding.parent, group.retry_parent):
-            leases = self._table.lite.get((parent, group.name))
-            for queue in list(leases.queues.values()) if leases is not None else ():
+            reservations = self._table.lite.get((parent, group.name))
+            for queue in list(reservations.queues.values()) if reservations is not None else ():
                 self.offer_queue(queue)
             if group.shared_ready is not None:
                 self._search_soon(group, parent)
@@ -166,16 +169,17 @@ class ReadyLists:
     def _has_room(self, group: LiteGroup, name: LiteName) -> bool:
         """Return whether the limits allow a pop from this name.
 
-        A redelivery that is due (`queue.ready`) is always allowed, since it has its lease already.
-        A new message needs room for a lease in the group and in the broker. If the group is not
-        consuming the name yet (no `queue`), it also needs room for one more name in memory.
+        A redelivery that is due (`queue.ready`) is always allowed, since it has its reservation
+        already. A new message needs room for a reservation in the group and in the broker. If the
+        group is not consuming the name yet (no `queue`), it also needs room for one more name in
+        memory.
         """
         queue = self._cursors.find(name.parent, name.name, group.name)
         if queue is not None and queue.ready:
             return True
         limits = self._state.limits
-        leases = self._table.lite.get((name.parent, group.name))
-        if leases is not None and leases.count >= limits.group_leases_max:
+        reservations = self._table.lite.get((name.parent, group.name))
+        if reservations is not None and reservations.count >= limits.group_leases_max:
             return False
         if self._table.count >= limits.leases_max:
             return False

@@ -29,7 +29,7 @@ RESET_A_STEP: Final = 500
 
 @final
 class LiteResets:
-    """Resets on the master. A reset ends the leases of its lite topic."""
+    """Resets on the master. A reset ends the reservations of its lite topic."""
 
     def __init__(
         self,
@@ -120,8 +120,9 @@ class LiteResets:
         self._state.check_leads()
         binding = read_binding(self._groups.get(group))
         is_wildcard = binding is not None and binding.is_wildcard
-        leases = self._state.table.lite.get((parent, group))
-        in_work = [] if leases is None else list(leases.queues)  # they may have no row yet
+        reservations = self._state.table.lite.get((parent, group))
+        # The names in work may have no row yet.
+        in_work = [] if reservations is None else list(reservations.queues)
         for begin in range(0, len(in_work), RESET_A_STEP):
             await self._reset_some(
                 parent, in_work[begin : begin + RESET_A_STEP], group, timestamp_ms

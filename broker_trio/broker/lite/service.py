@@ -5,9 +5,9 @@ parent and its mode.
 
 On the master, two tasks do the housekeeping:
 
-    every second    names without a lease leave the memory
-    every 5 s       silent clients are forgotten, leases of deleted messages and groups end, and
-                    each group's ordinary offsets in its parent's queues are brought up to date
+    every second    names without a reservation leave the memory
+    every 5 s       silent clients are forgotten, reservations of deleted messages and groups end,
+                    and each group's ordinary offsets in its parent's queues are brought up to date
 
 The tasks sleep while the broker has no lite group.
 """
@@ -33,7 +33,7 @@ from broker_trio.broker.lite.resets import LiteResets
 from broker_trio.broker.lite.subscribing import SubscriptionRequests
 from broker_trio.broker.lite.subscriptions import GroupBinding, LiteSubscriptions, read_binding
 from broker_trio.broker.lite.watermarks import LiteWatermarks
-from broker_trio.broker.pop.leases import QueueLeases
+from broker_trio.broker.pop.reservations import QueueReservations
 from broker_trio.broker.pop.service import BrokerPop
 from broker_trio.broker.produce.retry_mover import RetryMover
 from broker_trio.broker.tables.groups import BrokerGroups
@@ -103,7 +103,7 @@ class BrokerLite:
         state.store.lite.on_message.append(self._lists.offer_message)
         state.store.lite.before_expiry.append(self._cursors.drop_expiring)
 
-    def offer_queue(self, queue: QueueLeases) -> None:
+    def offer_queue(self, queue: QueueReservations) -> None:
         self._lists.offer_queue(queue)
 
     def notify(self, request: Request, header: NotificationRequestHeader) -> Response | Parked:
@@ -222,7 +222,7 @@ class BrokerLite:
     async def _tidy(self) -> None:
         self._members.forget_silent()
         for parent, group in list(self._state.table.lite):
-            await self._end_void_leases(parent, group)
+            await self._end_void_reservations(parent, group)
             await self._cursors.log_busy(parent, group)
         for group, binding in list(self._bindings.items()):
             if self._state.topics.get(binding.parent) is not None and group in self._bindings:
@@ -235,15 +235,19 @@ class BrokerLite:
         binding = self._bindings.get(group)
         return binding is not None and binding.parent == popped_topic(group, parent)
 
-    async def _end_void_leases(self, parent: str, group: str) -> None:
-        """End the leases of deleted messages, and of groups no longer bound to the parent.
+    async def _end_void_reservations(self, parent: str, group: str) -> None:
+        """End the reservations of deleted messages, and of groups no longer bound to the parent.
 
-        A group without members does not pop, so nothing else would end these leases.
+        A group without members does not pop, so nothing else would end these reservations.
         """
-        leases = self._state.table.lite.get((parent, group))
-        leased = [] if leases is None else [one for one in leases.queues.values() if one.count]
-        for begin in range(0, len(leased), RETIRED_A_STEP):
-            for queue in await self._cursors.load(parent, leased[begin : begin + RETIRED_A_STEP]):
+        reservations = self._state.table.lite.get((parent, group))
+        reserved = (
+            []
+            if reservations is None
+            else [one for one in reservations.queues.values() if one.count]
+        )
+        for begin in range(0, len(reserved), RETIRED_A_STEP):
+            for queue in await self._cursors.load(parent, reserved[begin : begin + RETIRED_A_STEP]):
                 if not self._is_bound(group, parent):
                     self._cursors.release(queue)
                     continue

@@ -1,14 +1,15 @@
-"""Answers the requests about leased messages: ack, change of invisible time, dead letter, list.
+"""Answers the requests about reserved messages: ack, change of invisible time, dead letter, list.
 
 A request names a lite topic in place of a queue id. `revive_qid` is a field of the handle that here
 only marks an ordered pop.
 
-A lease is found by the request's group, topic, queue and offset, so a forged handle reaches nothing
-that its sender has no right to. Of the handle only `popTime` counts: a crash may have given the
-offset to another message, and an ack from before must not acknowledge that one.
+A reservation is found by the request's group, topic, queue and offset, so a forged handle reaches
+nothing that its sender has no right to. Of the handle only `popTime` counts: a crash may have given
+the offset to another message, and an ack from before must not acknowledge that one.
 
 An ordered group's ack or change succeeds only when its record in the commit log is as durable as a
-send. If a crash could undo it, the queue would wait for a lease that no consumer works on any more.
+send. If a crash could undo it, the queue would wait for a reservation that no consumer works on any
+more.
 """
 
 from functools import partial
@@ -19,8 +20,14 @@ import trio
 
 from broker_trio.broker.pair.acks import REMARKS, AckOutcome
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
-from broker_trio.broker.pop.leases import READY, UNCOUNTED, WAITING, PopLease, QueueLeases
 from broker_trio.broker.pop.popping import limit_invisible_ms
+from broker_trio.broker.pop.reservations import (
+    READY,
+    UNCOUNTED,
+    WAITING,
+    QueueReservations,
+    Reservation,
+)
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.produce.send_back import one_line
 from broker_trio.broker.tables.groups import BrokerGroups
@@ -37,7 +44,7 @@ from broker_trio.wire.access.rights import (
     named,
     on_group,
     on_topic,
-    settle_lease,
+    settle_message,
 )
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.headers.base import to_ext
@@ -63,7 +70,7 @@ from broker_trio.wire.records.record import queue_offset_of
 
 LISTED_MAX: Final = 1_000
 
-LeaseRequestHeader = (
+ReservationRequestHeader = (
     AckMessageRequestHeader
     | ChangeInvisibleTimeRequestHeader
     | DeadLetterRequestHeader
@@ -83,7 +90,7 @@ class AckTarget(NamedTuple):
 
 @final
 class AckRequests:
-    """Handles the requests that end or change leases."""
+    """Handles the requests that end or change reservations."""
 
     def __init__(self, state: PopState, dead: PopDeadLetters, groups: BrokerGroups) -> None:
         self._state = state
@@ -96,24 +103,24 @@ class AckRequests:
         route = partial(Route, processor="ack")
         each = by_handler("`Sub` on each topic and group")
         return (
-            route(code.ACK_MESSAGE, AckMessageRequestHeader, self.ack, settle_lease, "local"),
+            route(code.ACK_MESSAGE, AckMessageRequestHeader, self.ack, settle_message, "local"),
             route(code.BATCH_ACK_MESSAGE, None, self.ack_batch, each, "local"),
             route(
                 code.CHANGE_MESSAGE_INVISIBLETIME, ChangeInvisibleTimeRequestHeader, self.change,
-                settle_lease, "local",
+                settle_message, "local",
             ),
             route(
-                code.POP_DEAD_LETTER, DeadLetterRequestHeader, self.dead_letter, settle_lease,
+                code.POP_DEAD_LETTER, DeadLetterRequestHeader, self.dead_letter, settle_message,
                 "local", note="ours: a popped message becomes a dead letter",
             ),
             route(
-                code.LIST_LEASES, ListLeasesRequestHeader, self.list_leases,
+                code.LIST_LEASES, ListLeasesRequestHeader, self.list_reservations,
                 named(GET, "topic", "consumerGroup"), "reads",
                 note="ours: a group's unacknowledged messages in a queue",
             ),
         )  # fmt: skip
 
-    def _find_delivered(self, target: AckTarget, offset: int) -> QueueLeases | None:
+    def _find_delivered(self, target: AckTarget, offset: int) -> QueueReservations | None:
         """Return the queue of a delivered message, or None if its group no longer pops it.
 
         Raises `Refused` for a message that this broker does not know as delivered.
@@ -123,7 +130,7 @@ class AckRequests:
             raise _build_undelivered_refusal(target, offset)
         return queue
 
-    def _find_cursor(self, target: AckTarget, queue: QueueLeases | None) -> int:
+    def _find_cursor(self, target: AckTarget, queue: QueueReservations | None) -> int:
         """Return the offset below which the target's handle is valid. Raises `Refused`.
 
         A handle from before this broker became the master is valid only below the cursor that the
@@ -142,18 +149,19 @@ class AckRequests:
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, text)
         return state.offsets.query(target.group, topic, target.queue_id)
 
-    def _find_queue(self, target: AckTarget) -> QueueLeases | None:
+    def _find_queue(self, target: AckTarget) -> QueueReservations | None:
         if not target.lite_topic:
             queue = self._table.find(f"{target.topic}@{target.group}", target.queue_id)
             # The rights were checked for this topic, so it must not stand for a lite topic.
             return queue if queue is not None and queue.lite is None else None
-        leases = self._table.lite.get((target.topic, target.group))
-        return None if leases is None else leases.queues.get(target.lite_topic)
+        reservations = self._table.lite.get((target.topic, target.group))
+        return None if reservations is None else reservations.queues.get(target.lite_topic)
 
     def _find_idle_cursor(self, parent: str, name: str, group: str) -> int:
-        """Return a group's cursor in a lite topic that has no leases.
+        """Return a group's cursor in a lite topic that has no reservations.
 
-        Return 0 instead of reading the index from disk: without a lease there is nothing to change.
+        Return 0 instead of reading the index from disk: without a reservation there is nothing to
+        change.
         """
         try:
             topic = self._state.store.lite.find_nowait(parent, name)
@@ -162,10 +170,10 @@ class AckRequests:
         return 0 if topic is None else topic.cursor_of(group) or 0
 
     def _acknowledge(self, target: AckTarget, offsets: list[int], *, is_ordered: bool) -> None:
-        """End the leases at these offsets of the target's queue.
+        """End the reservations at these offsets of the target's queue.
 
-        An offset that was delivered and has no lease is acknowledged already, and is ignored. If an
-        offset was not delivered, this raises `Refused` after it has handled the others.
+        An offset that was delivered and has no reservation is acknowledged already, and is ignored.
+        If an offset was not delivered, this raises `Refused` after it has handled the others.
         """
         state = self._state
         queue = self._find_queue(target)
@@ -209,7 +217,7 @@ class AckRequests:
         return revive_qid == ORDERED_REVIVE_QID or self._state.is_ordered(group)
 
     def _respond_when_durable(self, response: Response) -> Later:
-        """Log the changed leases now, and send `response` once they are as durable as a send.
+        """Log the changed reservations now, and send `response` once they are as durable as a send.
 
         A failure raises SYSTEM_BUSY, after which the sender safely repeats its request.
         """
@@ -217,21 +225,21 @@ class AckRequests:
         try:
             state.journal.write()
         except Refused as refusal:
-            text = f"the leases of an ordered group cannot be logged now: {refusal.remark}"
+            text = f"the reservations of an ordered group cannot be logged now: {refusal.remark}"
             raise Refused(ResponseCode.SYSTEM_BUSY, text) from None
         end = state.store.log.max_offset
 
         async def later() -> Response:
             outcome = await state.role.confirmed(end)
             if outcome is not AckOutcome.OK:
-                text = f"the leases of an ordered group are {REMARKS[outcome]}"
+                text = f"the reservations of an ordered group are {REMARKS[outcome]}"
                 raise Refused(ResponseCode.SYSTEM_BUSY, text)
             return response
 
         return later
 
     def ack(self, _request: Request, header: AckMessageRequestHeader) -> Response | Later:
-        """ACK_MESSAGE (200051): remove the lease, however late and from whichever delivery."""
+        """ACK_MESSAGE (200051): remove the reservation, however late and from any delivery."""
         self._state.check_leads()
         pop_time, revive_qid = times_of(header.extra_info)
         is_ordered = self._is_ordered(header.consumer_group, revive_qid)
@@ -274,32 +282,32 @@ class AckRequests:
         * with `suspend` it waits too, but this delivery does not count as an attempt;
         * with `extend` the consumer still works on the message, and needs more time.
 
-        A time of 0 makes the message ready at once. Afterwards the lease belongs to no proxy's
-        client, so it is not extended while that client stays connected.
+        A time of 0 makes the message ready at once. Afterwards the reservation belongs to no
+        proxy's client, so it is not extended while that client stays connected.
         """
         self._state.check_leads()
         group = header.consumer_group
         pop_time, revive_qid = times_of(header.extra_info)
         target, offset = _read_target(header, pop_time)
         queue = self._find_delivered(target, offset)
-        lease = None if queue is None else queue.get_unacknowledged(offset)
-        if queue is None or lease is None:
+        reservation = None if queue is None else queue.get_unacknowledged(offset)
+        if queue is None or reservation is None:
             raise Refused(ResponseCode.NO_MESSAGE, f"offset {offset} is acknowledged already")
-        if header.attempt is not None and header.attempt < lease.attempt:
+        if header.attempt is not None and header.attempt < reservation.attempt:
             text = f"offset {offset} was delivered again since attempt {header.attempt}"
             raise Refused(ResponseCode.NO_MESSAGE, text)
         # A reported failure shows that the message did not crash its consumer. `lapsed` has those
-        # that may have, because their leases ran out without a report.
+        # that may have, because their reservations ran out without a report.
         if not header.suspend and not header.extend:
             queue.lapsed.discard(offset)
-        wait_ms = self._choose_wait_ms(header, lease)
-        state = lease.state | WAITING  # This bit says that no consumer works on the message.
+        wait_ms = self._choose_wait_ms(header, reservation)
+        state = reservation.state | WAITING  # This bit says that no consumer works on the message.
         if header.extend and wait_ms > 0:
             state &= ~WAITING
         if header.suspend:
             state |= UNCOUNTED
         due_ms = self._table.now_ms() + wait_ms if wait_ms else READY
-        self._table.put(queue, PopLease(offset, due_ms, state))
+        self._table.put(queue, Reservation(offset, due_ms, state))
         fields = ChangeInvisibleTimeResponseHeader(
             pop_time=self._state.pop_time(queue), invisible_time=wait_ms, revive_qid=revive_qid
         )
@@ -308,18 +316,20 @@ class AckRequests:
             return self._respond_when_durable(response)
         return response
 
-    def _choose_wait_ms(self, header: ChangeInvisibleTimeRequestHeader, lease: PopLease) -> int:
+    def _choose_wait_ms(
+        self, header: ChangeInvisibleTimeRequestHeader, reservation: Reservation
+    ) -> int:
         if not header.back_off:
             return limit_invisible_ms(header.invisible_time)
         config = self._groups.get(header.consumer_group)
         policy = config.group_retry_policy if config else GroupRetryPolicy()
-        return limit_invisible_ms(retry_delay_ms(policy, lease.attempt))
+        return limit_invisible_ms(retry_delay_ms(policy, reservation.attempt))
 
     def dead_letter(self, _request: Request, header: DeadLetterRequestHeader) -> Later:
-        """POP_DEAD_LETTER (26402, ours): make a leased message a dead letter, and end its lease.
+        """POP_DEAD_LETTER (26402, ours): make a message a dead letter, and end its reservation.
 
-        The response waits until the dead letter is as durable as a send. If the lease has ended
-        already, as when the request is repeated, nothing is stored and the request succeeds.
+        The response waits until the dead letter is as durable as a send. If the reservation has
+        ended already, as when the request is repeated, nothing is stored and the request succeeds.
         """
         state = self._state
         target, offset = _read_target(header, header.pop_time or 0)
@@ -331,11 +341,11 @@ class AckRequests:
             record = await self._read_record(target, offset)
             state.check_leads()
             queue = self._find_delivered(target, offset)
-            lease = None if queue is None else queue.get_unacknowledged(offset)
-            if queue is not None and lease is not None:
+            reservation = None if queue is None else queue.get_unacknowledged(offset)
+            if queue is not None and reservation is not None:
                 if record is None or opening != state.store.log.openings:
                     raise Refused(ResponseCode.NO_MESSAGE, f"offset {offset} is no longer stored")
-                self._dead.bury(queue, lease, record, header.cause)
+                self._dead.bury(queue, reservation, record, header.cause)
                 self._table.apply_early_acks(queue)
                 state.journal.write_if_possible()
             outcome = await state.role.confirmed(state.store.log.max_offset)
@@ -353,39 +363,41 @@ class AckRequests:
         got = await store.reader.get(target.topic, target.queue_id, offset, count_max=1)
         return got.records[0] if got.records and queue_offset_of(got.records[0]) == offset else None
 
-    def list_leases(self, request: Request, header: ListLeasesRequestHeader) -> Response:
-        """LIST_LEASES (26403, ours): list the first leases from an offset on.
+    def list_reservations(self, request: Request, header: ListLeasesRequestHeader) -> Response:
+        """LIST_LEASES (26403, ours): list the first reservations from an offset on.
 
-        It leaves out a lease with an early ack. If a limit on leases keeps the group from popping
-        new messages, the response names that setting.
+        It leaves out a reservation with an early ack. If a limit on reservations keeps the group
+        from popping new messages, the response names that setting.
         """
         target, _ = _read_target(header, pop_time=0)
         queue = self._find_queue(target)
         if queue is None:
             text = f"group {header.consumer_group} does not pop queue {header.queue_id}"
             if header.lite_topic:
-                text = f"group {header.consumer_group} has no lease in that lite topic"
+                text = f"group {header.consumer_group} has no reservation in that lite topic"
             raise Refused(ResponseCode.QUERY_NOT_FOUND, text)
         now_ms = self._table.now_ms()
         grants = self._table.grants
-        unacknowledged = (one for one in queue.leases_from(header.offset) if not one.has_early_ack)
-        leases = [
+        unacknowledged = (
+            one for one in queue.reservations_from(header.offset) if not one.has_early_ack
+        )
+        reservations = [
             ListedLease(
-                lease.offset,
-                lease.attempt,
-                is_waiting=bool(lease.state & WAITING),
-                due_in_ms=0 if lease.due_ms == READY else max(lease.due_ms - now_ms, 0),
-                holder=grants[lease.grant].holder if lease.grant else "",
+                reservation.offset,
+                reservation.attempt,
+                is_waiting=bool(reservation.state & WAITING),
+                due_in_ms=0 if reservation.due_ms == READY else max(reservation.due_ms - now_ms, 0),
+                holder=grants[reservation.grant].holder if reservation.grant else "",
             )
-            for lease in islice(unacknowledged, min(max(header.count, 0), LISTED_MAX))
+            for reservation in islice(unacknowledged, min(max(header.count, 0), LISTED_MAX))
         ]
         limits = self._state.limits
         limit = ""
-        if self._table.count_group_leases(queue) >= limits.group_leases_max:
+        if self._table.count_group_reservations(queue) >= limits.group_leases_max:
             limit = f"pop.group_leases_max = {limits.group_leases_max}"
         elif self._table.count >= limits.leases_max:
             limit = f"pop.leases_max = {limits.leases_max}"
-        body = LeaseList(queue.cursor, leases, limit)
+        body = LeaseList(queue.cursor, reservations, limit)
         return Response(body=encode_body(body, request.command.serialize))
 
 
@@ -399,7 +411,7 @@ def _build_undelivered_refusal(target: AckTarget, offset: int) -> Refused:
     )
 
 
-def _read_target(header: LeaseRequestHeader, pop_time: int) -> tuple[AckTarget, int]:
+def _read_target(header: ReservationRequestHeader, pop_time: int) -> tuple[AckTarget, int]:
     """Return the queue and the offset of the message that a request names."""
     target = AckTarget(
         group=header.consumer_group,

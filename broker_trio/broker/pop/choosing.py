@@ -19,7 +19,7 @@ from broker_trio.broker.confirming import ChangeConfirmer
 from broker_trio.broker.consume.sql_filters import QueuePosition
 from broker_trio.broker.groups.peer_starts import PeerStarts
 from broker_trio.broker.groups.topic_starts import TopicStarts
-from broker_trio.broker.pop.leases import QueueLeases
+from broker_trio.broker.pop.reservations import QueueReservations
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.pop.taking import PopTaker, PopWish
 from broker_trio.broker.pop.waiting import Unfinished
@@ -58,7 +58,7 @@ class QueueChooser:
         self._confirmer = confirmer
         self._young_bytes = config.pull.young_queue_bytes
 
-    def choose(self, wish: PopWish, group: SubscriptionGroupConfig) -> list[QueueLeases]:
+    def choose(self, wish: PopWish, group: SubscriptionGroupConfig) -> list[QueueReservations]:
         """Return the queues to read, in order. Raises `Refused` and `Unfinished`."""
         config = self._topics.require(wish.topic)
         is_any = wish.queue_id == ANY_QUEUE
@@ -77,15 +77,15 @@ class QueueChooser:
     def _rotate(
         self,
         wish: PopWish,
-        queues: list[QueueLeases],
+        queues: list[QueueReservations],
         config: TopicConfig,
         group: SubscriptionGroupConfig,
-    ) -> list[QueueLeases]:
+    ) -> list[QueueReservations]:
         if wish.turn is None:
-            leases = self._table.groups[queues[0].key]
+            reservations = self._table.groups[queues[0].key]
             if wish.count:  # a notification takes nothing, so it uses up no turn
-                leases.pops += 1
-            wish.turn = leases.pops
+                reservations.pops += 1
+            wish.turn = reservations.pops
         is_priority = config.attributes.get("message.type") == "PRIORITY"
         # A factor that is coprime with 100 spreads the chosen turns evenly.
         if is_priority and wish.turn * 37 % 100 < _read_priority_factor(group):
@@ -93,7 +93,7 @@ class QueueChooser:
         first = wish.turn % len(queues)
         return queues[first:] + queues[:first]
 
-    def _find_retry_queues(self, wish: PopWish) -> list[QueueLeases]:
+    def _find_retry_queues(self, wish: PopWish) -> list[QueueReservations]:
         """Return the queues of the pop retry topics, which Apache and `RetryMover` fill."""
         found = []
         for name_of in (pop_retry_topic_v1, pop_retry_topic_v2):
@@ -108,7 +108,7 @@ class QueueChooser:
 
     def _find_or_open(
         self, wish: PopWish, topic: str, queue_ids: Sequence[int]
-    ) -> list[QueueLeases]:
+    ) -> list[QueueReservations]:
         """Return the group's state in these queues, and open those in which it has no cursor."""
         key = f"{topic}@{wish.group}"
         table = self._table
@@ -130,7 +130,7 @@ class QueueChooser:
             table.find(key, queue_id) or self._open(wish, topic, queue_id) for queue_id in queue_ids
         ]
 
-    def _open(self, wish: PopWish, topic: str, queue_id: int) -> QueueLeases:
+    def _open(self, wish: PopWish, topic: str, queue_id: int) -> QueueReservations:
         key = f"{topic}@{wish.group}"
         offsets = self._offsets
         cursor = offsets.query_chosen(wish.group, topic, queue_id)

@@ -1,8 +1,8 @@
-"""Builds the lease table from the records in the commit log, at a start and on a slave.
+"""Builds the reservation table from the records in the commit log, at a start and on a slave.
 
-The master writes each change of the lease table as a *record*: a message in queue 0 of the system
-topic `LEASES_TOPIC`. From time to time it writes the whole table, a *snapshot*. journal.py does
-that writing, and calls `follow` to read.
+The master writes each change of the reservation table as a *record*: a message in queue 0 of the
+system topic `RESERVATIONS_TOPIC`. From time to time it writes the whole table, a *snapshot*.
+journal.py does that writing, and calls `follow` to read.
 
 Each record names its *base*: the first record that a reader needs, where the last snapshot began.
 If a record between the base and the last one is gone or unreadable, the others might move a cursor
@@ -15,10 +15,10 @@ from typing import Final, final
 import structlog
 
 from broker_trio.broker.pop import records
-from broker_trio.broker.pop.table import LeaseTable
+from broker_trio.broker.pop.table import ReservationTable
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.message import MessageExt
-from broker_trio.model.names import LEASES_TOPIC
+from broker_trio.model.names import RESERVATIONS_TOPIC
 from broker_trio.store.store import Store
 from broker_trio.wire.records.record import decode_record
 
@@ -29,13 +29,13 @@ log = structlog.get_logger()
 
 
 @final
-class LeaseFollower:
-    """Reads lease records into the table, and tracks how far the table reflects the log.
+class ReservationFollower:
+    """Reads reservation records into the table, and tracks how far the table reflects the log.
 
     On the master, the journal advances this position as it appends.
     """
 
-    def __init__(self, store: Store, table: LeaseTable) -> None:
+    def __init__(self, store: Store, table: ReservationTable) -> None:
         self._store = store
         self._table = table
         self.restart()
@@ -55,12 +55,12 @@ class LeaseFollower:
     def is_current(self) -> bool:
         """Whether the table knows every record of the log, confirmed or not."""
         store = self._store
-        is_read = self.end == store.queues.next_offset(LEASES_TOPIC, 0)
+        is_read = self.end == store.queues.next_offset(RESERVATIONS_TOPIC, 0)
         return is_read and self._opening == store.log.openings
 
     @property
     def has_unread(self) -> bool:
-        return self.end != self._store.queues.max_offset(LEASES_TOPIC, 0)
+        return self.end != self._store.queues.max_offset(RESERVATIONS_TOPIC, 0)
 
     def passed(self, base: int, offset: int, position: int, size: int) -> None:
         """Advance past a record whose changes are in the table."""
@@ -75,8 +75,8 @@ class LeaseFollower:
         """Apply the confirmed records. Raises `OSError`."""
         if self._opening != self._store.log.openings:
             self.restart()
-        end = self._store.queues.max_offset(LEASES_TOPIC, 0)
-        first = self._store.queues.min_offset(LEASES_TOPIC, 0)
+        end = self._store.queues.max_offset(RESERVATIONS_TOPIC, 0)
+        first = self._store.queues.min_offset(RESERVATIONS_TOPIC, 0)
         # The table has records that are no longer visible: a slave hides its tail before a cut.
         if end < self.end:
             self.restart()
@@ -102,7 +102,7 @@ class LeaseFollower:
 
     async def _read(self, offset: int, count: int) -> list[MessageExt]:
         got = await self._store.reader.get(
-            LEASES_TOPIC, 0, offset, count_max=count, bytes_max=APPLIED_BYTES
+            RESERVATIONS_TOPIC, 0, offset, count_max=count, bytes_max=APPLIED_BYTES
         )
         if not got.records or got.next_begin_offset != offset + got.count:
             raise RemoteProtocolError(f"a record from {offset} on is deleted or damaged")

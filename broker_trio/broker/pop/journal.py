@@ -1,11 +1,11 @@
-"""Keeps the lease table and the commit log in step, and reports the leases as pending work.
+"""Keeps the reservation table and the commit log in step, and reports its pending work.
 
-The lease table's records in the log let it survive a restart or a failover. As pending work, the
-leases make retention keep the log from the base on, where the last snapshot of the table began
-(follower.py).
+The reservation table's records in the log let it survive a restart or a failover. As pending work,
+the reservations make retention keep the log from the base on, where the last snapshot of the table
+began (follower.py).
 
-The task `LeaseJournal.run` does the following. The table `is_logged` on the master, where `dirty`
-and `dropped` list the queues with changes that no record has yet.
+The task `ReservationJournal.run` does the following. The table `is_logged` on the master, where
+`dirty` and `dropped` list the queues with changes that no record has yet.
 
     master   every 100 ms: a record of the changes ─▶ once it is confirmed: the table of offsets
              when the records outweigh the table: a snapshot, in slices
@@ -27,17 +27,17 @@ import trio
 from broker_trio.broker.alarm import Alarm
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.pop import records
-from broker_trio.broker.pop.follower import LeaseFollower
-from broker_trio.broker.pop.leases import QueueLeases
-from broker_trio.broker.pop.records import ENTRY_BYTES, LEASE_BYTES, RecordDraft
-from broker_trio.broker.pop.table import LeaseTable
+from broker_trio.broker.pop.follower import ReservationFollower
+from broker_trio.broker.pop.records import ENTRY_BYTES, RESERVATION_BYTES, RecordDraft
+from broker_trio.broker.pop.reservations import QueueReservations
+from broker_trio.broker.pop.table import ReservationTable
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.message import PendingCount
-from broker_trio.model.names import LEASES_TOPIC
+from broker_trio.model.names import RESERVATIONS_TOPIC
 from broker_trio.model.route import Perm
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.rate_limited_log import LogLimit
@@ -50,7 +50,7 @@ from broker_trio.store.store import Draft, Store
 RECORD_S: Final = 0.1
 FOLLOW_S: Final = 0.01
 POLL_S: Final = 1.0
-DELETED_S: Final = 10.0  # between two searches for leases whose messages retention has deleted
+DELETED_S: Final = 10.0  # between searches for reservations whose messages retention has deleted
 SNAPSHOT_S: Final = 3_600.0
 SNAPSHOT_FACTOR: Final = 4
 SNAPSHOT_AFTER_BYTES: Final = 256 << 10  # fewer bytes of changes are not worth a snapshot
@@ -63,21 +63,21 @@ class UnconfirmedRecord(NamedTuple):
     """A record's end in the commit log, and the offsets to commit once it is confirmed."""
 
     log_end: int
-    lowest: dict[QueueLeases, int]
+    lowest: dict[QueueReservations, int]
 
 
 @final
-class LeaseJournal:
-    """Writes lease records on a master, and reads them on a slave. Implements `PendingKind`."""
+class ReservationJournal:
+    """Writes the table's records on a master, reads them on a slave. Implements `PendingKind`."""
 
-    kind = "lease"
+    kind = "lease"  # the released name of a reservation, in outputs and metrics
 
     def __init__(
         self,
         store: Store,
         admission: Admission,
         role: BrokerRole,
-        table: LeaseTable,
+        table: ReservationTable,
         topics: BrokerTopics,
         offsets: ConsumerOffsets,
         clock: Clock,
@@ -92,7 +92,7 @@ class LeaseJournal:
         self._offsets = offsets
         self._clock = clock
         self._segment_bytes = segment_bytes
-        self._follower = LeaseFollower(store, table)
+        self._follower = ReservationFollower(store, table)
         self._unconfirmed: deque[UnconfirmedRecord] = deque()
         self._kept_base = 0  # the queue offset at which the last flushed snapshot begins
         self._snapshot_at = 0.0
@@ -114,7 +114,7 @@ class LeaseJournal:
         self._alarm.within(0)
 
     def arrived(self) -> None:
-        """On a slave, read soon if the log has new lease records."""
+        """On a slave, read soon if the log has new reservation records."""
         if not self._table.is_logged and self._follower.has_unread:
             self._alarm.within(FOLLOW_S)
 
@@ -158,15 +158,15 @@ class LeaseJournal:
         follower = self._follower
         base = follower.end if base is None else base
         body = records.encode(self._table.now_ms(), base, draft.entries)
-        record = Draft(LEASES_TOPIC, 0, body, b"", 0, 0, self._clock.wall_ms(), bytes(8), 0)
+        record = Draft(RESERVATIONS_TOPIC, 0, body, b"", 0, 0, self._clock.wall_ms(), bytes(8), 0)
         with self._store.retention.reserve(follower.base_position):
             appender = self._admission.admit(None, count=1, size=len(body), refusals=0)
             appended = appender.append(record)
         follower.passed(base, appended.queue_offset, appended.physical_offset, appended.size)
         follower.end = appended.queue_offset + 1
-        if self._topics.get(LEASES_TOPIC) is None:
+        if self._topics.get(RESERVATIONS_TOPIC) is None:
             with suppress(Refused):  # the table of topics is full; a start adds it regardless
-                self._topics.put(TopicConfig(LEASES_TOPIC, 1, 1, Perm.READ))
+                self._topics.put(TopicConfig(RESERVATIONS_TOPIC, 1, 1, Perm.READ))
 
     def append(self, draft: Draft) -> Appended:
         """Append a record of the consumers' state, also to a nearly full disk. Raises `Refused`."""
@@ -182,13 +182,13 @@ class LeaseJournal:
                 if not queue.is_dropped:
                     self._commit(queue, lowest)
 
-    def _commit(self, queue: QueueLeases, offset: int) -> None:
+    def _commit(self, queue: QueueReservations, offset: int) -> None:
         with suppress(Refused):  # that table is full, and counts it; the records still hold
             self._offsets.advance(queue.key, queue.queue_id, offset)
 
     @property
     def _table_bytes(self) -> int:
-        return self._table.count * LEASE_BYTES + self._table.queue_count * 2 * ENTRY_BYTES
+        return self._table.count * RESERVATION_BYTES + self._table.queue_count * 2 * ENTRY_BYTES
 
     @property
     def _spans_since_base(self) -> float:
@@ -203,8 +203,8 @@ class LeaseJournal:
 
         * the records since the base outweigh the table, so that a start would read too much;
         * the log has grown by a segment or more, which retention must keep because of the base;
-        * the last one is an hour old, unless there is no lease and the log `is_idle`: it has got
-          nothing but lease records since the base.
+        * the last one is an hour old, unless there is no reservation and the log `is_idle`: it has
+          got nothing but reservation records since the base.
         """
         follower = self._follower
         if follower.base is None or not self._table.groups:
@@ -233,7 +233,7 @@ class LeaseJournal:
             await trio.lowlevel.checkpoint()
         self._snapshot_at = self._clock.monotonic()
 
-    def forget_deleted(self, queue: QueueLeases) -> None:
+    def forget_deleted(self, queue: QueueReservations) -> None:
         """Skip the messages that retention has deleted, like a pull that finds them gone."""
         if queue.lite is not None:
             return  # only the index of lite topics knows its first offset
@@ -244,11 +244,11 @@ class LeaseJournal:
             tallies.skip(queue.key, queue.queue_id, lost, "retention")
             if queue.cursor < first:
                 tallies.note_read(queue.key, queue.queue_id, queue.cursor, first)
-            leased = self._table.skip_to(queue, first)
-            self.count_deleted(queue, leased)
+            reserved = self._table.skip_to(queue, first)
+            self.count_deleted(queue, reserved)
 
-    def _forget_deleted_leases(self) -> None:
-        """Drop the leases of messages that retention has deleted, at most every `DELETED_S`.
+    def _forget_deleted_reservations(self) -> None:
+        """Drop the reservations of messages that retention has deleted, at most every `DELETED_S`.
 
         A pop does that too, but a group without members would keep them in its lag.
         """
@@ -258,7 +258,7 @@ class LeaseJournal:
             for queue in [queue for queue in self._table.queues() if queue.count]:
                 self.forget_deleted(queue)
 
-    def count_deleted(self, queue: QueueLeases, count: int) -> None:
+    def count_deleted(self, queue: QueueReservations, count: int) -> None:
         self._table.events["deleted"] += count
         if count and self._deleted_log.skipped_before(self._clock.monotonic()) is not None:
             log.warning(
@@ -308,7 +308,7 @@ class LeaseJournal:
                 self.arrived()
                 return
             self._lead()
-        self._forget_deleted_leases()
+        self._forget_deleted_reservations()
         self.commit_confirmed()
         while self.leads and (table.dirty or table.dropped):
             self._write_record()
@@ -325,8 +325,8 @@ class LeaseJournal:
         crash may have lost the newest records. Both sides count the resets of each group's offsets,
         and the side with the higher count is the newer one. For each queue:
 
-        * the offsets have more resets, or the cursor is beyond the queue's end: its leases are
-          dropped, and the group goes on at its committed offset;
+        * the offsets have more resets, or the cursor is beyond the queue's end: its reservations
+          are dropped, and the group goes on at its committed offset;
         * both have equally many: the table skips forward to the committed offset;
         * the table has more: that offset is from before a reset, and is ignored.
 
@@ -364,13 +364,14 @@ class LeaseJournal:
             self.check_soon()
             raise Refused(
                 ResponseCode.SYSTEM_BUSY,
-                "the newest leases in the commit log are not confirmed and read yet: try again",
+                "the newest reservations in the commit log are not confirmed and read yet: "
+                "try again",
             )
 
     # -- for the register of pending work ---------------------------------------------------------
 
     def counts(self) -> list[PendingCount]:
-        """Count the leases. Every release can redeliver their messages, from the offsets."""
+        """Count the reservations. Every release can redeliver their messages, from the offsets."""
         return [PendingCount(self.kind, self._table.count)]
 
     async def count_of(self, topic: str, queues: range | None) -> int:
@@ -383,13 +384,13 @@ class LeaseJournal:
     async def needed_from(self) -> int:
         """Return the log offset of the last flushed snapshot, which retention must keep.
 
-        Until the table has been read, all lease records are kept. `NO_BOUND` means that nothing is
-        kept: the table is empty, or its next snapshot is overdue `HELD_SPANS` times over. The
-        latter happens with a master of an older release, which writes none.
+        Until the table has been read, all reservation records are kept. `NO_BOUND` means that
+        nothing is kept: the table is empty, or its next snapshot is overdue `HELD_SPANS` times
+        over. The latter happens with a master of an older release, which writes none.
         """
         store = self._store
         follower = self._follower
-        queue = store.queues.get(LEASES_TOPIC, 0)
+        queue = store.queues.get(RESERVATIONS_TOPIC, 0)
         if queue is None:
             return NO_BOUND
         if follower.end:
@@ -402,5 +403,5 @@ class LeaseJournal:
         return NO_BOUND if unit is None else unit.physical_offset
 
     def cancel(self, _topic: str) -> bool:
-        """Do nothing: leases are dropped with the topic's offsets, messages with its queues."""
+        """Do nothing: reservations go with the topic's offsets, messages with its queues."""
         return False

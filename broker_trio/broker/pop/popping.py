@@ -2,10 +2,10 @@
 
 A `PopWish` holds the fields of the request, and a `Poll` lets it wait.
 
-A *peek* reads without leasing. A pop may name a holder and an attempt id.
+A *peek* reads without reserving. A pop may name a holder and an attempt id.
 
-An unordered pop is answered at once. An ordered pop is answered when its leases are in the commit
-log and as durable as a send, so that no new master hands the queue to a second consumer.
+An unordered pop is answered at once. An ordered pop is answered when its reservations are in the
+commit log and as durable as a send, so that no new master hands the queue to a second consumer.
 
 A request waits for `pollTime` from its arrival. `bornTime` is ignored: it is by the client's clock.
 """
@@ -19,7 +19,7 @@ from broker_trio.broker.consume.reading import ConsumerReader, parse_subscriptio
 from broker_trio.broker.counters import BrokerStats
 from broker_trio.broker.pair.acks import REMARKS, AckOutcome
 from broker_trio.broker.pop.choosing import QueueChooser
-from broker_trio.broker.pop.leases import UNCOUNTED, WAITING
+from broker_trio.broker.pop.reservations import UNCOUNTED, WAITING
 from broker_trio.broker.pop.responses import build_response, pop_fields
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.pop.taking import PopBatch, PopTaker, PopWish
@@ -95,7 +95,7 @@ class PopRequests:
     # -- pop --------------------------------------------------------------------------------------
 
     def pop(self, request: Request, header: PopMessageRequestHeader) -> Response | Parked:
-        """POP_MESSAGE (200050): lease messages, or wait for some."""
+        """POP_MESSAGE (200050): reserve messages, or wait for some."""
         wish = PopWish(
             group=header.consumer_group,
             topic=header.topic,
@@ -115,7 +115,7 @@ class PopRequests:
         subscription = parse_subscription(header.topic, header.exp, header.exp_type)
         wish.wanted = wanted_by(subscription)
         # A filter by tags is a set of their hash codes. Two tags may have the same code, so the
-        # tags themselves are compared too before a message is leased.
+        # tags themselves are compared too before a message is reserved.
         if isinstance(wish.wanted, frozenset):
             wish.tags = frozenset(tag.encode(errors="replace") for tag in subscription.tags_set)
         self._waits.note_pop(group, subscription)
@@ -162,7 +162,7 @@ class PopRequests:
         state = self._state
         group = self.check_access(wish)
         if not state.journal.leads:
-            return None  # The pop is woken when the lease table is loaded.
+            return None  # The pop is woken when the reservation table is loaded.
         queues = self._chooser.choose(wish, group)
         if is_paused(group):
             # Checked after `choose`, so that a new group starts now and not when it is resumed.
@@ -182,7 +182,7 @@ class PopRequests:
         return self.respond_when_durable(request, batch, response)
 
     def respond_when_durable(self, request: Request, batch: PopBatch, response: Response) -> Parked:
-        """Log the leases of an ordered pop, and respond later. Raises `Refused`."""
+        """Log the reservations of an ordered pop, and respond later. Raises `Refused`."""
         try:
             self._state.journal.write()
         except Refused:
@@ -196,20 +196,24 @@ class PopRequests:
     ) -> None:
         outcome = await self._state.role.confirmed(self._state.store.log.max_offset)
         if outcome is not AckOutcome.OK:
-            response = Response(outcome, f"the leases of an ordered pop are {REMARKS[outcome]}")
+            response = Response(
+                outcome, f"the reservations of an ordered pop are {REMARKS[outcome]}"
+            )
         if outcome is not AckOutcome.OK or request.session.closed:
             self._give_back(batch)
         request.respond(response)
 
     def _give_back(self, batch: PopBatch) -> None:
-        """Undo the leases of a response that nobody gets, unless they have changed since."""
+        """Undo the reservations of a response that nobody gets, unless they have changed since."""
         for delivery in batch.deliveries:
             queue = delivery.queue
-            lease = None if queue.is_dropped else queue.get(delivery.offset)
-            if lease is None or lease.state & WAITING:
+            reservation = None if queue.is_dropped else queue.get(delivery.offset)
+            if reservation is None or reservation.state & WAITING:
                 continue
-            if lease.attempt == delivery.attempt and lease.grant == batch.grant:
-                self._state.table.release(queue, lease._replace(state=lease.state | UNCOUNTED))
+            if reservation.attempt == delivery.attempt and reservation.grant == batch.grant:
+                self._state.table.release(
+                    queue, reservation._replace(state=reservation.state | UNCOUNTED)
+                )
 
     # -- reading without taking -------------------------------------------------------------------
 

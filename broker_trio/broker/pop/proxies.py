@@ -1,14 +1,14 @@
-"""Answers PROXY_CLIENTS, by which a gRPC proxy lists its clients, and keeps their leases alive.
+"""Answers PROXY_CLIENTS, by which a gRPC proxy lists its clients, and extends their reservations.
 
 A proxy repeatedly *names* its connected clients, in a list that it sends in numbered *parts*. For a
 holder:
 
-    named within 30 s ─▶ its leases last, for 3 h at most
+    named within 30 s ─▶ its reservations last, for 3 h at most
     no longer named, or its proxy's connection closed ─▶ 10 s more, to appear at another proxy
 
-Nothing is renewed message by message. A lease gets its 3 h when the connection that popped it names
-the holder 35 s later. Otherwise a proxy that died with a response in its hands would leave messages
-with a client that is alive and has never seen them.
+Nothing is renewed message by message. A reservation gets its 3 h when the connection that popped it
+names the holder 35 s later. Otherwise a proxy that died with a response in its hands would leave
+messages with a client that is alive and has never seen them.
 
 The clients also become members of their groups, for tools and for the checks of transactions.
 """
@@ -20,7 +20,12 @@ from typing import Any, Final, final
 import trio
 
 from broker_trio.broker.consume.sessions import CLIENT_ID_MAX, GroupMembership, Sessions
-from broker_trio.broker.pop.table import NAMED_MS, LeaseHolder, LeaseTable, leases_of
+from broker_trio.broker.pop.table import (
+    NAMED_MS,
+    ReservationHolder,
+    ReservationTable,
+    reservations_of,
+)
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.remoting.dispatch import Request, Response, Route, Session
@@ -42,7 +47,7 @@ CHECKED_PER_SLICE: Final = 500
 class ProxyRoster:
     """The clients that each proxy has named last."""
 
-    def __init__(self, table: LeaseTable, sessions: Sessions) -> None:
+    def __init__(self, table: ReservationTable, sessions: Sessions) -> None:
         self._table = table
         self._sessions = sessions
         self._parts: dict[
@@ -106,16 +111,16 @@ class ProxyRoster:
             text = f"all proxies together may send {PARTS_MAX} parts (PARTS_MAX)"
             raise Refused(ResponseCode.SYSTEM_BUSY, text)
 
-    def _renew_holder(self, holder: LeaseHolder, session: Session) -> None:
+    def _renew_holder(self, holder: ReservationHolder, session: Session) -> None:
         now_ms = self._table.now_ms()
         holder.until_ms = now_ms + NAMED_MS
         for grant in list(holder.grants.values()):
             # The connection that popped these messages still names their holder 35 s later. So the
-            # client has received them, and their leases get the full 3 h.
+            # client has received them, and their reservations get the full 3 h.
             if grant.session == session.id and grant.granted_ms <= now_ms - RECEIVED_MS:
                 grant.session = 0  # 0 marks the grant as received.
-                for queue, lease in leases_of(grant):
-                    self._table.put(queue, lease._replace(due_ms=grant.granted_ms + HELD_MS))
+                for queue, reservation in reservations_of(grant):
+                    self._table.put(queue, reservation._replace(due_ms=grant.granted_ms + HELD_MS))
 
     def _release_inherited(self, client: ProxyClient) -> None:
         """Make the messages ready that an earlier process with the same client id has held."""
@@ -124,12 +129,12 @@ class ProxyRoster:
         if holder is None or not table.is_logged:
             return
         for grant in [one for one in holder.grants.values() if one.group == client.group]:
-            for queue, lease in leases_of(grant):
-                table.release(queue, lease)
+            for queue, reservation in reservations_of(grant):
+                table.release(queue, reservation)
                 table.events["released"] += 1
 
     def _start_grace_time(self, member: GroupMembership) -> None:
-        """End a departed client's leases in `GONE_MS`, unless a proxy names it again by then."""
+        """End a departed client's reservations in `GONE_MS`, unless a proxy names it by then."""
         if (holder := self._table.holders.get(member.client_id)) is not None:
             holder.until_ms = min(holder.until_ms, self._table.now_ms() + GONE_MS)
 
@@ -146,8 +151,8 @@ class ProxyRoster:
                 grant = next(iter(holder.grants.values()))
                 if table.grants.get(grant.number) is not grant:
                     return  # the table was read again meanwhile
-                for queue, lease in leases_of(grant):
-                    table.release(queue, lease)
+                for queue, reservation in reservations_of(grant):
+                    table.release(queue, reservation)
                     table.events["released"] += 1
                 yield
             if count % CHECKED_PER_SLICE == 0:

@@ -1,10 +1,10 @@
-"""Encodes the changes of the lease table as records, and applies such records. No I/O.
+"""Encodes the changes of the reservation table as records, and applies such records. No I/O.
 
 journal.py appends the records to the commit log on the master. follower.py applies them on a slave
 and after a restart. A record's body is:
 
     record   [format, the table's clock, base, [entry, …]]                        in CBOR
-    entry    [topic@group, queue id, resets, cursor, leases, removed offsets, grants]
+    entry    [topic@group, queue id, resets, cursor, reservations, removed offsets, grants]
 
 `resets` counts the resets of the group's offsets. A grant is saved with its pop's attempt id and
 holder.
@@ -21,14 +21,14 @@ from typing import Annotated, Final, Literal, final
 
 import msgspec
 
-from broker_trio.broker.pop.leases import PopLease, QueueLeases
-from broker_trio.broker.pop.table import Grant, LeaseTable
+from broker_trio.broker.pop.reservations import QueueReservations, Reservation
+from broker_trio.broker.pop.table import Grant, ReservationTable
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.wire import cbor
 
 FORMAT: Final = 1
-RECORD_BYTES: Final = 32 << 10  # a record ends with the lease or entry that reaches this size
-LEASE_BYTES: Final = 20  # estimates
+RECORD_BYTES: Final = 32 << 10  # a record ends with the reservation or entry that reaches this size
+RESERVATION_BYTES: Final = 20  # estimates
 ENTRY_BYTES: Final = 30
 REMOVED_MAX: Final = 1_024  # of one entry
 
@@ -42,12 +42,12 @@ class QueueEntry(msgspec.Struct, array_like=True):
     queue_id: Number
     resets: Number
     cursor: Number | None
-    leases: list[tuple[Number, Number, Number, Number]] = []
+    reservations: list[tuple[Number, Number, Number, Number]] = []
     removed: list[Number] = []
     grants: dict[Number, tuple[str, str]] = {}  # holder and attempt id
 
 
-class LeaseRecord(msgspec.Struct, array_like=True):
+class ReservationRecord(msgspec.Struct, array_like=True):
     """The body of one record."""
 
     format: Literal[1]
@@ -60,18 +60,18 @@ def encode(now_ms: int, base: int, entries: list[QueueEntry]) -> bytes:
     return cbor.dumps([FORMAT, now_ms, base, list(map(msgspec.structs.astuple, entries))])
 
 
-def decode(body: bytes) -> LeaseRecord:
-    """Decode a record of leases.
+def decode(body: bytes) -> ReservationRecord:
+    """Decode a record of reservations.
 
     Raises `RemoteProtocolError`, also for the format of a later release.
     """
     try:
-        return msgspec.convert(cbor.loads(body), LeaseRecord)
+        return msgspec.convert(cbor.loads(body), ReservationRecord)
     except msgspec.ValidationError as error:
-        raise RemoteProtocolError(f"a record of leases: {error}") from None
+        raise RemoteProtocolError(f"a record of reservations: {error}") from None
 
 
-def apply(table: LeaseTable, record: LeaseRecord) -> None:
+def apply(table: ReservationTable, record: ReservationRecord) -> None:
     """Apply a record to the table.
 
     Raises `RemoteProtocolError`, after which the table must be cleared.
@@ -88,31 +88,37 @@ def apply(table: LeaseTable, record: LeaseRecord) -> None:
             group.resets = entry.resets
 
 
-def _apply_entry(table: LeaseTable, queue: QueueLeases, entry: QueueEntry, cursor: int) -> None:
-    """Move a queue's cursor, and remove and add its leases. A lease's `grant` is 0 for none."""
+def _apply_entry(
+    table: ReservationTable, queue: QueueReservations, entry: QueueEntry, cursor: int
+) -> None:
+    """Move a queue's cursor, and remove and add its reservations. A `grant` of 0 means none."""
     if cursor < queue.cursor:
         raise RemoteProtocolError(f"the cursor of {entry.key[:300]} goes back to {cursor}")
     queue.cursor = queue.logged_cursor = cursor
     for offset in entry.removed:
         table.remove(queue, offset)
-    for lease in map(PopLease._make, entry.leases):
-        if lease.offset >= cursor or (lease.grant and lease.grant not in entry.grants):
-            raise RemoteProtocolError(f"an impossible lease of {entry.key[:300]}: {lease}")
-        if lease.grant and lease.grant not in table.grants:
-            table.add_grant(Grant(lease.grant, queue.group, *entry.grants[lease.grant]))
-        table.put(queue, lease)
+    for reservation in map(Reservation._make, entry.reservations):
+        if reservation.offset >= cursor or (
+            reservation.grant and reservation.grant not in entry.grants
+        ):
+            raise RemoteProtocolError(
+                f"an impossible reservation of {entry.key[:300]}: {reservation}"
+            )
+        if reservation.grant and reservation.grant not in table.grants:
+            table.add_grant(Grant(reservation.grant, queue.group, *entry.grants[reservation.grant]))
+        table.put(queue, reservation)
 
 
 @final
 class RecordDraft:
     """Collects the entries of one record, without changing the table."""
 
-    def __init__(self, table: LeaseTable, resets: Mapping[str, int]) -> None:
+    def __init__(self, table: ReservationTable, resets: Mapping[str, int]) -> None:
         self._table = table
         self._resets = resets
         self._room = RECORD_BYTES
         self.entries: list[QueueEntry] = []
-        self.queues: list[QueueLeases] = []  # the queues whose changes are in this record
+        self.queues: list[QueueReservations] = []  # the queues whose changes are in this record
 
     @property
     def is_full(self) -> bool:
@@ -130,10 +136,12 @@ class RecordDraft:
             entry = self._add_entry(queue.key, queue.queue_id, queue.logged_cursor)
             self.queues.append(queue)
             changed = {at: queue.get(at) for at in islice(queue.changed, REMOVED_MAX)}
-            entry.removed = [offset for offset, lease in changed.items() if lease is None]
+            entry.removed = [
+                offset for offset, reservation in changed.items() if reservation is None
+            ]
             self._room -= 8 * len(entry.removed)
-            self._add_leases(entry, filter(None, changed.values()))
-            unlisted = self._add_leases(entry, queue.leases_from(queue.logged_cursor))
+            self._add_reservations(entry, filter(None, changed.values()))
+            unlisted = self._add_reservations(entry, queue.reservations_from(queue.logged_cursor))
             entry.cursor = queue.cursor if unlisted is None else unlisted
 
     def mark_logged(self) -> None:
@@ -145,37 +153,47 @@ class RecordDraft:
         for queue, entry in zip(self.queues, self.entries[drop_count:], strict=True):
             assert entry.cursor is not None
             queue.logged_cursor = entry.cursor
-            queue.changed.difference_update(entry.removed, [lease[0] for lease in entry.leases])
+            queue.changed.difference_update(
+                entry.removed, [reservation[0] for reservation in entry.reservations]
+            )
             if not queue.changed and queue.logged_cursor == queue.cursor:
                 queue.changed.clear()  # a set keeps its size otherwise
                 del table.dirty[queue]
 
-    def add_logged(self, queue: QueueLeases, offset: int) -> int | None:
-        """Add a queue's logged leases from `offset` on; return the first that does not fit."""
+    def add_logged(self, queue: QueueReservations, offset: int) -> int | None:
+        """Add a queue's logged reservations from `offset`; return the first that does not fit."""
         cursor = queue.logged_cursor
-        leases = takewhile(lambda lease: lease.offset < cursor, queue.leases_from(offset))
-        return self._add_leases(self._add_entry(queue.key, queue.queue_id, cursor), leases)
+        reservations = takewhile(
+            lambda reservation: reservation.offset < cursor, queue.reservations_from(offset)
+        )
+        return self._add_reservations(
+            self._add_entry(queue.key, queue.queue_id, cursor), reservations
+        )
 
     def _add_entry(self, key: str, queue_id: int, cursor: int | None) -> QueueEntry:
         self.entries.append(QueueEntry(key, queue_id, self._resets.get(key, 0), cursor))
         self._room -= ENTRY_BYTES + len(key)
         return self.entries[-1]
 
-    def _add_leases(self, entry: QueueEntry, leases: Iterable[PopLease]) -> int | None:
-        """Add leases to an entry, and return the offset of the first that does not fit."""
-        for lease in leases:
+    def _add_reservations(
+        self, entry: QueueEntry, reservations: Iterable[Reservation]
+    ) -> int | None:
+        """Add reservations to an entry, and return the offset of the first that does not fit."""
+        for reservation in reservations:
             if self.is_full:
-                return lease.offset
-            entry.leases.append(lease[:])
-            self._room -= LEASE_BYTES
-            if lease.grant and lease.grant not in entry.grants:
-                grant = self._table.grants[lease.grant]
-                entry.grants[lease.grant] = grant.holder, grant.attempt_id
+                return reservation.offset
+            entry.reservations.append(reservation[:])
+            self._room -= RESERVATION_BYTES
+            if reservation.grant and reservation.grant not in entry.grants:
+                grant = self._table.grants[reservation.grant]
+                entry.grants[reservation.grant] = grant.holder, grant.attempt_id
                 self._room -= len((grant.holder + grant.attempt_id).encode())
         return None
 
 
-def snapshot(table: LeaseTable, resets: Mapping[str, int]) -> Iterator[tuple[RecordDraft, bool]]:
+def snapshot(
+    table: ReservationTable, resets: Mapping[str, int]
+) -> Iterator[tuple[RecordDraft, bool]]:
     """Yield the records of the whole table, and whether each is the last.
 
     The table may change between two records, but no drop may be waiting for its record.

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from broker_trio.broker.consume.reading import BACKLOG_MIN
-from broker_trio.broker.pop.leases import QueueLeases, lite_part_of
+from broker_trio.broker.pop.reservations import QueueReservations, lite_part_of
 from broker_trio.broker.pop.taking import PopBatch, PopDelivery, PopWish, count_earlier_attempts
 from broker_trio.broker.produce.send_back import RECONSUME_TIMES_MAX
 from broker_trio.model.lite import RETURNED_OFFSETS
@@ -63,8 +63,8 @@ def build_response(batch: PopBatch, pop_time: int, rest: int, broker_name: str) 
     wish = batch.wish
     records = []
     attempts = []
-    offsets: dict[QueueLeases, list[int]] = {}
-    starts: dict[QueueLeases, int] = {}  # of the messages that bring no handle
+    offsets: dict[QueueReservations, list[int]] = {}
+    starts: dict[QueueReservations, int] = {}  # of the messages that bring no handle
     for delivery in batch.deliveries:
         queue = delivery.queue
         offset = delivery.offset
@@ -146,7 +146,7 @@ def format_lapsed(deliveries: list[PopDelivery]) -> str:
     )
 
 
-def _find_retry_marker(wish: PopWish, queue: QueueLeases) -> str:
+def _find_retry_marker(wish: PopWish, queue: QueueReservations) -> str:
     if queue.stored_topic == wish.topic:
         return IN_TOPIC
     return IN_RETRY_V1 if queue.topic == pop_retry_topic_v1(wish.group, wish.topic) else IN_RETRY_V2

@@ -1,7 +1,8 @@
 """Creates the parts of pop consumption, and reports their metrics.
 
 The rest of the broker uses `BrokerPop` for the routes, the background tasks and the metrics of pop.
-The lease table is keyed by `topic@group`. Leases in lite topics are reported under their parent.
+The reservation table is keyed by `topic@group`. Reservations in lite topics are reported under
+their parent.
 """
 
 from collections.abc import Iterable, Iterator
@@ -20,9 +21,9 @@ from broker_trio.broker.groups.topic_starts import TopicStarts
 from broker_trio.broker.pop.acking import AckRequests
 from broker_trio.broker.pop.choosing import QueueChooser
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
-from broker_trio.broker.pop.leases import QueueLeases
 from broker_trio.broker.pop.popping import PopRequests
 from broker_trio.broker.pop.proxies import ProxyRoster
+from broker_trio.broker.pop.reservations import QueueReservations
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.pop.taking import PopTaker, TopicSource
 from broker_trio.broker.produce.dead_letters import DeadLetterWriter
@@ -88,13 +89,13 @@ class BrokerPop:
         self._proxies.session_closed(session)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Read the leases, then work until cancelled. Raises `StoreFailed`."""
+        """Read the reservations, then work until cancelled. Raises `StoreFailed`."""
         async with trio.open_nursery() as nursery:
             await nursery.start(self.state.run)
             await self._proxies.run(task_status=task_status)
 
     def samples(self) -> Iterator[Sample]:
-        """Yield the metrics. Only the master reports leases, so that sums count a pair once."""
+        """Yield the metrics. Only the master reports reservations, so sums count a pair once."""
         table = self.state.table
         limits = self.state.limits
         yield sample("brokertrio_pop_waiting_requests", self.state.waiting.count)
@@ -108,12 +109,16 @@ class BrokerPop:
         for key, group in list(table.groups.items()):
             if not key.startswith(LITE_QUEUE_PREFIX):
                 topic, _, name = key.rpartition("@")
-                yield from self._sample_leases(topic, name, group.count, group.queues.values())
-        for (parent, name), leases in list(table.lite.items()):
-            yield from self._sample_leases(parent, name, leases.count, leases.queues.values())
+                yield from self._sample_reservations(
+                    topic, name, group.count, group.queues.values()
+                )
+        for (parent, name), reservations in list(table.lite.items()):
+            yield from self._sample_reservations(
+                parent, name, reservations.count, reservations.queues.values()
+            )
 
-    def _sample_leases(
-        self, topic: str, group: str, count: int, queues: Iterable[QueueLeases]
+    def _sample_reservations(
+        self, topic: str, group: str, count: int, queues: Iterable[QueueReservations]
     ) -> Iterator[Sample]:
         waiting = sum(queue.waiting for queue in queues)
         yield sample("brokertrio_pop_leases", count - waiting, topic, group, "in_flight")

@@ -1,13 +1,14 @@
-"""Joins the lease table, its journal and the waiting pops, and ends leases on time.
+"""Joins the reservation table, its journal and the waiting pops, and ends reservations on time.
 
 All handlers of pop share one `PopState`. A lite queue is a lite topic, and its events go to
 broker/lite/.
 
-A holder's lease may last for hours, and a crash may have lost its ack. So after a crash or a
-failover, but not after a clean stop or a switchover, the master cuts these leases to at most 60 s.
+A holder's reservation may last for hours, and a crash may have lost its ack. So after a crash or a
+failover, but not after a clean stop or a switchover, the master cuts these reservations to at most
+60 s.
 
-In an ordered group such a lease blocks its whole queue, so it is cut to 5 s if it is *doubted*.
-Each ack in the queue restarts the 5 s. A lease is doubted in two cases:
+In an ordered group such a reservation blocks its whole queue, so it is cut to 5 s if it is
+*doubted*. Each ack in the queue restarts the 5 s. A reservation is doubted in two cases:
 
 * the flush or replication mode is asynchronous, so even an ack that succeeded may be lost;
 * the record of its pop was not confirmed before a failover, so the response may never have left.
@@ -24,9 +25,9 @@ from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.groups.collaborators import PopProgress
 from broker_trio.broker.groups.offsets import NONE, ConsumerOffsets
 from broker_trio.broker.groups.table import OffsetTable
-from broker_trio.broker.pop.journal import LeaseJournal
-from broker_trio.broker.pop.leases import READY, UNCOUNTED, QueueLeases
-from broker_trio.broker.pop.table import EXPIRED_A_STEP, NAMED_MS, LeaseTable, leases_of
+from broker_trio.broker.pop.journal import ReservationJournal
+from broker_trio.broker.pop.reservations import READY, UNCOUNTED, QueueReservations
+from broker_trio.broker.pop.table import EXPIRED_A_STEP, NAMED_MS, ReservationTable, reservations_of
 from broker_trio.broker.pop.waiting import WaitingPops
 from broker_trio.broker.produce.admission import Admission
 from broker_trio.broker.role import BrokerRole
@@ -46,16 +47,16 @@ DOUBTED_MS: Final = 5_000
 
 
 @final
-class PoppedLeases:
-    """Gives `ConsumerOffsets` access to cursors and leases. Implements `PoppedQueues`."""
+class PoppedReservations:
+    """Gives `ConsumerOffsets` access to cursors and reservations. Implements `PoppedQueues`."""
 
-    def __init__(self, table: LeaseTable, stored: OffsetTable) -> None:
+    def __init__(self, table: ReservationTable, stored: OffsetTable) -> None:
         self.groups = table.groups
         self._table = table
         self._stored = stored
 
     def drop(self, key: str, queue_id: int | None) -> None:
-        """On the master, drop a group's cursor and leases in one queue, or in all for None.
+        """On the master, drop a group's cursor and reservations in one queue, or in all for None.
 
         A slave learns of the drop from its master's record, and a new master from the offsets.
         """
@@ -79,16 +80,16 @@ class PoppedLeases:
         queue = self._table.find(key, queue_id)
         if queue is None:
             return
-        for lease in queue.leases_from(0):
-            if lease.offset >= end:
+        for reservation in queue.reservations_from(0):
+            if reservation.offset >= end:
                 return
-            yield lease.offset
+            yield reservation.offset
 
 
 class LitePopping(Protocol):
     """The work that pop delegates to `BrokerLite` in broker/lite/service.py."""
 
-    def offer_queue(self, queue: QueueLeases) -> None: ...
+    def offer_queue(self, queue: QueueReservations) -> None: ...
 
     def handle_take_over(self) -> None: ...
 
@@ -110,7 +111,7 @@ class PopState:
         clock: Clock,
         config: BrokerConfig,
         *,
-        table: LeaseTable,
+        table: ReservationTable,
     ) -> None:
         self.store = store
         self.role = role
@@ -120,7 +121,7 @@ class PopState:
         self.limits = config.pop
         self.table = table
         self.groups = table.groups
-        self.journal = LeaseJournal(
+        self.journal = ReservationJournal(
             store, admission, role, table, topics, offsets, clock,
             config.store.commit_log_segment_bytes, on_lead=self._take_over,
         )  # fmt: skip
@@ -131,9 +132,9 @@ class PopState:
         self._config = config
         self._was_slave = False  # since this process last took the table over
         self._has_led = False
-        # Ordered queues whose leases were cut to `DOUBTED_MS`, each with the cursor that it had
-        # when this broker became the master.
-        self._doubted_below: dict[QueueLeases, int] = {}
+        # Ordered queues whose reservations were cut to `DOUBTED_MS`, each with the cursor that it
+        # had when this broker became the master.
+        self._doubted_below: dict[QueueReservations, int] = {}
         # The grants that this broker already had as a slave. Those that it reads only after its
         # promotion were not confirmed, so their pops may have got no response.
         self._confirmed_grants: set[int] | None = None
@@ -148,7 +149,7 @@ class PopState:
         self.lite = lite
 
     def check_leads(self) -> None:
-        """Raise `Refused` unless this broker may change leases now."""
+        """Raise `Refused` unless this broker may change reservations now."""
         self.role.check_master()
         self.journal.check_leads()
 
@@ -158,11 +159,11 @@ class PopState:
             return False
         return config.consume_message_orderly or bound_parent(config) is not None
 
-    def pop_time(self, queue: QueueLeases | None = None) -> int:
+    def pop_time(self, queue: QueueReservations | None = None) -> int:
         """Return `popTime` for a response. Acks repeat it, which reveals an earlier master's."""
         return max(self.clock.wall_ms(), self.find_oldest_pop_time(queue))
 
-    def find_oldest_pop_time(self, queue: QueueLeases | None) -> int:
+    def find_oldest_pop_time(self, queue: QueueReservations | None) -> int:
         """Return the earliest current `popTime`. Older ones predate a failover, reset or expiry."""
         if queue is None or queue.lite is None:
             return self.led_since_ms
@@ -176,7 +177,7 @@ class PopState:
     def note_sooner(self) -> None:
         self._alarm.within(self._seconds_to_expiry())
 
-    def note_ready(self, queue: QueueLeases) -> None:
+    def note_ready(self, queue: QueueReservations) -> None:
         self._wake(queue)
 
     def _handle_arrivals(self, entries: list[Entry]) -> None:
@@ -200,7 +201,7 @@ class PopState:
             holder.until_ms = self.table.now_ms() + NAMED_MS
         self._doubted_below = {}
         if not self._is_planned_start():
-            self._shorten_held_leases()
+            self._shorten_held_reservations()
         self._confirmed_grants = None
         self._was_slave = False
         self._has_led = True
@@ -219,8 +220,8 @@ class PopState:
             return self._config.replication.mode == "async"
         return not self.store.is_sync
 
-    def _shorten_held_leases(self) -> None:
-        """After a crash or a failover, cut holders' leases to 60 s, or to 5 s if doubted."""
+    def _shorten_held_reservations(self) -> None:
+        """After a crash or a failover, cut holders' reservations to 60 s, or to 5 s if doubted."""
         table = self.table
         now_ms = table.now_ms()
         may_lack_acks = self._may_lack_durable_acks()
@@ -229,15 +230,19 @@ class PopState:
             may_be_unsent = confirmed is not None and grant.number not in confirmed
             is_doubted = (may_lack_acks or may_be_unsent) and self.is_ordered(grant.group)
             due_ms = now_ms + (DOUBTED_MS if is_doubted else RESTORED_MS)
-            for queue, lease in leases_of(grant):
+            for queue, reservation in reservations_of(grant):
                 if is_doubted:
                     self._doubted_below[queue] = queue.cursor
-                if lease.due_ms > due_ms:
-                    # If the cut lease runs out, the consumer has not failed: it costs no attempt.
-                    table.put(queue, lease._replace(due_ms=due_ms, state=lease.state | UNCOUNTED))
+                if reservation.due_ms > due_ms:
+                    # If the cut reservation runs out, the consumer has not failed: it costs no
+                    # attempt.
+                    table.put(
+                        queue,
+                        reservation._replace(due_ms=due_ms, state=reservation.state | UNCOUNTED),
+                    )
 
-    def note_progress(self, queue: QueueLeases) -> None:
-        """After an ack, extend the queue's leases that were cut to `DOUBTED_MS`.
+    def note_progress(self, queue: QueueReservations) -> None:
+        """After an ack, extend the queue's reservations that were cut to `DOUBTED_MS`.
 
         The ack shows that their holder did receive the batch, and is working through it.
         """
@@ -245,41 +250,45 @@ class PopState:
             return
         cursor = self._doubted_below[queue]
         due_ms = self.table.now_ms() + DOUBTED_MS
-        rest = [lease for lease in queue.leases_from(0) if lease.grant and lease.offset < cursor]
-        for lease in rest:
-            if lease.due_ms < due_ms:
-                self.table.put(queue, lease._replace(due_ms=due_ms))
+        rest = [
+            reservation
+            for reservation in queue.reservations_from(0)
+            if reservation.grant and reservation.offset < cursor
+        ]
+        for reservation in rest:
+            if reservation.due_ms < due_ms:
+                self.table.put(queue, reservation._replace(due_ms=due_ms))
         if not rest:
             del self._doubted_below[queue]
 
-    def _wake(self, queue: QueueLeases) -> None:
+    def _wake(self, queue: QueueReservations) -> None:
         if queue.lite is not None:
             self.lite.offer_queue(queue)
         elif self.waiting.lines:
             self.waiting.wake(queue.group, queue.topic)
             self.waiting.wake(queue.group, popped_topic(queue.group, queue.topic))
 
-    def note_ended(self, queue: QueueLeases, ended: int) -> None:
-        """After `ended` leases have ended, wake the pops that a limit or an ordered queue held.
+    def note_ended(self, queue: QueueReservations, ended: int) -> None:
+        """After the end of `ended` reservations, wake pops that a limit or an ordered queue held.
 
-        * The broker was at its limit of leases, and has room again: all pops are woken.
+        * The broker was at its limit of reservations, and has room again: all pops are woken.
         * The group was at its own limit: its pops of this topic are woken.
-        * No lease blocks the queue any more, and it has messages: those pops are woken too.
-        * No lease blocks a lite topic any more: it is offered to the group's subscribers.
+        * No reservation blocks the queue any more, and it has messages: those pops are woken too.
+        * No reservation blocks a lite topic any more: it is offered to the group's subscribers.
         """
         if 0 < self.limits.leases_max - self.table.count <= ended:
             self.waiting.wake_all()
         if queue.is_dropped:
             return
         if queue.lite is not None:
-            # If the first lease was acknowledged out of order, it is removed next, which calls
-            # this again. Until then it would pass for a redelivery, and so give this lite topic
-            # priority over all others.
-            if not queue.has_running_lease and not queue.begins_with_early_ack:
+            # If the first reservation was acknowledged out of order, it is removed next, which
+            # calls this again. Until then it would pass for a redelivery, and so give this lite
+            # topic priority over all others.
+            if not queue.has_running_reservation and not queue.begins_with_early_ack:
                 self.lite.offer_queue(queue)
         elif 0 < self.limits.group_leases_max - self.groups[queue.key].count <= ended:
             self._wake(queue)
-        elif not queue.has_running_lease:
+        elif not queue.has_running_reservation:
             end = self.store.queues.max_offset(queue.topic, queue.queue_id)
             if queue.ready or queue.cursor < end:
                 self._wake(queue)

@@ -1,20 +1,22 @@
-"""Keeps the cursors and leases of all groups, and notes what the next record must say. No I/O.
+"""Keeps all groups' cursors and reservations, and notes what the next record must say. No I/O.
 
-Changes of leases and cursors are saved as records of the commit log, by journal.py. The handlers of
-pops and acks move a lease through these states; a *change* sets a new invisible time:
+Changes of reservations and cursors are saved as records of the commit log, by journal.py. The
+handlers of pops and acks move a reservation through these states; a *change* sets a new invisible
+time:
 
     pop ─▶ in flight ── ack ─▶ gone
               │ change ─▶ waiting ─┐
               └─ its time passes ──┴─▶ ready ─▶ the next pop, or a dead letter
 
 Deadlines are by the table's own clock. It runs with the monotonic clock, and each record carries
-its reading, so that the slave and the next start go on from there: a lease may last longer than it
-should, and never shorter.
+its reading, so that the slave and the next start go on from there: a reservation may last longer
+than it should, and never shorter.
 
-A lease with an early ack stays until the messages before it are acknowledged, because a redelivery
-of an earlier message must repeat this one too.
+A reservation with an early ack stays until the messages before it are acknowledged, because a
+redelivery of an earlier message must repeat this one too.
 
-A lite topic has a `QueueLeases` like any queue, and is also listed in `LeaseTable.lite`.
+A lite topic has a `QueueReservations` like any queue, and is also listed in
+`ReservationTable.lite`.
 """
 
 from collections import Counter
@@ -24,19 +26,19 @@ from typing import Final, Protocol, final
 
 import msgspec
 
-from broker_trio.broker.pop.leases import (
+from broker_trio.broker.pop.reservations import (
     ATTEMPT,
     NO_GRANT,
     READY,
     UNCOUNTED,
     WAITING,
     LitePart,
-    PopLease,
-    QueueLeases,
+    QueueReservations,
+    Reservation,
 )
 from broker_trio.runtime.seams import Clock
 
-GRANTS_MAX: Final = 100_000  # beyond it a pop's leases have neither holder nor attempt id
+GRANTS_MAX: Final = 100_000  # beyond it a pop's reservations have neither holder nor attempt id
 EXPIRED_A_STEP: Final = 1_000
 NAMED_MS: Final = 30_000  # how long a holder counts as connected after a proxy has named it
 EVENTS: Final = ("acknowledged", "redelivered", "expired", "released", "deleted")
@@ -51,34 +53,34 @@ class Grant(msgspec.Struct, eq=False):
     attempt_id: str
     session: int = 0
     granted_ms: int = 0
-    leases: dict[tuple[QueueLeases, int], None] = {}
+    reservations: dict[tuple[QueueReservations, int], None] = {}
 
 
-class LeaseHolder(msgspec.Struct, eq=False):
-    """A proxy's client that has leases, which end at `until_ms` unless it is named again."""
+class ReservationHolder(msgspec.Struct, eq=False):
+    """A proxy's client that has reservations, which end at `until_ms` unless it is named again."""
 
     until_ms: int
     grants: dict[int, Grant] = {}
 
 
-class GroupLeases(msgspec.Struct, eq=False):
+class GroupReservations(msgspec.Struct, eq=False):
     """One group in one topic. `resets` is the count of its offset resets in the last record."""
 
-    queues: dict[int, QueueLeases] = {}
+    queues: dict[int, QueueReservations] = {}
     count: int = 0
     resets: int = 0
     pops: int = 0
 
 
-class LiteLeases(msgspec.Struct, eq=False):
-    """One group's active lite topics in one parent, by name, and the count of their leases."""
+class LiteReservations(msgspec.Struct, eq=False):
+    """One group's active lite topics in one parent, by name, and their count of reservations."""
 
-    queues: dict[str, QueueLeases] = {}
+    queues: dict[str, QueueReservations] = {}
     count: int = 0
 
 
-class LeaseWatcher(Protocol):
-    """Acts on the changes of a `LeaseTable`. See `PopState` in state.py."""
+class ReservationWatcher(Protocol):
+    """Acts on the changes of a `ReservationTable`. See `PopState` in state.py."""
 
     def note_dirty(self) -> None:
         """There is something for the next record."""
@@ -86,26 +88,26 @@ class LeaseWatcher(Protocol):
     def note_sooner(self) -> None:
         """The next deadline may be earlier than it was."""
 
-    def note_ready(self, queue: QueueLeases, /) -> None:
+    def note_ready(self, queue: QueueReservations, /) -> None:
         """A queue has a message for the next pop."""
 
-    def note_ended(self, queue: QueueLeases, count: int, /) -> None:
-        """Leases of a queue have ended."""
+    def note_ended(self, queue: QueueReservations, count: int, /) -> None:
+        """Reservations of a queue have ended."""
 
 
 @final
-class LeaseTable:
-    """All cursors and leases of one broker. Each method is atomic."""
+class ReservationTable:
+    """All cursors and reservations of one broker. Each method is atomic."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._shift_ms = 0
         self.events = Counter(dict.fromkeys(EVENTS, 0))
-        self.groups: dict[str, GroupLeases] = {}  # by `topic@group`
-        self._watcher: LeaseWatcher
+        self.groups: dict[str, GroupReservations] = {}  # by `topic@group`
+        self._watcher: ReservationWatcher
         self.clear()
 
-    def attach(self, watcher: LeaseWatcher) -> None:
+    def attach(self, watcher: ReservationWatcher) -> None:
         """Call this once, before the first change. The table is built before its watcher."""
         self._watcher = watcher
 
@@ -118,14 +120,14 @@ class LeaseTable:
         self.count = 0
         self.queue_count = 0
         self.lite_queue_count = 0
-        self.lite: dict[tuple[str, str], LiteLeases] = {}  # by parent and group
+        self.lite: dict[tuple[str, str], LiteReservations] = {}  # by parent and group
         self._last_grant = 0
         self.grants: dict[int, Grant] = {}
-        self.holders: dict[str, LeaseHolder] = {}
+        self.holders: dict[str, ReservationHolder] = {}
         self.attempts: dict[tuple[str, str, str], Grant] = {}  # by group, holder and attempt id
-        self.dirty: dict[QueueLeases, None] = {}
+        self.dirty: dict[QueueReservations, None] = {}
         self.dropped: dict[tuple[str, int], None] = {}  # by key and queue id, until it is logged
-        self._timed: dict[QueueLeases, int] = {}  # lower bounds of the queues' deadlines
+        self._timed: dict[QueueReservations, int] = {}  # lower bounds of the queues' deadlines
         self.soonest_ms = READY
 
     def now_ms(self) -> int:
@@ -137,31 +139,33 @@ class LeaseTable:
 
     # -- queues -----------------------------------------------------------------------------------
 
-    def queues(self) -> Iterator[QueueLeases]:
+    def queues(self) -> Iterator[QueueReservations]:
         return (queue for group in self.groups.values() for queue in group.queues.values())
 
-    def find(self, key: str, queue_id: int) -> QueueLeases | None:
+    def find(self, key: str, queue_id: int) -> QueueReservations | None:
         group = self.groups.get(key)
         return None if group is None else group.queues.get(queue_id)
 
-    def open(self, key: str, queue_id: int, cursor: int) -> QueueLeases:
+    def open(self, key: str, queue_id: int, cursor: int) -> QueueReservations:
         """Begin a group's state in a queue."""
-        queue = QueueLeases(key, queue_id, cursor)
-        self.groups.setdefault(key, GroupLeases()).queues[queue_id] = queue
+        queue = QueueReservations(key, queue_id, cursor)
+        self.groups.setdefault(key, GroupReservations()).queues[queue_id] = queue
         self.queue_count += 1
         if queue.lite is not None:
-            leases = self.lite.setdefault((queue.lite.parent, queue.group), LiteLeases())
-            leases.queues[queue.lite.name] = queue
+            reservations = self.lite.setdefault(
+                (queue.lite.parent, queue.group), LiteReservations()
+            )
+            reservations.queues[queue.lite.name] = queue
             self.lite_queue_count += 1
         self._mark_dirty(queue)
         return queue
 
-    def drop(self, queue: QueueLeases) -> None:
-        """Forget a cursor and its leases, so that the group goes on at its committed offset."""
+    def drop(self, queue: QueueReservations) -> None:
+        """Forget a cursor and its reservations, so the group goes on at its committed offset."""
         group = self.groups[queue.key]
         if self.grants:
-            for lease in queue.leases_from(0):
-                self._remove_from_grant(queue, lease.offset, lease.grant)
+            for reservation in queue.reservations_from(0):
+                self._remove_from_grant(queue, reservation.offset, reservation.grant)
         self._add_to_counts(queue, -queue.count)
         del group.queues[queue.queue_id]
         if not group.queues:
@@ -180,52 +184,56 @@ class LeaseTable:
         self._watcher.note_ended(queue, queue.count)
 
     def _forget_lite_queue(self, part: LitePart, group: str) -> None:
-        leases = self.lite[part.parent, group]
-        del leases.queues[part.name]
+        reservations = self.lite[part.parent, group]
+        del reservations.queues[part.name]
         self.lite_queue_count -= 1
-        if not leases.queues:
+        if not reservations.queues:
             del self.lite[part.parent, group]
 
-    def count_group_leases(self, queue: QueueLeases) -> int:
-        """Count the leases of the queue's group in its topic, or in all names of its parent."""
+    def count_group_reservations(self, queue: QueueReservations) -> int:
+        """Count the group's reservations in the queue's topic, or in all names of its parent."""
         if queue.lite is None:
             return self.groups[queue.key].count
         return self.lite[queue.lite.parent, queue.group].count
 
-    def move(self, queue: QueueLeases, cursor: int) -> None:
+    def move(self, queue: QueueReservations, cursor: int) -> None:
         queue.cursor = cursor
         self._mark_dirty(queue)
 
-    def skip_to(self, queue: QueueLeases, offset: int) -> int:
-        """Treat all messages before `offset` as acknowledged; return how many had a lease."""
-        passed = list(takewhile(lambda lease: lease.offset < offset, queue.leases_from(0)))
-        for lease in passed:
-            self.remove(queue, lease.offset)
+    def skip_to(self, queue: QueueReservations, offset: int) -> int:
+        """Treat all messages before `offset` as acknowledged; return how many had a reservation."""
+        passed = list(
+            takewhile(lambda reservation: reservation.offset < offset, queue.reservations_from(0))
+        )
+        for reservation in passed:
+            self.remove(queue, reservation.offset)
         if offset > queue.cursor:
             self.move(queue, offset)
         return len(passed)
 
-    # -- leases -----------------------------------------------------------------------------------
+    # -- reservations -----------------------------------------------------------------------------
 
-    def lend(self, queue: QueueLeases, offsets: Sequence[int], due_ms: int, grant: int) -> None:
-        """Lease messages at or after the cursor. The caller moves the cursor past them."""
+    def lend(
+        self, queue: QueueReservations, offsets: Sequence[int], due_ms: int, grant: int
+    ) -> None:
+        """Reserve messages at or after the cursor. The caller moves the cursor past them."""
         queue.extend(offsets, due_ms, ATTEMPT, grant)
         self._add_to_counts(queue, len(offsets))
         if grant:
-            self.grants[grant].leases.update({(queue, offset): None for offset in offsets})
+            self.grants[grant].reservations.update({(queue, offset): None for offset in offsets})
         self._arm(queue, due_ms)
 
-    def put(self, queue: QueueLeases, lease: PopLease) -> None:
-        """Add or replace a lease."""
-        self._replace(queue, lease)
-        self._mark_dirty(queue, lease.offset)
+    def put(self, queue: QueueReservations, reservation: Reservation) -> None:
+        """Add or replace a reservation."""
+        self._replace(queue, reservation)
+        self._mark_dirty(queue, reservation.offset)
 
-    def release(self, queue: QueueLeases, lease: PopLease) -> None:
+    def release(self, queue: QueueReservations, reservation: Reservation) -> None:
         """Make a message ready for the next pop."""
-        self.put(queue, PopLease(lease.offset, READY, lease.state | WAITING))
+        self.put(queue, Reservation(reservation.offset, READY, reservation.state | WAITING))
 
-    def remove(self, queue: QueueLeases, offset: int) -> bool:
-        """Remove a lease; return whether there was one."""
+    def remove(self, queue: QueueReservations, offset: int) -> bool:
+        """Remove a reservation; return whether there was one."""
         grant = queue.remove(offset)
         if grant is None:
             return False
@@ -238,43 +246,47 @@ class LeaseTable:
         self._watcher.note_ended(queue, 1)
         return True
 
-    def acknowledge(self, queue: QueueLeases, offset: int, *, is_ordered: bool) -> bool:
-        """End a lease, or note its early ack. Return whether the message had no ack before."""
+    def acknowledge(self, queue: QueueReservations, offset: int, *, is_ordered: bool) -> bool:
+        """End a reservation, or note its early ack. Return whether this is its first ack."""
         if not is_ordered or offset <= queue.lowest:
-            was_leased = self.remove(queue, offset)
+            was_reserved = self.remove(queue, offset)
             self.apply_early_acks(queue)
-            return was_leased
-        lease = queue.get_unacknowledged(offset)
-        if lease is None:
+            return was_reserved
+        reservation = queue.get_unacknowledged(offset)
+        if reservation is None:
             return False
         queue.lapsed.discard(offset)
         # A repeat would be for the failure of another message, so it costs no attempt.
-        self.put(queue, PopLease(offset, READY, (lease.state | UNCOUNTED) & ~WAITING))
+        self.put(queue, Reservation(offset, READY, (reservation.state | UNCOUNTED) & ~WAITING))
         return True
 
-    def apply_early_acks(self, queue: QueueLeases) -> None:
-        """Remove the leases with an early ack that no unacknowledged message precedes any more."""
+    def apply_early_acks(self, queue: QueueReservations) -> None:
+        """Remove the reservations with an early ack that no unacknowledged message precedes."""
         while queue.begins_with_early_ack:
             self.remove(queue, queue.lowest)
 
-    def void_early_acks(self, queue: QueueLeases) -> None:
+    def void_early_acks(self, queue: QueueReservations) -> None:
         """Cancel the queue's early acks, so that those messages follow a redelivered one."""
-        acknowledged = (lease for lease in queue.leases_from(0) if lease.has_early_ack)
-        for lease in list(islice(acknowledged, queue.early_acks)):
-            self.release(queue, lease)
+        acknowledged = (
+            reservation for reservation in queue.reservations_from(0) if reservation.has_early_ack
+        )
+        for reservation in list(islice(acknowledged, queue.early_acks)):
+            self.release(queue, reservation)
 
     def expire(self) -> int:
-        """Make some leases ready whose time has passed, and count them. That needs no record."""
+        """Make some expired reservations ready, and count them. That needs no record."""
         now_ms = self.now_ms()
         room = EXPIRED_A_STEP
         due = (queue for queue, due_ms in self._timed.items() if due_ms <= now_ms)
         for queue in list(islice(due, EXPIRED_A_STEP)):
-            for lease in queue.take_expired(now_ms, room):
-                if not lease.state & WAITING:
-                    queue.lapsed.add(lease.offset)
+            for reservation in queue.take_expired(now_ms, room):
+                if not reservation.state & WAITING:
+                    queue.lapsed.add(reservation.offset)
                     if self.is_logged:
                         self.events["expired"] += 1
-                self._replace(queue, PopLease(lease.offset, READY, lease.state | WAITING))
+                self._replace(
+                    queue, Reservation(reservation.offset, READY, reservation.state | WAITING)
+                )
                 room -= 1
             if (soonest_ms := queue.soonest_ms) == READY:
                 del self._timed[queue]
@@ -283,34 +295,34 @@ class LeaseTable:
         self.soonest_ms = min(self._timed.values(), default=READY)
         return EXPIRED_A_STEP - room
 
-    def _replace(self, queue: QueueLeases, lease: PopLease) -> None:
-        old_grant = queue.put(lease)
-        if lease.grant:
-            self.grants[lease.grant].leases[queue, lease.offset] = None
+    def _replace(self, queue: QueueReservations, reservation: Reservation) -> None:
+        old_grant = queue.put(reservation)
+        if reservation.grant:
+            self.grants[reservation.grant].reservations[queue, reservation.offset] = None
         if old_grant is None:
             self._add_to_counts(queue, 1)
-        elif old_grant != lease.grant:
-            self._remove_from_grant(queue, lease.offset, old_grant)
-        if lease.due_ms == READY:
+        elif old_grant != reservation.grant:
+            self._remove_from_grant(queue, reservation.offset, old_grant)
+        if reservation.due_ms == READY:
             self._watcher.note_ready(queue)
         else:
-            self._arm(queue, lease.due_ms)
+            self._arm(queue, reservation.due_ms)
 
-    def _add_to_counts(self, queue: QueueLeases, step: int) -> None:
+    def _add_to_counts(self, queue: QueueReservations, step: int) -> None:
         self.count += step
         self.groups[queue.key].count += step
         if queue.lite is not None:
             self.lite[queue.lite.parent, queue.group].count += step
 
-    def _arm(self, queue: QueueLeases, due_ms: int) -> None:
+    def _arm(self, queue: QueueReservations, due_ms: int) -> None:
         if due_ms < self._timed.get(queue, READY):
             self._timed[queue] = due_ms
             if due_ms < self.soonest_ms:
                 self.soonest_ms = due_ms
                 self._watcher.note_sooner()
 
-    def _mark_dirty(self, queue: QueueLeases, offset: int = READY) -> None:
-        """Note that the next record must have the queue, and the lease at `offset` if given."""
+    def _mark_dirty(self, queue: QueueReservations, offset: int = READY) -> None:
+        """Note that the next record needs the queue, and the reservation at `offset` if given."""
         if not self.is_logged:
             return
         if offset < queue.logged_cursor:
@@ -322,7 +334,7 @@ class LeaseTable:
     # -- grants -----------------------------------------------------------------------------------
 
     def new_grant(self, group: str, holder: str, attempt_id: str, session: int) -> int:
-        """Return the number for the leases of one pop; the caller must make at least one."""
+        """Return the number for the reservations of one pop; the caller must make at least one."""
         if not (holder or attempt_id) or len(self.grants) >= GRANTS_MAX:
             return NO_GRANT
         grant = Grant(self._last_grant + 1, group, holder, attempt_id, session, self.now_ms())
@@ -335,15 +347,17 @@ class LeaseTable:
         if grant.attempt_id:
             self.attempts[grant.group, grant.holder, grant.attempt_id] = grant
         if grant.holder:
-            holder = self.holders.setdefault(grant.holder, LeaseHolder(self.now_ms() + NAMED_MS))
+            holder = self.holders.setdefault(
+                grant.holder, ReservationHolder(self.now_ms() + NAMED_MS)
+            )
             holder.grants[grant.number] = grant
 
-    def _remove_from_grant(self, queue: QueueLeases, offset: int, number: int) -> None:
+    def _remove_from_grant(self, queue: QueueReservations, offset: int, number: int) -> None:
         if number == NO_GRANT:
             return
         grant = self.grants[number]
-        del grant.leases[queue, offset]
-        if grant.leases:
+        del grant.reservations[queue, offset]
+        if grant.reservations:
             return
         del self.grants[grant.number]
         key = (grant.group, grant.holder, grant.attempt_id)
@@ -355,7 +369,9 @@ class LeaseTable:
                 del self.holders[grant.holder]
 
 
-def leases_of(grant: Grant) -> list[tuple[QueueLeases, PopLease]]:
-    """The leases of a grant, by queue and offset."""
-    leases = sorted(grant.leases, key=lambda one: (one[0].key, one[0].queue_id, one[1]))
-    return [(queue, lease) for queue, offset in leases if (lease := queue.get(offset))]
+def reservations_of(grant: Grant) -> list[tuple[QueueReservations, Reservation]]:
+    """The reservations of a grant, by queue and offset."""
+    reservations = sorted(grant.reservations, key=lambda one: (one[0].key, one[0].queue_id, one[1]))
+    return [
+        (queue, reservation) for queue, offset in reservations if (reservation := queue.get(offset))
+    ]

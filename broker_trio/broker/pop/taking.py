@@ -1,18 +1,18 @@
-"""Chooses and leases the messages of one pop, in one task step.
+"""Chooses and reserves the messages of one pop, in one task step.
 
 A pop takes, in this order:
 
-    1  the messages of an earlier pop with the same attempt id, if they are still leased
-    2  ready leases, in all queues; one that has had its attempts becomes a dead letter
+    1  the messages of an earlier pop with the same attempt id, if they are still reserved
+    2  ready reservations, in all queues; one that has had its attempts becomes a dead letter
     3  messages from each cursor on; those that the filter rejects only move it
 
 While a group with a filter wait has several filters, steps 2 and 3 each stop in a queue before a
 message that another member wants (broker/consume/sorting.py).
 
-An ordered queue gives nothing while one of its leases is not ready. If messages are not in memory,
-the pop returns what it has. If it has none, it awaits a read from the disk and begins again with
-that result at hand, so no decision rests on a state from before a wait. Such a read is *cold*, and
-`Unfinished` is raised to ask for it.
+An ordered queue gives nothing while one of its reservations is not ready. If messages are not in
+memory, the pop returns what it has. If it has none, it awaits a read from the disk and begins again
+with that result at hand, so no decision rests on a state from before a wait. Such a read is *cold*,
+and `Unfinished` is raised to ask for it.
 
 popping.py calls `PopTaker.take` at each try of a pop, and broker/lite/popping.py uses its parts.
 """
@@ -30,9 +30,9 @@ from broker_trio.broker.consume.sorting import Fate, MessageSorter, SortedRead
 from broker_trio.broker.consume.sql_filters import QueuePosition
 from broker_trio.broker.groups.queue_tally import Wanted
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
-from broker_trio.broker.pop.leases import ATTEMPT, WAITING, PopLease, QueueLeases
+from broker_trio.broker.pop.reservations import ATTEMPT, WAITING, QueueReservations, Reservation
 from broker_trio.broker.pop.state import PopState
-from broker_trio.broker.pop.table import leases_of
+from broker_trio.broker.pop.table import reservations_of
 from broker_trio.broker.pop.waiting import Unfinished
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SubscriptionGroupConfig
@@ -43,8 +43,8 @@ from broker_trio.wire.records.record import queue_offset_of, reconsume_times_of,
 
 BYTES_MAX: Final = 256 << 10  # of a response; its last message may exceed it
 EMPTY_READS_MAX: Final = 4  # in one task step, after which other tasks may run
-# The first duration of a lease for a proxy's client, whatever the pop asks for. proxies.py extends
-# it to hours once that client is known to have received the message.
+# The first duration of a reservation for a proxy's client, whatever the pop asks for. proxies.py
+# extends it to hours once that client is known to have received the message.
 UNCONFIRMED_MS: Final = 60_000
 DEAD_LETTER_AGAIN_MS: Final = 5_000
 CRASH_ATTEMPTS: Final = 40  # extra attempts for a message that may have crashed its consumer
@@ -67,10 +67,10 @@ class ColdRead(NamedTuple):
 class PopWish:
     """What a pop or a notification asks for.
 
-    A lease has *lapsed* if it ran out with no failure reported, as after a crash of its consumer.
-    All messages of that consumer lapse together, although at most one caused the crash. A client
-    that sets `finds_crashes` finds that one by handling suspects alone, and makes it a dead letter
-    itself. So the broker allows lapsed messages `CRASH_ATTEMPTS` more attempts.
+    A reservation has *lapsed* if it ran out with no failure reported, as after a crash of its
+    consumer. All messages of that consumer lapse together, although at most one caused the crash. A
+    client that sets `finds_crashes` finds that one by handling suspects alone, and makes it a dead
+    letter itself. So the broker allows lapsed messages `CRASH_ATTEMPTS` more attempts.
     """
 
     group: str
@@ -94,9 +94,9 @@ class PopWish:
 
 
 class PopDelivery(msgspec.Struct, frozen=True):
-    """A message that a pop has leased, with its record as stored."""
+    """A message that a pop has reserved, with its record as stored."""
 
-    queue: QueueLeases
+    queue: QueueReservations
     offset: int
     attempt: int
     record: bytes
@@ -107,7 +107,7 @@ class PopBatch:
     """The deliveries of one pop so far."""
 
     wish: PopWish
-    queues: list[QueueLeases]
+    queues: list[QueueReservations]
     due_ms: int
     attempts_max: int
     deliveries: list[PopDelivery] = field(default_factory=list)
@@ -123,9 +123,9 @@ class PopBatch:
 
 
 class MessageSource(Protocol):
-    """Reads the messages of leased queues, and counts those that a group gets or skips."""
+    """Reads the messages of popped queues, and counts those that a group gets or skips."""
 
-    def find_end(self, queue: QueueLeases) -> int:
+    def find_end(self, queue: QueueReservations) -> int:
         """Return the offset after the last readable message."""
         ...
 
@@ -137,16 +137,18 @@ class MessageSource(Protocol):
 
     def offset_of(self, record: bytes) -> int: ...
 
-    def skip_deleted(self, queue: QueueLeases) -> None:
+    def skip_deleted(self, queue: QueueReservations) -> None:
         """Move the queue past the messages that retention has deleted."""
         ...
 
-    def note_lost(self, queue: QueueLeases, offset: int, cause: SkipCause) -> None:
-        """Count a leased message that can no longer be read."""
+    def note_lost(self, queue: QueueReservations, offset: int, cause: SkipCause) -> None:
+        """Count a reserved message that can no longer be read."""
         ...
 
-    def note_read(self, queue: QueueLeases, read: range, leased: GetResult, wanted: Wanted) -> None:
-        """Count the offsets in `read`: those in `leased` as delivered, the others as skipped."""
+    def note_read(
+        self, queue: QueueReservations, read: range, reserved: GetResult, wanted: Wanted
+    ) -> None:
+        """Count the offsets in `read`: those in `reserved` as delivered, the others as skipped."""
         ...
 
 
@@ -160,7 +162,7 @@ class TopicSource:
         self._tallies = state.offsets.tallies  # counts of each group's read and skipped messages
         self._reader = reader
 
-    def find_end(self, queue: QueueLeases) -> int:
+    def find_end(self, queue: QueueReservations) -> int:
         return self._queues.max_offset(queue.topic, queue.queue_id)
 
     def get_nowait(self, position: QueuePosition, count: int, wanted: Wanted) -> GetResult:
@@ -172,25 +174,28 @@ class TopicSource:
     def offset_of(self, record: bytes) -> int:
         return queue_offset_of(record)
 
-    def skip_deleted(self, queue: QueueLeases) -> None:
+    def skip_deleted(self, queue: QueueReservations) -> None:
         self._journal.forget_deleted(queue)
 
-    def note_lost(self, queue: QueueLeases, offset: int, cause: SkipCause) -> None:
+    def note_lost(self, queue: QueueReservations, offset: int, cause: SkipCause) -> None:
         self._tallies.skip(queue.key, queue.queue_id, [(offset, offset + 1)], cause)
 
-    def note_read(self, queue: QueueLeases, read: range, leased: GetResult, wanted: Wanted) -> None:
+    def note_read(
+        self, queue: QueueReservations, read: range, reserved: GetResult, wanted: Wanted
+    ) -> None:
         tallies = self._tallies
-        note = tallies.note_delivery if leased.count else tallies.note_read
+        note = tallies.note_delivery if reserved.count else tallies.note_read
         reads = note(queue.key, queue.queue_id, read.start, read.stop)
-        reads.is_held = False  # Only a pull counts as in flight by its reads. A pop has leases.
-        if wanted != reads.wanted or len(read) > leased.count:
-            note_undelivered(tallies, queue.key, queue.queue_id, read, leased, wanted)
+        # Only a pull counts as in flight by its reads. A pop has reservations.
+        reads.is_held = False
+        if wanted != reads.wanted or len(read) > reserved.count:
+            note_undelivered(tallies, queue.key, queue.queue_id, read, reserved, wanted)
         tallies.count_read(queue.key, queue.queue_id, read.stop)
 
 
 @final
 class PopTaker:
-    """Leases the messages of one source, on the master."""
+    """Reserves the messages of one source, on the master."""
 
     def __init__(self, state: PopState, source: MessageSource, dead: PopDeadLetters) -> None:
         self._log = state.store.log
@@ -201,7 +206,7 @@ class PopTaker:
         self._dead = dead
 
     def begin_batch(
-        self, wish: PopWish, group: SubscriptionGroupConfig, queues: list[QueueLeases]
+        self, wish: PopWish, group: SubscriptionGroupConfig, queues: list[QueueReservations]
     ) -> PopBatch:
         lasts_ms = UNCONFIRMED_MS if wish.holder else wish.invisible_ms
         attempts_max = wish.attempts_max or max(group.retry_max_times, 0) + 1
@@ -211,10 +216,10 @@ class PopTaker:
         self,
         wish: PopWish,
         group: SubscriptionGroupConfig,
-        queues: list[QueueLeases],
+        queues: list[QueueReservations],
         sorter: MessageSorter | None,
     ) -> PopBatch:
-        """Lease what there is, which may be nothing. Raises `Refused` and `Unfinished`."""
+        """Reserve what there is, which may be nothing. Raises `Refused` and `Unfinished`."""
         batch = self.begin_batch(wish, group, queues)
         batch.sorter = sorter
         if wish.attempt_id and self.take_again(batch):
@@ -228,32 +233,32 @@ class PopTaker:
             wish.cold.clear()
         return batch
 
-    def take_from(self, batch: PopBatch, queues: list[QueueLeases]) -> None:
+    def take_from(self, batch: PopBatch, queues: list[QueueReservations]) -> None:
         """Add ready and then new messages to a batch. Raises `Refused` and `Unfinished`.
 
-        An ordered queue redelivers only when all its leases are ready. It gives new messages only
-        when it has no lease at all, so never in the same pop as a redelivery.
+        An ordered queue redelivers only when all its reservations are ready. It gives new messages
+        only when it has no reservation at all, so never in the same pop as a redelivery.
         """
         is_ordered = batch.wish.is_ordered
         for queue in queues:
-            if queue.ready and not (is_ordered and queue.has_running_lease):
+            if queue.ready and not (is_ordered and queue.has_running_reservation):
                 self._take_ready(batch, queue)
         for queue in queues:
             if batch.room and not (is_ordered and queue.count):
                 self._take_new(batch, queue)
 
-    def count_available(self, queues: list[QueueLeases], *, is_ordered: bool) -> int:
+    def count_available(self, queues: list[QueueReservations], *, is_ordered: bool) -> int:
         """Count the messages that a pop without a filter could take from these queues."""
         count = 0
         for queue in queues:
-            if is_ordered and queue.has_running_lease:
+            if is_ordered and queue.has_running_reservation:
                 continue
             unread = max(self._source.find_end(queue) - queue.cursor, 0)
-            count += queue.ready + min(unread, self._count_free_leases(queue))
+            count += queue.ready + min(unread, self._count_free_reservations(queue))
         return count
 
-    def _count_free_leases(self, queue: QueueLeases) -> int:
-        of_group = self._limits.group_leases_max - self._table.count_group_leases(queue)
+    def _count_free_reservations(self, queue: QueueReservations) -> int:
+        of_group = self._limits.group_leases_max - self._table.count_group_reservations(queue)
         of_broker = self._limits.leases_max - self._table.count
         return max(min(of_group, of_broker), 0)
 
@@ -291,10 +296,10 @@ class PopTaker:
         if batch.empty_reads >= EMPTY_READS_MAX:
             raise Unfinished(trio.lowlevel.checkpoint)
 
-    # -- leasing ----------------------------------------------------------------------------------
+    # -- reserving --------------------------------------------------------------------------------
 
     def _ensure_grant(self, batch: PopBatch) -> int:
-        """Return the number that ties this pop's leases to its holder and its attempt id."""
+        """Return the number that ties this pop's reservations to its holder and its attempt id."""
         if batch.grant is None:
             wish = batch.wish
             batch.grant = self._table.new_grant(
@@ -304,8 +309,8 @@ class PopTaker:
 
     def _redeliver(self, batch: PopBatch, delivery: PopDelivery) -> None:
         state = delivery.attempt * ATTEMPT  # The attempt's number is packed above two flag bits.
-        lease = PopLease(delivery.offset, batch.due_ms, state, self._ensure_grant(batch))
-        self._table.put(delivery.queue, lease)
+        reservation = Reservation(delivery.offset, batch.due_ms, state, self._ensure_grant(batch))
+        self._table.put(delivery.queue, reservation)
         if batch.wish.is_ordered:
             # Later messages that are acknowledged already must follow this one again, in order.
             self._table.void_early_acks(delivery.queue)
@@ -319,27 +324,30 @@ class PopTaker:
         if grant is None:
             return False
         found = []
-        for queue, lease in leases_of(grant):
+        for queue, reservation in reservations_of(grant):
             if queue not in batch.queues:
                 continue
-            got = self.read(wish, (queue.topic, queue.queue_id, lease.offset), 1)
-            if got.records and self._source.offset_of(got.records[0]) == lease.offset:
-                found.append(PopDelivery(queue, lease.offset, lease.attempt, got.records[0]))
+            got = self.read(wish, (queue.topic, queue.queue_id, reservation.offset), 1)
+            if got.records and self._source.offset_of(got.records[0]) == reservation.offset:
+                found.append(
+                    PopDelivery(queue, reservation.offset, reservation.attempt, got.records[0])
+                )
         for delivery in found:  # only now, since a read may raise `Unfinished`
             self._redeliver(batch, delivery)
         return bool(found)
 
-    def _take_ready(self, batch: PopBatch, queue: QueueLeases) -> None:
-        """Handle a queue's ready leases by ascending offset, until the batch is full.
+    def _take_ready(self, batch: PopBatch, queue: QueueReservations) -> None:
+        """Handle a queue's ready reservations by ascending offset, until the batch is full.
 
-        Each lease is in one of five cases:
+        Each reservation is in one of five cases:
 
         1. It has an *early ack*: in an ordered queue, it was acknowledged before an earlier
            message. If 4 timed out and 5 was acknowledged, redelivering 4 cancels that ack. But if 4
-           became a dead letter or was lost, the ack stands, and the lease of 5 just ends.
-        2. Its message has expired or is damaged. The lease ends, and is counted as lost.
+           became a dead letter or was lost, the ack stands, and the reservation of 5 just ends.
+        2. Its message has expired or is damaged. The reservation ends, and is counted as lost.
         3. It has no attempts left. The message becomes a dead letter. If the log refuses that, the
-           lease is postponed, and an ordered pop stops here so that no later message overtakes it.
+           reservation is postponed, and an ordered pop stops here so that no later message
+           overtakes it.
         4. It is for a member with another filter. The pop stops here, or the sorter has made it a
            dead letter.
         5. Otherwise the message is delivered again.
@@ -347,61 +355,75 @@ class PopTaker:
         self._source.skip_deleted(queue)
         sorter = batch.sorter
         while queue.ready and batch.room:
-            leases = queue.ready_run(batch.room)
-            first = leases[0].offset
+            reservations = queue.ready_run(batch.room)
+            first = reservations[0].offset
             if sorter is not None and not sorter.begin_read(_name_redeliveries(queue), first):
                 return
             delivered_before = len(batch.deliveries)
-            got = self.read(batch.wish, (queue.topic, queue.queue_id, first), len(leases))
+            got = self.read(batch.wish, (queue.topic, queue.queue_id, first), len(reservations))
             records = {self._source.offset_of(record): record for record in got.records}
             read_count = max(got.next_begin_offset - first, 1)
-            for lease in leases[:read_count]:
-                record = records.get(lease.offset)
-                # `lease` is a copy. If a redelivery has cancelled its ack since, `early_acks` is 0.
-                if queue.early_acks and lease.has_early_ack:
-                    self._table.remove(queue, lease.offset)
+            for reservation in reservations[:read_count]:
+                record = records.get(reservation.offset)
+                # `reservation` is a copy. If a redelivery has cancelled its ack since, `early_acks`
+                # is 0.
+                if queue.early_acks and reservation.has_early_ack:
+                    self._table.remove(queue, reservation.offset)
                 elif record is None:
-                    self._drop_lost(queue, lease, "damaged" if got.damaged else "retention")
-                elif _count_next_attempt(batch.wish, queue, lease, record) > batch.attempts_max:
-                    if not self._try_dead_letter(queue, lease, record) and batch.wish.is_ordered:
+                    self._drop_lost(queue, reservation, "damaged" if got.damaged else "retention")
+                elif (
+                    _count_next_attempt(batch.wish, queue, reservation, record) > batch.attempts_max
+                ):
+                    if (
+                        not self._try_dead_letter(queue, reservation, record)
+                        and batch.wish.is_ordered
+                    ):
                         return
-                elif not self._offer_again(batch, queue, lease, record):
+                elif not self._offer_again(batch, queue, reservation, record):
                     return
             if len(batch.deliveries) == delivered_before and queue.ready:
                 self._count_empty_read(batch)
 
     def _offer_again(
-        self, batch: PopBatch, queue: QueueLeases, lease: PopLease, record: bytes
+        self, batch: PopBatch, queue: QueueReservations, reservation: Reservation, record: bytes
     ) -> bool:
         """Redeliver a message unless the sorter objects. Return False if it must wait."""
         fate = Fate.DELIVERED
         if batch.sorter is not None:
             fate = batch.sorter.judge(_name_redeliveries(queue), record)
         if fate is Fate.DELIVERED:
-            attempt = _number_next_attempt(batch.wish, queue, lease)
-            self._redeliver(batch, PopDelivery(queue, lease.offset, attempt, record))
+            attempt = _number_next_attempt(batch.wish, queue, reservation)
+            self._redeliver(batch, PopDelivery(queue, reservation.offset, attempt, record))
             self._table.events["redelivered"] += 1
         elif fate is Fate.DEAD:
-            self._table.remove(queue, lease.offset)
+            self._table.remove(queue, reservation.offset)
         return fate is not Fate.WAITS
 
-    def _drop_lost(self, queue: QueueLeases, lease: PopLease, cause: SkipCause) -> None:
-        self._source.note_lost(queue, lease.offset, cause)
-        self._table.remove(queue, lease.offset)
+    def _drop_lost(
+        self, queue: QueueReservations, reservation: Reservation, cause: SkipCause
+    ) -> None:
+        self._source.note_lost(queue, reservation.offset, cause)
+        self._table.remove(queue, reservation.offset)
         self._journal.count_deleted(queue, 1)
 
-    def _try_dead_letter(self, queue: QueueLeases, lease: PopLease, record: bytes) -> bool:
-        """Make a dead letter. If the log refuses it, postpone the lease and return False."""
+    def _try_dead_letter(
+        self, queue: QueueReservations, reservation: Reservation, record: bytes
+    ) -> bool:
+        """Make a dead letter. If the log refuses it, postpone the reservation and return False."""
         try:
-            self._dead.bury(queue, lease, record, f"not acknowledged in {lease.attempt} attempts")
+            self._dead.bury(
+                queue, reservation, record, f"not acknowledged in {reservation.attempt} attempts"
+            )
         except Refused:
             due_ms = self._table.now_ms() + DEAD_LETTER_AGAIN_MS
-            self._table.put(queue, PopLease(lease.offset, due_ms, lease.state | WAITING))
+            self._table.put(
+                queue, Reservation(reservation.offset, due_ms, reservation.state | WAITING)
+            )
             return False
         return True
 
-    def _take_new(self, batch: PopBatch, queue: QueueLeases) -> None:
-        """Lease messages from the cursor on, until the batch is full or a limit on leases is met.
+    def _take_new(self, batch: PopBatch, queue: QueueReservations) -> None:
+        """Reserve from the cursor on, until the batch is full or reservations are at a limit.
 
         The cursor also moves past messages that the filter rejects or that cannot be read.
         """
@@ -410,7 +432,7 @@ class PopTaker:
         if queue.cursor < end:
             self._source.skip_deleted(queue)
         while queue.cursor < end:
-            room = min(batch.room, self._count_free_leases(queue))
+            room = min(batch.room, self._count_free_reservations(queue))
             if not room:
                 return
             if batch.sorter is None:
@@ -421,14 +443,14 @@ class PopTaker:
             else:
                 return
             if records:
-                self._lease_new(batch, queue, records)
+                self._reserve_new(batch, queue, records)
             read = range(queue.cursor, min(max(got.next_begin_offset, queue.cursor + 1), end))
             self._source.note_read(queue, read, got, wish.wanted)
             self._table.move(queue, read.stop)
             if not records and queue.cursor < end:
                 self._count_empty_read(batch)
 
-    def _read_filtered(self, wish: PopWish, queue: QueueLeases, count: int) -> GetResult:
+    def _read_filtered(self, wish: PopWish, queue: QueueReservations, count: int) -> GetResult:
         position = (queue.topic, queue.queue_id, queue.cursor)
         # A retry topic is not filtered, because its messages passed at their first delivery.
         if queue.stored_topic != wish.topic:
@@ -440,7 +462,7 @@ class PopTaker:
         return msgspec.structs.replace(got, records=tagged, count=len(tagged))
 
     def _read_sorted(
-        self, wish: PopWish, sorter: MessageSorter, queue: QueueLeases, count: int
+        self, wish: PopWish, sorter: MessageSorter, queue: QueueReservations, count: int
     ) -> SortedRead | None:
         """Read for all filters of the group. Return None if the next message must wait."""
         named = ReadQueue(queue.stored_topic, queue.queue_id)
@@ -451,7 +473,7 @@ class PopTaker:
         found = sorter.sort(named, got)
         return None if got.count and found.passed.next_begin_offset == queue.cursor else found
 
-    def _lease_new(self, batch: PopBatch, queue: QueueLeases, records: list[bytes]) -> None:
+    def _reserve_new(self, batch: PopBatch, queue: QueueReservations, records: list[bytes]) -> None:
         offsets = list(map(self._source.offset_of, records))
         self._table.lend(queue, offsets, batch.due_ms, self._ensure_grant(batch))
         batch.deliveries += [
@@ -461,35 +483,39 @@ class PopTaker:
         batch.size += sum(map(len, records))
 
 
-def count_earlier_attempts(wish: PopWish, queue: QueueLeases, record: bytes) -> int:
+def count_earlier_attempts(wish: PopWish, queue: QueueReservations, record: bytes) -> int:
     """Count the attempts that a message had before it was copied to a pop retry topic."""
     return 0 if queue.stored_topic == wish.topic else max(reconsume_times_of(record), 0)
 
 
-def _number_next_attempt(wish: PopWish, queue: QueueLeases, lease: PopLease) -> int:
+def _number_next_attempt(wish: PopWish, queue: QueueReservations, reservation: Reservation) -> int:
     """Return the number of a message's next delivery.
 
-    If the consumer of a lite topic crashes with messages 4, 5 and 6 leased, only 4 was being
+    If the consumer of a lite topic crashes with messages 4, 5 and 6 reserved, only 4 was being
     handled. So with `finds_crashes`, 5 and 6 keep their numbers.
     """
-    is_behind_first = queue.lite is not None and lease.offset > queue.lowest
-    if wish.finds_crashes and is_behind_first and lease.offset in queue.lapsed:
-        return lease.attempt
-    return lease.next_attempt
+    is_behind_first = queue.lite is not None and reservation.offset > queue.lowest
+    if wish.finds_crashes and is_behind_first and reservation.offset in queue.lapsed:
+        return reservation.attempt
+    return reservation.next_attempt
 
 
-def _count_next_attempt(wish: PopWish, queue: QueueLeases, lease: PopLease, record: bytes) -> int:
+def _count_next_attempt(
+    wish: PopWish, queue: QueueReservations, reservation: Reservation, record: bytes
+) -> int:
     """Return the number of the next attempt, as it counts against the limit.
 
     It is lowered for a lapsed message, which gives the client its extra attempts (see `PopWish`).
     """
-    attempt = _number_next_attempt(wish, queue, lease) + count_earlier_attempts(wish, queue, record)
-    if wish.finds_crashes and lease.offset in queue.lapsed:
+    attempt = _number_next_attempt(wish, queue, reservation) + count_earlier_attempts(
+        wish, queue, record
+    )
+    if wish.finds_crashes and reservation.offset in queue.lapsed:
         return attempt - CRASH_ATTEMPTS
     return attempt
 
 
-def _name_redeliveries(queue: QueueLeases) -> ReadQueue:
+def _name_redeliveries(queue: QueueReservations) -> ReadQueue:
     return ReadQueue(queue.stored_topic, queue.queue_id, is_redelivery=True)
 
 

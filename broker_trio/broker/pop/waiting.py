@@ -3,7 +3,8 @@
 Pops and notifications wait in a *line*, of which there is one for each group and topic. The
 handlers pass each request to `WaitingPops.take` as a `Poll`. Three events wake a line:
 
-    a message arrives, a lease is ready, an ordered queue is free ─▶ wake ─▶ a task serves the line
+    a message arrives, a reservation is ready, an ordered queue is free
+        ─▶ wake ─▶ a task serves the line
 
 The task tries the pops in their order until nothing is left, and then the notifications. Unlike a
 held pull, a pop that finds nothing again keeps its position. While a pop reads from the disk the
@@ -178,7 +179,7 @@ class WaitingPops:
             self._finish(poll, PARKED)
 
     def end_polls(self, group: str, topic: str, client_id: str) -> None:
-        """Respond to the waiting requests of a client that has left, so that they lease nothing."""
+        """Respond to the waiting requests of a client that has left, so they reserve nothing."""
         line = self._find_line(group, topic)
         if line is None:
             return

@@ -5,7 +5,8 @@ responses are merged by client id.
 
 `tracks` judges whether a group has consumed a message. It uses the group's committed offset, the
 subscriptions of its members, and the copies that a failed message leaves: in a delay level, in the
-retry topic, or among the dead letters. For a group that pops, it also reads the message's lease.
+retry topic, or among the dead letters. For a group that pops, it also reads the message's
+reservation.
 
 An offset beyond a message does not prove its delivery, and today's filter may not be the one that
 read it. So "consumed" also needs that the broker has recorded no skip or filter that covers it.
@@ -250,7 +251,7 @@ class Connections:
     async def _judge_popped(
         self, message: MessageExt, lag: Lag, broker_names: set[str], track: Track
     ) -> Track:
-        """Judge a popped message: it is consumed if it was delivered and has no lease."""
+        """Judge a popped message: it is consumed if it was delivered and has no reservation."""
         queues = [
             queue
             for queue, progress in lag.queues.items()
@@ -267,18 +268,20 @@ class Connections:
         if address is None:
             return track._replace(detail="doubtful: its broker has no master")
         found = await self._offsets.leases(lag.group, queues[0], address, offset)
-        lease = next((one for one in found.leases if one.offset == offset), None)
-        # Without a lease it is either acknowledged or still to come. The `cursor` is the first
-        # offset that was never delivered.
-        if lease is None:
+        reservation = next((one for one in found.leases if one.offset == offset), None)
+        # Without a reservation it is either acknowledged or still to come. The `cursor` is the
+        # first offset that was never delivered.
+        if reservation is None:
             return track._replace(verdict="consumed" if offset < found.cursor else "waiting")
         # No consumer has the message: it waits for its next attempt.
-        if lease.is_waiting:
-            due = "is not due yet" if lease.due_in_ms else "is due"
-            return track._replace(verdict="retrying", detail=f"attempt {lease.attempt + 1} {due}")
-        holder = f" at {lease.holder}" if lease.holder else ""
+        if reservation.is_waiting:
+            due = "is not due yet" if reservation.due_in_ms else "is due"
+            return track._replace(
+                verdict="retrying", detail=f"attempt {reservation.attempt + 1} {due}"
+            )
+        holder = f" at {reservation.holder}" if reservation.holder else ""
         return track._replace(
-            verdict="waiting", detail=f"attempt {lease.attempt} is in flight{holder}"
+            verdict="waiting", detail=f"attempt {reservation.attempt} is in flight{holder}"
         )
 
     async def _broker_of(self, message: MessageExt) -> set[str]:

@@ -1,7 +1,7 @@
 """Consumes messages: subscriptions as members of a consumer group, and the pull API.
 
 A `Subscription` joins its group, divides the topics' queues with the other members (`Assignment`)
-and pulls its own share through queues/. In mode "pop" it leases single messages through pop/
+and pulls its own share through queues/. In mode "pop" it reserves single messages through pop/
 instead, including those of lite topics (lite/). `Puller` leaves queues and offsets to the
 application. `GroupCalls` sends the requests that both need.
 

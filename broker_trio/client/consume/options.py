@@ -15,7 +15,7 @@ from broker_trio.client.arguments import (
     whole,
     wrong,
 )
-from broker_trio.client.consume.pop.lease import INVISIBLE_MAX_S
+from broker_trio.client.consume.pop.reservation import INVISIBLE_MAX_S
 from broker_trio.client.consume.queues.process_queue import Limits
 from broker_trio.client.consume.queues.retry_delays import RetryDelay, read_schedule
 from broker_trio.client.consume.rebalance import Strategy, average
@@ -186,7 +186,7 @@ class ConsumerOptions:
     """
     lease_s: float = 30.0
     """With mode "pop": how long a broker keeps a message from other members. The client renews the
-    lease while a handler runs, so this is how long the messages of a crashed member wait."""
+    reservation while a handler runs, so this is how long the messages of a crashed member wait."""
     lite_topics: tuple[str, ...] | None = None
     """The lite topics to subscribe to when joining. Only `subscribe_lite` has this option."""
     expects_wildcard: bool = False

@@ -34,7 +34,7 @@ from broker_trio.client.consume.group_calls import readable
 from broker_trio.client.consume.lite.topics import SubscribedLiteTopics
 from broker_trio.client.consume.membership import Membership
 from broker_trio.client.consume.options import ConsumerOptions
-from broker_trio.client.consume.pop.held import HeldLeases
+from broker_trio.client.consume.pop.held import HeldReservations
 from broker_trio.client.consume.pop.pollers import Pollers
 from broker_trio.client.consume.queues.delivered import Delivered
 from broker_trio.client.consume.queues.handler_gate import HandlerGate
@@ -112,19 +112,19 @@ class Subscription:
             self._start_soon,
             self.nudge,
         )
-        self._leases: HeldLeases | None = None
+        self._reservations: HeldReservations | None = None
         self._pollers: Pollers | None = None
         self._lite_topics: SubscribedLiteTopics | None = None
         if options.pops:
-            self._leases = HeldLeases(self._member)
+            self._reservations = HeldReservations(self._member)
             if options.is_lite:
-                on_removed = self._leases.release_lite_topic
+                on_removed = self._reservations.release_lite_topic
                 self._lite_topics = SubscribedLiteTopics(self._member, on_removed)
             self._pollers = Pollers(
-                self._member, self._leases, self._offsets, self._assignment, self._lite_topics
+                self._member, self._reservations, self._offsets, self._assignment, self._lite_topics
             )
         self._in_flight = InFlightMessages(
-            self._member, self._pulled.poke, self._leases, consumers.gate
+            self._member, self._pulled.poke, self._reservations, consumers.gate
         )
         self._assigned: dict[str, tuple[MessageQueue, ...]] = {}
         self._nudged = anyio.Event()
@@ -521,8 +521,8 @@ class Subscription:
         for stop in self._stop_watching:
             stop()
         self._pulled.stop()
-        if self._leases is not None:
-            self._leases.close()
+        if self._reservations is not None:
+            self._reservations.close()
         self._in_flight.close()
 
     async def _leave(self) -> None:
@@ -545,8 +545,8 @@ class Subscription:
         # Unsubscribe first. Otherwise our own long poll would get the messages that we give back.
         if self._lite_topics is not None:
             await self._lite_topics.leave()
-        if self._leases is not None:
-            await self._leases.give_back()
+        if self._reservations is not None:
+            await self._reservations.give_back()
         await self._pulled.commit_all()
         busy = self._in_flight.busy() if self.options.ordered else set()
         await self._pulled.unlock_all(but=busy)

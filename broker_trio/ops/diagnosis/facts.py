@@ -5,7 +5,6 @@ gather.py fills a `GroupFacts`, and judge.py reads it. Terms:
     balance    a broker's count of one topic's messages by their state in the group
     progress   the group's offsets and lag in one queue, or in one lite topic
     report     a member's own description of its subscriptions and queues
-    lease      a popped message that is not acknowledged yet
     stuck      a queue has messages for the group, and has not advanced for `stuck_s`
 
 In a queue's progress, `broker_offset` is the queue's end, `consumer_offset` the committed offset,
@@ -140,8 +139,8 @@ class GroupFacts:
     """Stalled queues whose consumer may simply not have reached its next checkpoint."""
     damage: dict[str, tuple[DamageFinding, ...]] = field(default_factory=dict)
     """By broker name, the damage at its master that waits for a repair."""
-    leases: dict[MessageQueue, LeaseList] = field(default_factory=dict)
-    """The oldest lease, in some of the popped queues that have one."""
+    reservations: dict[MessageQueue, LeaseList] = field(default_factory=dict)
+    """The oldest reservation, in some of the popped queues that have one."""
     lite: LiteFacts | None = None
     unordered_fifo: list[str] = field(default_factory=list)
     """The FIFO topics that the group pops although it is not an ordered group."""

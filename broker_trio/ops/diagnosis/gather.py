@@ -7,7 +7,7 @@ those of one stage:
     1  brokers    masters, and the group's settings, members and offsets
     2  members    their reports       │  topics     routes, bounds, matches of the filter
     3  stalls     next messages       │  retries    counters, then what waits
-                  leases, if it pops  │  dead       the causes of the newest dead letters
+                  reservations        │  dead       the causes of the newest dead letters
     4  refusals   only if nobody is online or a queue is stuck
        damage     only if messages wait
 
@@ -16,9 +16,9 @@ instead of an error, because a diagnosis is wanted most when something is broken
 
 A queue's `progress` has its end (`broker_offset`), the committed `consumer_offset`, and how far the
 group has fetched (`pull_offset`). Only our brokers add `lag`, and `stalled_ms`, the time for which
-the next message has been the same. For a popped queue they add the leases that are `in_flight` or
-`waiting` for a retry. `ask_each` runs requests concurrently, and returns `answers` and `problems`
-by key.
+the next message has been the same. For a popped queue they add the reservations that are
+`in_flight` or `waiting` for a retry. `ask_each` runs requests concurrently, and returns `answers`
+and `problems` by key.
 """
 
 from collections import Counter
@@ -344,7 +344,7 @@ class Gathering:
         if facts.online and not facts.is_broadcast:
             await together(self._stalls, self._retries)
         if facts.is_popped:
-            await self._leases()
+            await self._reservations()
 
     async def _lite_topics(self, lite: LiteFacts) -> None:
         topic = self._facts.topics.get(lite.parent)
@@ -378,8 +378,8 @@ class Gathering:
                 found = await self._find_next_message(queue, begin, progress.broker_offset)
                 if isinstance(found, MessageExt):
                     facts.heads[queue] = replace(found, stored_body=b"")  # each may have 4 MiB
-                # The search reached the queue's end without a match, and no lease is open. So the
-                # lag consists of messages that the filter rejects, which is no stall.
+                # The search reached the queue's end without a match, and no reservation is open. So
+                # the lag consists of messages that the filter rejects, which is no stall.
                 elif found == progress.broker_offset and not (
                     progress.in_flight or progress.waiting
                 ):
@@ -440,7 +440,7 @@ class Gathering:
         doubtful = []
         for queue, progress in queues.items():
             if progress.is_popped and (is_busy or progress.in_flight or progress.waiting):
-                continue  # its offset stands at its oldest lease, which need not be a stall
+                continue  # its offset stands at its oldest reservation, which need not be a stall
             held = None  # what the member that holds the queue says about it
             if queue in holders:
                 held = facts.reports[holders[queue]].mq_table[queue]
@@ -462,19 +462,19 @@ class Gathering:
                 doubtful.append(queue)
         return doubtful
 
-    async def _leases(self) -> None:
+    async def _reservations(self) -> None:
         facts = self._facts
         queues = self._facts.offsets
-        leased = [
+        reserved = [
             queue
             for queue, progress in queues.items()
             if (progress.in_flight or progress.waiting) and queue.broker_name in self._masters
         ]
-        with self._note_failed_check("the leases"):
-            for queue in sorted(leased, key=lambda q: -(queues[q].stalled_ms or 0))[:HEADS_MAX]:
+        with self._note_failed_check("the reservations"):
+            for queue in sorted(reserved, key=lambda q: -(queues[q].stalled_ms or 0))[:HEADS_MAX]:
                 address = self._masters[queue.broker_name]
                 if (found := await self._admin.offsets.leases(facts.group, queue, address)).leases:
-                    facts.leases[queue] = found
+                    facts.reservations[queue] = found
         with self._note_failed_check("the order of FIFO topics"):
             lag = Lag(facts.group, queues, 0.0, {})
             facts.unordered_fifo = await unordered_fifo_topics(self._cluster, lag)

@@ -96,7 +96,7 @@ def _backlog_text(facts: GroupFacts, sample: LiteSample) -> str:
     return text
 
 
-def _lease_text(sample: LiteSample) -> str:
+def _reservation_text(sample: LiteSample) -> str:
     state = state_text(sample.backlog, sample.progress)
     return f"{sample.name}, with {counted(sample.backlog, 'unread message')}: {state}"
 
@@ -171,10 +171,10 @@ def _explain_held_messages(facts: GroupFacts, lite: LiteFacts) -> Iterator[Group
         holder = (progress.lease and progress.lease.holder) or "a member"
         if progress.held_ms is None:
             if _is_old(facts, sample) and lite.parent not in facts.advancing_topics:
-                lines.append(f"{_lease_text(sample)}, held by {holder}")
+                lines.append(f"{_reservation_text(sample)}, held by {holder}")
         elif not facts.is_recent(progress.held_ms):
             held = span_text(progress.held_ms / 1_000)
-            lines.append(f"{_lease_text(sample)}, held by {holder} for {held}")
+            lines.append(f"{_reservation_text(sample)}, held by {holder} for {held}")
     if lines:
         text = "a member holds a message without an ack, and its lite topic gives no other one"
         advice = command("client", "consumers", facts.group)
@@ -186,10 +186,10 @@ def _explain_resting_topics(facts: GroupFacts, lite: LiteFacts) -> Iterator[Grou
     advice = _list_command(facts, lite)
     if failed := _select_samples(lite, "retrying"):
         text = "handlers have failed, and these lite topics give nothing until their retries"
-        yield GroupCause("retries", "warn", text, some(map(_lease_text, failed)), advice)
+        yield GroupCause("retries", "warn", text, some(map(_reservation_text, failed)), advice)
     if suspended := _select_samples(lite, "suspended"):
         text = "members have suspended lite topics, which give nothing until that time is over"
-        yield GroupCause("suspended", "warn", text, some(map(_lease_text, suspended)), advice)
+        yield GroupCause("suspended", "warn", text, some(map(_reservation_text, suspended)), advice)
 
 
 def _explain_unpopped_topics(facts: GroupFacts, lite: LiteFacts) -> Iterator[GroupCause]:

@@ -1,9 +1,9 @@
 """Finds out for `group why` what holds up the queues that a group pops.
 
 `group why` tells an operator why a consumer group gets no messages. With pop, members share the
-messages of all queues, so no member can be blamed for a queue. The evidence is a queue's leases. A
-lease is either in flight, or *waiting* for its retry. `facts.leases` has the oldest one of some
-queues.
+messages of all queues, so no member can be blamed for a queue. The evidence is a queue's
+reservations. A reservation is either in flight, or *waiting* for its retry. `facts.reservations`
+has the oldest one of some queues.
 
 judge.py calls `popped_queues` and `idle_poppers`. They yield `GroupCause`s, each with a kind, a
 level, a sentence, lines of evidence and the next command.
@@ -46,19 +46,21 @@ def unordered_cause(group: str, topics: list[str]) -> GroupCause:
 
 
 def popped_queues(facts: GroupFacts) -> Iterator[GroupCause]:
-    """Report lost FIFO order, reached limits on leases, old leases, and pending retries."""
+    """Report lost FIFO order, reservations that are old or at a limit, and pending retries."""
     if facts.lite is not None:
         return
     if facts.unordered_fifo:
         yield unordered_cause(facts.group, facts.unordered_fifo)
-    yield from _lease_limit(facts)
-    yield from _explain_old_leases(facts)
+    yield from _reservation_limit(facts)
+    yield from _explain_old_reservations(facts)
     waiting = {
         queue: count for queue, progress in facts.offsets.items() if (count := progress.waiting)
     }
     if waiting and facts.is_consuming:
         text = f"handlers have failed: {counted(sum(waiting.values()), 'message')} to be retried"
-        evidence = some(_lease_text(facts, queue) for queue in waiting if queue in facts.leases)
+        evidence = some(
+            _reservation_text(facts, queue) for queue in waiting if queue in facts.reservations
+        )
         yield GroupCause("retries", "warn", text, evidence, _lag_command(facts))
 
 
@@ -79,20 +81,21 @@ def _lag_command(facts: GroupFacts) -> str:
     return command("group", "lag", facts.group, "--queues")
 
 
-def _lease_text(facts: GroupFacts, queue: MessageQueue) -> str:
-    lease = facts.leases[queue].leases[0]
-    state = "waits after" if lease.is_waiting else "is in flight at"
-    holder = f", held by {lease.holder}" if lease.holder else ""
+def _reservation_text(facts: GroupFacts, queue: MessageQueue) -> str:
+    reservation = facts.reservations[queue].leases[0]
+    state = "waits after" if reservation.is_waiting else "is in flight at"
+    holder = f", held by {reservation.holder}" if reservation.holder else ""
     return (
-        f"offset {lease.offset} of {queue_text(queue)} {state} attempt {lease.attempt}{holder}, "
-        f"and is due again in {span_text(lease.due_in_ms / 1_000)}"
+        f"offset {reservation.offset} of {queue_text(queue)} {state} "
+        f"attempt {reservation.attempt}{holder}, "
+        f"and is due again in {span_text(reservation.due_in_ms / 1_000)}"
     )
 
 
-def _lease_limit(facts: GroupFacts) -> Iterator[GroupCause]:
+def _reservation_limit(facts: GroupFacts) -> Iterator[GroupCause]:
     limits = {
         f"{queue.topic} at {queue.broker_name} is at {found.limit}"
-        for queue, found in facts.leases.items()
+        for queue, found in facts.reservations.items()
         if found.limit
     }
     if limits:
@@ -100,30 +103,30 @@ def _lease_limit(facts: GroupFacts) -> Iterator[GroupCause]:
         yield GroupCause("lease_limit", "fail", text, some(sorted(limits)), _lag_command(facts))
 
 
-def _explain_old_leases(facts: GroupFacts) -> Iterator[GroupCause]:
-    """Report queues whose oldest lease has been there for too long.
+def _explain_old_reservations(facts: GroupFacts) -> Iterator[GroupCause]:
+    """Report queues whose oldest reservation has been there for too long.
 
-    - In an ordered group, that lease blocks all later messages. After `stuck_s` this is a failure,
-      provided that the group has a consumer.
+    - In an ordered group, that reservation blocks all later messages. After `stuck_s` this is a
+      failure, provided that the group has a consumer.
     - Otherwise it is a warning after `LATE_S`, if the message is still in flight at its first
       attempt, which suggests a handler that hangs.
     """
     is_ordered = any(config.consume_message_orderly for config in facts.configs.values())
     held = []
-    for queue, found in facts.leases.items():
+    for queue, found in facts.reservations.items():
         progress = facts.offsets[queue]
-        lease = found.leases[0]
+        reservation = found.leases[0]
         age_s = (progress.stalled_ms or 0) / 1_000
         if is_ordered and age_s >= facts.stuck_s and facts.is_consuming:
             skip = command(
                 *("offset", "reset", facts.group, queue.topic, "--broker", queue.broker_name),
-                *("--queue", queue.queue_id, "--to-offset", lease.offset + 1),
+                *("--queue", queue.queue_id, "--to-offset", reservation.offset + 1),
             )
             text = f"a message has blocked an ordered queue for at least {span_text(age_s)}"
-            evidence = (_lease_text(facts, queue), f"to skip it: {skip}")
+            evidence = (_reservation_text(facts, queue), f"to skip it: {skip}")
             yield GroupCause("blocked_queue", "fail", text, evidence, _lag_command(facts))
-        elif age_s >= LATE_S and not lease.is_waiting and lease.attempt == 1:
-            held.append(_lease_text(facts, queue))
+        elif age_s >= LATE_S and not reservation.is_waiting and reservation.attempt == 1:
+            held.append(_reservation_text(facts, queue))
     if held:
         text = f"a message has been in flight for more than {span_text(LATE_S)}: a handler hangs"
         advice = command("client", "consumers", facts.group)

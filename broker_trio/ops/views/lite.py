@@ -1,7 +1,8 @@
 """Lists lite topics and their parents, and turns them into JSON and into words.
 
 A consumer group that is bound to a parent has a `LiteProgress` in each of its lite topics: its
-offset, its subscribers, and its lease, which is the delivered message that is not acknowledged yet.
+offset, its subscribers, and its reservation, which is the delivered message that is not
+acknowledged yet.
 """
 
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
@@ -84,9 +85,9 @@ async def with_lite_backlogs(cluster: Cluster, lag: "Lag") -> "Lag":
 def state_of(backlog: int, progress: "LiteProgress") -> LiteTopicState:
     """Return what the group does with the next message of a lite topic.
 
-    A message with a lease is with a consumer, or waits for a retry, or is *suspended*: its handler
-    has asked for a pause, which counts no attempt. An `offset` of None means that the group has
-    never started in this lite topic.
+    A message with a reservation is with a consumer, or waits for a retry, or is *suspended*: its
+    handler has asked for a pause, which counts no attempt. An `offset` of None means that the group
+    has never started in this lite topic.
     """
     if progress.lease is not None:
         if progress.is_suspended:
@@ -100,17 +101,17 @@ def state_of(backlog: int, progress: "LiteProgress") -> LiteTopicState:
 
 
 def state_text(backlog: int, progress: "LiteProgress") -> str:
-    """Describe `state_of` in words, with a lease's attempt and remaining time."""
+    """Describe `state_of` in words, with a reservation's attempt and remaining time."""
     state = state_of(backlog, progress)
-    lease = progress.lease
-    if lease is None:
+    reservation = progress.lease
+    if reservation is None:
         return state.replace("_", " ")
-    left = span_text(lease.due_in_ms / 1_000)
+    left = span_text(reservation.due_in_ms / 1_000)
     if state == "suspended":
         return f"suspended for {left}"
     if state == "retrying":
-        return f"attempt {lease.attempt} failed, next in {left}"
-    return "in flight" if lease.attempt <= 1 else f"in flight, attempt {lease.attempt}"
+        return f"attempt {reservation.attempt} failed, next in {left}"
+    return "in flight" if reservation.attempt <= 1 else f"in flight, attempt {reservation.attempt}"
 
 
 def state_level(backlog: int, progress: "LiteProgress") -> str:

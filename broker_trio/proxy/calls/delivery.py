@@ -17,8 +17,8 @@ import msgspec
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.names import CANARY_TOPIC
 from broker_trio.proxy.calls.context import OK, CallContext
-from broker_trio.proxy.calls.leases import fail_delivery, give_back
 from broker_trio.proxy.calls.messages import to_client
+from broker_trio.proxy.calls.reservations import fail_delivery, give_back
 from broker_trio.proxy.calls.tokens import ReceiptHandle
 from broker_trio.proxy.cluster.facts import GroupAndTopic
 from broker_trio.proxy.grpc.call import GrpcCall

@@ -4,10 +4,10 @@
             ▲                └─ no ─▶ wait at all masters ─▶ time is up: MESSAGE_NOT_FOUND
             └── at the one that has a message ◀──┘
 
-gRPC clients have two kinds of consumer. A *push consumer* (`auto_renew`) keeps its leases while it
-is alive, and receives from the broker that it names. A *simple consumer* chooses how long its
-leases last. It names one queue after the other, and would wait at an empty one while another has
-messages, so the proxy receives from all brokers for it.
+gRPC clients have two kinds of consumer. A *push consumer* (`auto_renew`) keeps its reservations
+while it is alive, and receives from the broker that it names. A *simple consumer* chooses how long
+its reservations last. It names one queue after the other, and would wait at an empty one while
+another has messages, so the proxy receives from all brokers for it.
 
 For a lite group, the same steps pop the lite topics that the client subscribes to.
 """
@@ -28,8 +28,8 @@ from broker_trio.model.lite import bound_parent
 from broker_trio.proxy.calls.access import CallSender
 from broker_trio.proxy.calls.context import CallContext, deadline_of, read_filter
 from broker_trio.proxy.calls.delivery import MessageDelivery, make_handle
-from broker_trio.proxy.calls.leases import GIVE_BACK_S, INVISIBLE_MS_MAX, give_back
 from broker_trio.proxy.calls.lite import check_consumer_kind
+from broker_trio.proxy.calls.reservations import GIVE_BACK_S, INVISIBLE_MS_MAX, give_back
 from broker_trio.proxy.cluster.arrivals import MessageArrivals, PopTarget
 from broker_trio.proxy.cluster.clients import DELIVERED_S, KnownClient
 from broker_trio.proxy.cluster.facts import GroupAndTopic
@@ -53,7 +53,7 @@ from broker_trio.wire.pop.headers import (
 )
 
 INVISIBLE_MS_MIN: Final = 1_000
-HELD_MS: Final = 60_000  # a push consumer's lease, until the proxy has reported that consumer
+HELD_MS: Final = 60_000  # a push consumer's reservation, until the proxy has reported that consumer
 POLL_S_MAX: Final = 600.0
 REQUEST_S: Final = 3.0  # a client's deadline is its poll time plus this
 BEFORE_DEADLINE_S: Final = 0.5
@@ -74,8 +74,8 @@ class OpenReceive:
     brokers: list[str]
     header: PopHeader
     until: float
-    maybe_leased: set[str] = field(default_factory=set)
-    """The brokers whose last pop got no response. They may have leased messages to this call."""
+    maybe_reserved: set[str] = field(default_factory=set)
+    """The brokers whose last pop got no response. They may have reserved messages for this call."""
 
 
 @final
@@ -130,9 +130,9 @@ class ReceiveCalls:
             popped = await self._pop_until_found(receive)
         finally:
             context.clients.end_receive(client, is_cut=call.is_lost)
-            # A pop got no response, and may have leased messages that the client will never see. A
-            # simple consumer's leases run out by themselves, but a push consumer's do not.
-            if is_push and receive.maybe_leased:
+            # A pop got no response, and may have reserved messages that the client will never see.
+            # A simple consumer's reservations run out by themselves, but a push consumer's do not.
+            if is_push and receive.maybe_reserved:
                 context.tasks.run(self._reclaim, brokers[0], header)
         if not popped:
             # If all brokers are down, this raises, so that an outage does not pass for no messages.
@@ -166,8 +166,8 @@ class ReceiveCalls:
         """Return the first messages of any broker, or [] if the time is up or the call is lost.
 
         After pops that found nothing, this waits for a master's notification, and pops only there.
-        But if a pop got no response (`maybe_leased`), it pauses briefly and pops at all brokers
-        again. That pop may have leased messages, and no notification comes for those.
+        But if a pop got no response (`maybe_reserved`), it pauses briefly and pops at all brokers
+        again. That pop may have reserved messages, and no notification comes for those.
         """
         call = receive.call
         header = receive.header
@@ -177,14 +177,14 @@ class ReceiveCalls:
             popped = await self._pop_at_any(receive, brokers)
             if popped:
                 return popped
-            if receive.maybe_leased:
+            if receive.maybe_reserved:
                 await trio.sleep(SEARCH_S)
             elif not is_first_round:
                 await trio.sleep(FALSE_WAKE_UP_S)
             is_first_round = False
             if call.is_lost or self.arrivals.is_stopping or trio.current_time() >= receive.until:
                 return []
-            if receive.maybe_leased:
+            if receive.maybe_reserved:
                 brokers = receive.brokers
             else:
                 target = self._describe_target(header)
@@ -203,9 +203,9 @@ class ReceiveCalls:
                 popped = await self._pop(broker, receive.header)
             except MasterAway as error:
                 if error.is_unknown:
-                    receive.maybe_leased.add(broker)
+                    receive.maybe_reserved.add(broker)
                 continue
-            receive.maybe_leased.discard(broker)
+            receive.maybe_reserved.discard(broker)
             if popped:
                 return popped
         return []
@@ -274,14 +274,15 @@ class ReceiveCalls:
         )
 
     async def _reclaim(self, broker: str, header: PopHeader) -> None:
-        """Give back the messages that a pop without a response may have leased.
+        """Give back the messages that a pop without a response may have reserved.
 
-        Repeating the pop with its attempt id returns them. Otherwise they would stay leased to the
-        push consumer for hours.
+        Repeating the pop with its attempt id returns them. Otherwise they would stay reserved for
+        the push consumer for hours.
         """
         context = self._context
         deadline = trio.current_time() + GIVE_BACK_S
-        # If this fails too, the leases run out, because a new connection confirms no old lease.
+        # If this fails too, the reservations run out, because a new connection confirms no old
+        # reservation.
         with suppress(CallRefused, RemoteProtocolError):
             popped = await context.masters.retry(partial(self._pop, broker, header), deadline)
             handles = [make_handle(one, is_push=True) for one in popped]

@@ -41,7 +41,7 @@ class RouteCalls:
         succeed(call, response)
 
     async def query_assignment(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
-        """Assign all queues to every consumer. The broker's leases keep consumers apart."""
+        """Assign all queues to every consumer. The broker's reservations keep consumers apart."""
         context = self._context
         deadline = deadline_of(call)
         names = context.authorize_consumer(sender, request.group, request.topic)

@@ -25,10 +25,10 @@ from broker_trio.proxy.calls.health import (
     HEALTH_PATH,
     check_health,
 )
-from broker_trio.proxy.calls.leases import LeaseCalls
 from broker_trio.proxy.calls.lite import LiteCalls
 from broker_trio.proxy.calls.produce import ProduceCalls
 from broker_trio.proxy.calls.receive import ReceiveCalls
+from broker_trio.proxy.calls.reservations import ReservationCalls
 from broker_trio.proxy.calls.routes import RouteCalls
 from broker_trio.proxy.calls.telemetry import TelemetryCalls
 from broker_trio.proxy.grpc.call import INTERNAL, RESOURCE_EXHAUSTED, GrpcCall
@@ -77,7 +77,7 @@ class MessagingService:
         self._receives = ReceiveCalls(context, clock)
         routes = RouteCalls(context)
         produce = ProduceCalls(context, self._run_in_task)
-        leases = LeaseCalls(context)
+        reservations = ReservationCalls(context)
         handlers: dict[str, Handler] = {
             "QueryRoute": routes.query_route,
             "QueryAssignment": routes.query_assignment,
@@ -85,9 +85,9 @@ class MessagingService:
             "EndTransaction": produce.end_transaction,
             "RecallMessage": produce.recall,
             "ReceiveMessage": self._receives.receive,
-            "AckMessage": leases.ack,
-            "ChangeInvisibleDuration": leases.change,
-            "ForwardMessageToDeadLetterQueue": leases.dead_letter,
+            "AckMessage": reservations.ack,
+            "ChangeInvisibleDuration": reservations.change,
+            "ForwardMessageToDeadLetterQueue": reservations.dead_letter,
             "Telemetry": self.telemetry.telemetry,
             "Heartbeat": self.telemetry.heartbeat,
             "NotifyClientTermination": self.telemetry.terminate,

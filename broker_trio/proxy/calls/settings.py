@@ -10,7 +10,7 @@ from typing import Final
 from broker_trio.model.group import ExponentialRetryPolicy, SubscriptionGroupConfig, retry_delay_ms
 from broker_trio.model.lite import LITE_NAME_LENGTH_MAX, bound_parent, lite_client_quota
 from broker_trio.model.message import DELAY_LEVELS_S
-from broker_trio.proxy.calls.leases import INVISIBLE_MS_MAX
+from broker_trio.proxy.calls.reservations import INVISIBLE_MS_MAX
 from broker_trio.proxy.grpc.schema import Proto, pb, set_time
 from broker_trio.wire.pop.headers import POP_COUNT_MAX
 

@@ -85,7 +85,7 @@ class TelemetryStream:
         self.is_looking_up = False
         self.has_ended = False
         self.is_first_settings = True
-        self.is_restart = False  # its client may have inherited leases, which are not released yet
+        self.is_restart = False  # its client may have inherited reservations, not yet released
         self.sweeps = 0
 
     def note_need(self, need: Need) -> bool:
@@ -208,8 +208,9 @@ class TelemetryCalls:
             stream.lite_key = LiteClientKey(group, client.id)
             self._lite_streams[stream.lite_key] = stream
         is_simple = stream.settings.client_type in SIMPLE_CONSUMERS
-        # A push consumer's leases last as long as its client id is alive. If a restarted process
-        # with the same id may have opened this stream, `_look_up` releases the old one's leases.
+        # A push consumer's reservations last as long as its client id is alive. If a restarted
+        # process with the same id may have opened this stream, `_look_up` releases the old one's
+        # reservations.
         if stream.is_first_settings and not is_simple:
             stream.is_restart = client.may_be_new_process
         stream.is_first_settings = False
@@ -237,11 +238,11 @@ class TelemetryCalls:
         respond, it gets nothing until a sweep has the group, because it would keep a wrong `fifo`
         (whether the group is ordered).
         """
-        # A restarted consumer receives only after it has its settings. So all leases under its id
-        # are still those of the old process, and can be released.
+        # A restarted consumer receives only after it has its settings. So all reservations under
+        # its id are still those of the old process, and can be released.
         if stream.is_restart and stream.client is not None:
             stream.is_restart = False
-            await self._context.clients.release_leases(stream.client)
+            await self._context.clients.release_reservations(stream.client)
         try:
             if key := stream.group_key:
                 await self._context.facts.groups.get(key, trio.current_time() + LOOKUP_S)

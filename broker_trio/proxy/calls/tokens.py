@@ -8,7 +8,7 @@ A gRPC client gets a *transaction id* with each half message, and passes it back
 back. Proxies store neither this id nor a receipt handle, so the second call may go to another
 proxy.
 
-Neither is signed. A broker looks a lease up under the group and the topic of the request, and
+Neither is signed. A broker looks a reservation up under the group and the topic of the request, and
 checks that a half message is of that topic and has that id. So a forged one gives no access.
 """
 
@@ -49,8 +49,8 @@ class ReceiptHandle(msgspec.Struct, frozen=True, gc=False):
     def __str__(self) -> str:
         version = "1" if self.lite_topic is None else f"2 {self.lite_topic}"
         kind = "p" if self.is_push else "s"
-        lease = f"{self.retry} {self.queue_id} {self.offset} {self.attempt} {self.pop_time}"
-        return f"{version} {kind} {lease} {self.broker_name}"
+        reservation = f"{self.retry} {self.queue_id} {self.offset} {self.attempt} {self.pop_time}"
+        return f"{version} {kind} {reservation} {self.broker_name}"
 
 
 def read_handle(text: str) -> ReceiptHandle:

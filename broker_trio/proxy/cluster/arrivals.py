@@ -1,9 +1,9 @@
 """Lets ReceiveMessage calls wait until a master may have a message for them.
 
 proxy/calls/receive.py calls `MessageArrivals.wait` after its pops have found nothing. The wait is a
-NOTIFICATION: a long poll that says whether there is a message, and unlike a pop leases none. So one
-receive can wait at several masters, and can be given up at any time without hiding a message from
-other consumers.
+NOTIFICATION: a long poll that says whether there is a message, and unlike a pop reserves none. So
+one receive can wait at several masters, and can be given up at any time without hiding a message
+from other consumers.
 
 All receives that look for the same messages share one request, which wakes them one by one.
 """

@@ -1,7 +1,7 @@
 """Keeps the gRPC clients of one proxy process, and *names* them to every master: sends their list.
 
 Brokers see only the proxy's connection, so they need this list. A master keeps a push consumer's
-messages leased for as long as some proxy names that consumer. It sends the checks of a topic's
+messages reserved for as long as some proxy names that consumer. It sends the checks of a topic's
 transactions to a proxy that names a producer of that topic. Handlers call `ClientRoll.seen`, and
 `run` sends the list.
 
@@ -40,8 +40,8 @@ NAME_S: Final = 5.0
 TICK_S: Final = 0.25  # between two lists, however many clients come and go
 SILENT_S: Final = 30.0  # three heartbeats
 DELIVERED_S: Final = 45.0
-"""A master extends a lease only if the proxy that popped it names the holder 35 s later. A balancer
-may send all of the client's later calls to other proxies."""
+"""A master extends a reservation only if the proxy that popped it names the holder 35 s later. A
+balancer may send all of the client's later calls to other proxies."""
 RESPONSE_S: Final = 3.0
 ENTRIES_MAX: Final = 100_000  # clients and their topics; one connection may have a tenth
 PART_ENTRIES_MAX: Final = 2_000
@@ -182,13 +182,13 @@ class ClientRoll:
         if self._clients.pop(ClientKey(user, client_id), None):
             self._is_changed = True
 
-    async def release_leases(self, client: KnownClient) -> None:
+    async def release_reservations(self, client: KnownClient) -> None:
         """Tell every master that a new process has this client's id."""
         body = ProxyClients(part=NO_PART, restarted=[client.describe()])
         deadline = trio.current_time() + RESPONSE_S
 
         async def tell(broker_name: str) -> None:
-            with suppress(MasterAway):  # then that broker's leases last until they run out
+            with suppress(MasterAway):  # then that broker's reservations last until they run out
                 code = RequestCode.PROXY_CLIENTS
                 await self._masters.ask(
                     broker_name, code, None, deadline, partial(encode_body, body)

@@ -57,12 +57,12 @@ KEPT: Final = {
     "Sessions": ("channels", "subscription_bytes"),
     "Variant": ("members",),
     # Stored messages that wait for their time, their ack or their decision.
-    "GroupLeases": ("count",),
-    "LeaseTable": ("count", "lite_queue_count", "queue_count"),
-    "LiteLeases": ("count",),
+    "GroupReservations": ("count",),
+    "ReservationTable": ("count", "lite_queue_count", "queue_count"),
+    "LiteReservations": ("count",),
     "OpenTransactions": ("_draft_bytes",),
     "PendingTimers": ("by_topic", "bytes", "count"),
-    "QueueLeases": ("count", "early_acks", "ready", "waiting"),
+    "QueueReservations": ("count", "early_acks", "ready", "waiting"),
     "_Block": ("ready",),
 }
 """By class, the attributes that count what a server keeps while no request is in flight."""

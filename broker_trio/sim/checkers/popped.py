@@ -1,8 +1,8 @@
 """Checks what the consumers of a group see when they pop messages in a simulated run.
 
-A popped message is invisible to the other consumers during its lease, and comes again unless it is
-acknowledged by then. The scenarios of pop and of gRPC proxies report each response to a `PopBook`,
-which checks these invariants:
+A popped message is invisible to the other consumers during its reservation, and comes again unless
+it is acknowledged by then. The scenarios of pop and of gRPC proxies report each response to a
+`PopBook`, which checks these invariants:
 
     I39  each acknowledged message is acknowledged by a consumer, or becomes a dead letter
     I40  a message comes again on time: not early, not after its ack, and not late
@@ -21,13 +21,13 @@ from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.wire.pop.handles import PoppedMessage
 
 DURABLE_S: Final = 0.5  # from an ack until its record is safe, without a fault
-LATE_S: Final = 0.1  # how long after its lease a message may come again
+LATE_S: Final = 0.1  # how long after its reservation a message may come again
 TRAVEL_S: Final = 0.1  # for a request, a response, and a flush between them
 
 
 @dataclass(slots=True)
 class PopFate:
-    """What happened to one stored message. Its lease ends between `from_s` and `until_s`."""
+    """What happened to one stored message. Its reservation ends between `from_s` and `until_s`."""
 
     body: bytes
     from_s: float = 0.0
@@ -64,11 +64,12 @@ class PopBook:
     def got(self, popped: list[PoppedMessage], asked_s: float, invisible_s: float) -> None:
         """Note the response, maybe empty, to a pop that was sent at `asked_s`.
 
-        `invisible_s` is the length of the lease that the pop asked for.
+        `invisible_s` is the length of the reservation that the pop asked for.
 
-        A message must not come after its ack, or before its lease has ended, with two exceptions. A
-        fault may have undone the ack or the lease before it was durable (`_is_kept`). And in an
-        ordered queue, a redelivery repeats the messages behind it, even acknowledged ones.
+        A message must not come after its ack, or before its reservation has ended, with two
+        exceptions. A fault may have undone the ack or the reservation before it was durable
+        (`_is_kept`). And in an ordered queue, a redelivery repeats the messages behind it, even
+        acknowledged ones.
         """
         now = trio.current_time()
         if self.is_ordered:
@@ -100,7 +101,7 @@ class PopBook:
         """Check I41 for one response.
 
         The offset before each message must have had its ack sent, or come earlier in this response.
-        And no message of the same queues may still be leased without an ack.
+        And no message of the same queues may still be reserved without an ack.
         """
         positions = [(one.handle.queue_id, one.handle.offset) for one in popped]
         for index, (queue_id, offset) in enumerate(positions):
@@ -111,11 +112,11 @@ class PopBook:
         queues = {queue_id for queue_id, _ in positions}
         for (queue_id, offset), fate in self.fates.items():
             if queue_id in queues and now < fate.from_s and not fate.is_ack_sent:
-                text = f"queue {queue_id} went to a second consumer while {offset} was leased"
+                text = f"queue {queue_id} went to a second consumer while {offset} was reserved"
                 raise Violation("I41", text)
 
     def _check_punctual(self, asked_s: float, now: float) -> None:
-        """Check that no lease expired during this pop without a prompt redelivery."""
+        """Check that no reservation expired during this pop without a prompt redelivery."""
         for fate in self.fates.values():
             due_s = max(fate.until_s, asked_s)
             is_late = due_s + LATE_S + TRAVEL_S < now and not fate.is_ack_sent

@@ -111,9 +111,9 @@ class LiteWriter:
         return self._skip_lost_offsets(key, 0)
 
     def _skip_lost_offsets(self, key: LiteKey, end: int) -> int:
-        """Return the next lite offset: `end`, or a later one if lost messages were leased.
+        """Return the next lite offset: `end`, or a later one if lost messages were reserved.
 
-        A group that has leased a lost message would skip a new one with the same offset.
+        A group that has reserved a lost message would skip a new one with the same offset.
         """
         follower = self._index.follower
         if follower is None or not follower.table.state.has_read_placeholder:

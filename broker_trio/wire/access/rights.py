@@ -190,7 +190,7 @@ def lock_queues(command: Command, _cluster: str) -> list[Need]:
 
 
 @rule("`Sub` on the topic and the group")
-def settle_lease(command: Command, _cluster: str) -> list[Need]:
+def settle_message(command: Command, _cluster: str) -> list[Need]:
     """A message in one of Apache's retry topics for pop counts as one of the popped topic."""
     group = str(command.ext.get("consumerGroup", ""))
     topic = str(command.ext.get("topic", ""))

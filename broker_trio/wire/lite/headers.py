@@ -1,7 +1,7 @@
 """Typed headers of the requests that pop and describe lite topics.
 
 A lite topic has offsets of its own. A client regularly sends its *complete set*, which replaces the
-known one. wire/pop/headers.py says when a lease has lapsed.
+known one. wire/pop/headers.py says when a reservation has lapsed.
 
 Fields that are marked as ours are optional, and Apache's broker ignores them.
 """
@@ -10,12 +10,13 @@ from broker_trio.wire.headers.base import I32, I64, Header
 
 
 class PopLiteMessageRequestHeader(Header, frozen=True, kw_only=True):
-    """POP_LITE_MESSAGE: lease messages of the client's lite topics in the parent `topic`.
+    """POP_LITE_MESSAGE: reserve messages of the client's lite topics in the parent `topic`.
 
-    The last four fields are ours. `holder` is the id of a proxy's client, whose leases last as long
-    as it is connected. `max_attempts` takes the place of the group's `retryMaxTimes` + 1. With
-    `finds_crashes` the client decides about messages whose lease lapsed. With `needs_subscription`
-    a master that has not had this client's complete set refuses with SUBSCRIPTION_NOT_EXIST.
+    The last four fields are ours. `holder` is the id of a proxy's client, whose reservations last
+    as long as it is connected. `max_attempts` takes the place of the group's `retryMaxTimes` + 1.
+    With `finds_crashes` the client decides about messages whose reservation lapsed. With
+    `needs_subscription` a master that has not had this client's complete set refuses with
+    SUBSCRIPTION_NOT_EXIST.
     """
 
     client_id: str
@@ -39,7 +40,7 @@ class PopLiteMessageResponseHeader(Header, frozen=True, kw_only=True):
     `order_count_info` has an item for each message, joined by `;`: `0` at the first delivery, else
     `0 qo0%OFFSET REPEATS`. The last three fields are ours. `rest_num` counts the messages that
     another pop could get now, `attempts` lists each message's delivery attempt, and `lapsed` the
-    indexes of the messages whose earlier lease lapsed.
+    indexes of the messages whose earlier reservation lapsed.
     """
 
     pop_time: I64
@@ -99,7 +100,7 @@ class TriggerLiteDispatchRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class ReadLiteTopicRequestHeader(Header, frozen=True, kw_only=True):
-    """READ_LITE_TOPIC (ours): up to `count` messages from a lite offset on, without a lease.
+    """READ_LITE_TOPIC (ours): up to `count` messages from a lite offset on, without a reservation.
 
     The command `consume` and the console send it to a broker. `topic` is the parent.
     """

@@ -1,6 +1,6 @@
 """Header and response of LIST_LITE_TOPICS (ours): one page of a parent's lite topics.
 
-The leases of a lite topic are its messages that a group has popped and not yet acknowledged.
+The reservations of a lite topic are its messages that a group has popped and not yet acknowledged.
 """
 
 from typing import Final, Literal
@@ -14,7 +14,7 @@ ROWS_MAX: Final = 1_000
 SUBSCRIBERS_NAMED_MAX: Final = 3
 
 LiteOrder = Literal["name", "backlog", "age", "lease"]
-"""By name; or for one group the largest backlog, the oldest unread message or the oldest lease."""
+"""By name; or for one group the largest backlog, the oldest unread message or reservation."""
 
 
 class ListLiteTopicsRequestHeader(Header, frozen=True, kw_only=True):
@@ -51,7 +51,7 @@ class LiteProgress(msgspec.Struct, frozen=True, rename="camel"):
     subscribers: list[str] = []  # the first few client ids
     lease: ListedLease | None = None
     is_suspended: bool = False
-    held_ms: int | None = None  # since the lease's last delivery, if that is known
+    held_ms: int | None = None  # since the reservation's last delivery, if that is known
 
 
 class LiteTopicRow(msgspec.Struct, frozen=True, rename="camel"):

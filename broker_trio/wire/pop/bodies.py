@@ -191,7 +191,7 @@ class ProxyClients(msgspec.Struct, frozen=True, rename="camel"):
 
     The proxy sends its list at each change and every 5 s, a long one in numbered parts. A request
     replaces the same `part` of the list from the same connection.
-    Each client in `restarted` is a new process, which has none of the messages leased to its id.
+    Each client in `restarted` is a new process, which has none of the messages reserved for its id.
     """
 
     clients: list[ProxyClient] = []

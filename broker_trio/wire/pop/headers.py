@@ -1,6 +1,6 @@
 """Typed headers of the requests that pop, acknowledge and wait for messages.
 
-A lease has *lapsed* if it ran out without an ack or a reported failure.
+A reservation has *lapsed* if it ran out without an ack or a reported failure.
 
 Fields that are marked as ours are optional, and Apache's broker ignores them. A request with
 `lite_topic` names that lite topic's parent as its topic, queue 0, and the offset within the lite
@@ -19,12 +19,13 @@ ORDERED_REVIVE_QID: Final = 999  # marks the handles of an ordered pop
 
 
 class PopMessageRequestHeader(Header, frozen=True, kw_only=True):
-    """POP_MESSAGE: lease messages for `invisible_time`, and wait up to `poll_time` for one (ms).
+    """POP_MESSAGE: reserve messages for `invisible_time`, and wait up to `poll_time` for one (ms).
 
     A second pop with the same `attempt_id` gets the same messages. `holder` is ours: the id of a
-    proxy's client, whose leases last as long as it is connected. `max_attempts` is ours too, and
-    takes the place of the group's `retryMaxTimes` + 1. With `finds_crashes`, also ours, the client
-    decides about messages whose lease lapsed, since another message may have killed their consumer.
+    proxy's client, whose reservations last as long as it is connected. `max_attempts` is ours too,
+    and takes the place of the group's `retryMaxTimes` + 1. With `finds_crashes`, also ours, the
+    client decides about messages whose reservation lapsed, since another message may have killed
+    their consumer.
     """
 
     consumer_group: str
@@ -50,7 +51,7 @@ class PopMessageResponseHeader(Header, frozen=True, kw_only=True):
 
     `rest_num`: messages that another pop could get now. `attempts` is ours: the attempt of each
     message, in the order of the body. So is `lapsed`, for `finds_crashes`: the indexes of the
-    messages whose earlier lease lapsed.
+    messages whose earlier reservation lapsed.
     """
 
     pop_time: I64
@@ -107,7 +108,7 @@ class ChangeInvisibleTimeResponseHeader(Header, frozen=True, kw_only=True):
 
 
 class DeadLetterRequestHeader(Header, frozen=True, kw_only=True):
-    """POP_DEAD_LETTER (ours): move a leased message to the group's dead letters.
+    """POP_DEAD_LETTER (ours): move a reserved message to the group's dead letters.
 
     Our consumer or a gRPC proxy sends it to the broker when it gives up on a message. `cause` says
     why the message could not be handled.
@@ -123,7 +124,7 @@ class DeadLetterRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class ListLeasesRequestHeader(Header, frozen=True, kw_only=True):
-    """LIST_LEASES (ours): up to `count` leases of a group in a queue, from `offset` on.
+    """LIST_LEASES (ours): up to `count` reservations of a group in a queue, from `offset` on.
 
     An admin client sends it to a broker, to see what holds a group up or whether a message is done.
     """
@@ -137,7 +138,7 @@ class ListLeasesRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class PeekMessageRequestHeader(Header, frozen=True, kw_only=True):
-    """PEEK_MESSAGE: the next messages that the group has never had, without a lease."""
+    """PEEK_MESSAGE: the next messages that the group has never had, without a reservation."""
 
     consumer_group: str
     topic: str

@@ -1,7 +1,7 @@
 """Defines the alerts on a consumer group: lag, missing consumers, dead letters, skipped messages.
 
-Each popped message has a lease until it is acknowledged, so `brokertrio_pop_leases` shows which
-groups pop.
+Each popped message has a reservation until it is acknowledged, so `brokertrio_pop_leases` shows
+which groups pop.
 
 Each `AlertRule` becomes a Prometheus rule and a runbook, whose example group is `billing` on the
 topic `orders`. The series `group:rocketmq_consumer_lag:…` are recording rules that count a group's

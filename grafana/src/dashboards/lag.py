@@ -141,19 +141,19 @@ def _balances(board: Dashboard) -> None:
 def _pop(board: Dashboard) -> None:
     board.row("Pop")
     board.graph(
-        "Leases",
+        "Reservations",
         "Popped messages without an ack: in flight at a consumer, or waiting for a retry.",
         q(f"sum by (topic, consumer_group, state) (brokertrio_pop_leases{{{GROUPS}}})" + or_none("state"), "{{consumer_group}} {{topic}} {{state}}"),
     )  # fmt: skip
     board.graph(
-        "Lease limits",
+        "Reservation limits",
         "Used share of pop.group_leases_max and of pop.leases_max. At 100%, only redeliveries go on.",
         q(f"max by {BY} (brokertrio_pop_leases_used_ratio{{{GROUPS}}}) or max by (node_id) (brokertrio_pop_table_used_ratio{{[n]}})", "{{node_id}}{{consumer_group}} {{topic}}"),
-        unit="percentunit", thresholds=steps(GREEN, (limits.LEASES_USED_RATIO, RED)),
+        unit="percentunit", thresholds=steps(GREEN, (limits.RESERVATIONS_USED_RATIO, RED)),
     )  # fmt: skip
     board.graph(
         "Acks and redeliveries",
-        "Leases of all groups per second: acknowledged, redelivered, expired in flight, released from a client that left, or deleted by retention.",
+        "Reservations of all groups per second: acknowledged, redelivered, expired in flight, released from a client that left, or deleted by retention.",
         q(f"sum by (event) (rate(brokertrio_pop_events_total{{[n]}}{RATE}))", "{{event}}"),
         unit="ops",
     )  # fmt: skip

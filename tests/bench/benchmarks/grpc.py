@@ -16,7 +16,7 @@ TURN_S = 3
 
 
 def choose_flags(cluster: Cluster, consumer: str) -> dict[str, object]:
-    """Each turn has new topics, or the long polls of the last turn would lease its messages."""
+    """Each turn has new topics, or the long polls of the last turn would reserve its messages."""
     name = f"Grpc{secrets.token_hex(4)}"
     return LOAD | {"kind": f"grpc-{consumer}", "proxy": cluster.proxy.address, "name": name}
 

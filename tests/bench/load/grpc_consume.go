@@ -113,7 +113,8 @@ func (c grpcConsumer) startSimple() {
 }
 
 // startPush makes the calls of Java's push consumer. It keeps one receive open for its assignment,
-// with the proxy's batch size and with leases that the proxy renews, and does not wait for its acks.
+// with the proxy's batch size and with reservations that the proxy renews, and does not wait for
+// its acks.
 func (c grpcConsumer) startPush() {
 	const cachedMax = 1024
 	subscription := c.announce(pushConsumer)

@@ -130,10 +130,10 @@ class Application:
         self.simple = start(language, site, "simple", normal, group=self.groups[2])
 
     def before(self):
-        """Leave a lease, a timer and a transaction open."""
+        """Leave a reservation, a timer and a transaction open."""
         send, topics = self.producer.send, self.topics
         send(topics["NORMAL"], "before")
-        (self.leased,) = take(self.simple, 1, ack=False)
+        (self.reserved,) = take(self.simple, 1, ack=False)
         send(topics["FIFO"], "1", fifo="order-17")
         pushed(self.push, 1)
         pushed(self.ordered, 1)
@@ -143,7 +143,8 @@ class Application:
     def wait_until_logged(self):
         """An offset moves when the record of its ack is confirmed.
 
-        The FIFO message was sent after the open lease began, so that lease is logged by then, too.
+        The FIFO message was sent after the open reservation began, so that reservation is logged by
+        then, too.
         """
         settled(self.site, self.groups[0], self.topics["NORMAL"])
         settled(self.site, self.groups[1], self.topics["FIFO"])
@@ -166,7 +167,7 @@ class Application:
         for body in "23":
             self.producer.send(self.topics["FIFO"], body, fifo="order-17")
         self.producer.ask("commit", message=self.transaction)
-        self.simple.ask("ack", message=self.leased["id"])
+        self.simple.ask("ack", message=self.reserved["id"])
 
     def check(self):
         """A fault may repeat messages, but neither lose nor reorder them."""

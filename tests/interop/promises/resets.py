@@ -68,12 +68,12 @@ def reset_cancels_retries(trial: Trial) -> object:
     trial.start_producer().send("poison")
     consumer = trial.start_consumer(invisible_s=3_600)
     wait_for_deliveries(consumer, 1)
-    was_leased = bool(trial.list_leases())
+    was_reserved = bool(trial.list_reservations())
     reset(trial, "last")
 
     def judge() -> str | None:
         if len(consumer.seen()) > 1:
             return "retried"
-        return "cancelled" if was_leased and not trial.list_leases() else None
+        return "cancelled" if was_reserved and not trial.list_reservations() else None
 
-    return until(judge, "a retry, or the end of its lease")
+    return until(judge, "a retry, or the end of its reservation")

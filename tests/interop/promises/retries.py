@@ -52,10 +52,14 @@ def retry_follows_the_groups_policy(trial: Trial) -> object:
     def judge() -> str | None:
         if len(consumer.seen()) > 1:
             return "comes earlier"
-        waits_ms = [lease.due_in_ms for lease in trial.list_leases() if lease.is_waiting]
+        waits_ms = [
+            reservation.due_in_ms
+            for reservation in trial.list_reservations()
+            if reservation.is_waiting
+        ]
         return "waits for an hour" if waits_ms and 3_400_000 < waits_ms[0] <= 3_600_000 else None
 
-    return until(judge, "a retry, or its lease")
+    return until(judge, "a retry, or its reservation")
 
 
 @AREA.promise(

@@ -163,12 +163,12 @@ class Trial:
         """Those that were sent back too."""
         return self.mq.wait(self.admin.dead_letters.peek, self.group, 32, everything=True)
 
-    def list_leases(self) -> list[Any]:
+    def list_reservations(self) -> list[Any]:
         """The group's popped messages without an ack, in a topic of one queue."""
         (queue,) = self.mq.wait(self.admin.offsets.queues, self.topic)
-        leases = self.admin.offsets.leases
+        reservations = self.admin.offsets.leases
         try:
-            return self.mq.wait(leases, self.group, queue, self._site.broker, count=32).leases
+            return self.mq.wait(reservations, self.group, queue, self._site.broker, count=32).leases
         except BrokerRefused as refusal:
             if refusal.code != ResponseCode.QUERY_NOT_FOUND:  # the group does not pop, or not yet
                 raise

@@ -377,7 +377,8 @@ async def test_cancelled_anywhere_it_leaves_nothing_and_loses_nothing(
 ) -> None:
     """Each wait from connecting to leaving in turn: no connection, no task, no lock stays.
 
-    What a cancelled member held comes to the next one, long before any lock or lease runs out.
+    What a cancelled member held comes to the next one, long before any lock or reservation runs
+    out.
     """
     await send(cluster, numbered(6))
     handled: list[bytes] = []

@@ -320,7 +320,7 @@ async def test_crash_that_loses_nothing_leaves_no_point(world, store, power):
 
 
 @simulated(1)
-async def test_late_ack_or_reject_of_a_lost_message_leaves_the_new_one_leased(world):
+async def test_late_ack_or_reject_of_a_lost_message_leaves_the_new_one_reserved(world):
     cluster = await start_single(world)
     await send(cluster, KEPT)
     backup = await take_backup(cluster, "b0")
@@ -329,7 +329,7 @@ async def test_late_ack_or_reject_of_a_lost_message_leaves_the_new_one_leased(wo
     await send(cluster, NEW)
     await Member(cluster, "pops", mode="pop", start="first", handle_s=20).joined()
     await trio.sleep(2)
-    leases = cluster.parts("b0").pop.state.table.find(f"{TOPIC}@g", 0)
+    reservations = cluster.parts("b0").pop.state.table.find(f"{TOPIC}@g", 0)
     header = AckMessageRequestHeader(
         consumer_group="g",
         topic=TOPIC,
@@ -346,7 +346,7 @@ async def test_late_ack_or_reject_of_a_lost_message_leaves_the_new_one_leased(wo
         with pytest.raises(BrokerRefused, match="was not delivered"):
             await mq.session.calls.ask("b0:10911", RequestCode.POP_DEAD_LETTER, reject)
     assert refused.value.code == ResponseCode.NO_MESSAGE
-    assert leases.get_unacknowledged(3) is not None
+    assert reservations.get_unacknowledged(3) is not None
 
 
 # -- lite topics ----------------------------------------------------------------------------------

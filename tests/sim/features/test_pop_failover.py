@@ -1,4 +1,4 @@
-"""A push consumer's leases after a crash of the master: a lost ack must not stop its queue."""
+"""A push consumer's reservations after the master's crash: a lost ack must not stop its queue."""
 
 import random
 
@@ -28,7 +28,7 @@ async def make_ordered(cluster):
 
 
 async def handle_slowly(popper, seconds):
-    """The proxy names the holder every 5 s, so after 35 s its lease lasts for hours."""
+    """The proxy names the holder every 5 s, so after 35 s its reservation lasts for hours."""
     for _ in range(seconds // 5):
         await trio.sleep(5)
         await popper.name("c")
@@ -97,7 +97,7 @@ async def test_clean_restart_leaves_a_slow_handler_its_message(cluster):
         assert await popper.pop(order=True, holder="d") == []
 
 
-async def test_unordered_lease_whose_ack_was_lost_ends_after_a_minute(autojump_clock):
+async def test_unordered_reservation_whose_ack_was_lost_ends_after_a_minute(autojump_clock):
     disk = SimDisk(random.Random(1), clock=SimClock())
     async with opened(disk) as popper:
         popper.put()
@@ -126,14 +126,14 @@ async def test_ordered_queue_goes_on_at_once_after_a_failover(world: World):
 
 @pytest.mark.slow
 @simulated(7)
-async def test_ordered_queue_goes_on_if_the_master_died_between_a_lease_and_its_response(
+async def test_ordered_queue_goes_on_if_the_master_died_between_a_reservation_and_its_response(
     world: World,
 ):
     pair = await auto_pair(world)
     await make_ordered(pair)
     async with popping(pair, "a") as popper:
         await trio.sleep(20)  # younger nameservers support no failover
-        world.network.cut_one_way("b", "a")  # the slave gets the lease, and cannot confirm it
+        world.network.cut_one_way("b", "a")  # the slave gets the reservation, and cannot confirm it
         with trio.move_on_after(0.2) as unanswered:
             await popper.pop(1, **ORDERED)
         assert unanswered.cancelled_caught

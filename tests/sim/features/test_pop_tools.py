@@ -115,7 +115,7 @@ async def test_why_names_the_holder_of_a_blocked_ordered_queue(cluster):
 
 
 @simulated(4)
-async def test_why_names_the_limit_of_leases(cluster):
+async def test_why_names_the_limit_of_reservations(cluster):
     cluster.overrides["b0"]["pop"] = PopSection(group_leases_max=2)
     await cluster.stop("b0")
     await cluster.up("b0")

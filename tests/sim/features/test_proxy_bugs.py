@@ -7,7 +7,7 @@ import msgspec
 import pytest
 import trio
 
-from broker_trio.proxy.calls import delivery, leases, produce, receive
+from broker_trio.proxy.calls import delivery, produce, receive, reservations
 from broker_trio.proxy.calls.telemetry import TelemetryCalls
 from broker_trio.proxy.cluster.masters import BrokerMasters, MasterAway
 from broker_trio.proxy.status import StatusCode
@@ -67,12 +67,12 @@ def an_ordered_group_pops_in_any_order(patch):
 
 
 def a_failed_message_is_hidden_for_hours(patch):
-    change = leases._make_change
+    change = reservations._make_change
 
     def hide(names, handle, _invisible_ms, *, suspend):
         return change(names, handle, 3_600_000, suspend=suspend)
 
-    patch.setattr(leases, "_make_change", hide)
+    patch.setattr(reservations, "_make_change", hide)
 
 
 def the_first_master_stays_the_master(patch):

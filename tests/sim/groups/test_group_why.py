@@ -332,7 +332,7 @@ async def test_a_slow_member_that_pops_is_not_called_stuck(cluster: SimCluster) 
 async def test_a_backlog_without_acknowledgements_or_a_cause_is_unexplained(
     cluster: SimCluster,
 ) -> None:
-    """The member extends its leases, and it is too early to say that a handler hangs."""
+    """The member extends its reservations, and it is too early to say that a handler hangs."""
     await create(cluster)
     member = await reading(cluster, mode="pop", handle_s=800)
     await send(cluster, numbered(2))

@@ -15,7 +15,7 @@ from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.groups.tallies import GroupTallies
 from broker_trio.broker.lite import balances as lite_balances
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
-from broker_trio.broker.pop.leases import QueueLeases
+from broker_trio.broker.pop.reservations import QueueReservations
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.pop.taking import PopTaker
 from broker_trio.broker.produce.congestion import Congestion
@@ -268,8 +268,8 @@ def a_reset_does_nothing(patch):
     patch.setattr(ConsumerOffsets, "reset", lambda *_: None)
 
 
-def a_lite_topic_ignores_its_leases(patch):
-    patch.setattr(QueueLeases, "has_running_lease", property(lambda _: False))
+def a_lite_topic_ignores_its_reservations(patch):
+    patch.setattr(QueueReservations, "has_running_lease", property(lambda _: False))
     take_from = PopTaker.take_from
 
     def impatient(taker, batch, queues):
@@ -286,11 +286,13 @@ def expired_messages_count_as_done(patch):
 
 def a_dead_letter_is_not_stored(patch):
     patch.setattr(
-        PopDeadLetters, "bury", lambda dead, queue, lease, *_: dead._table.remove(queue, lease[0])
+        PopDeadLetters,
+        "bury",
+        lambda dead, queue, reservation, *_: dead._table.remove(queue, reservation[0]),
     )
 
 
-def a_lease_never_ends(patch):
+def a_reservation_never_ends(patch):
     patch.setattr(PopState, "_wake", lambda *_: None)
     patch.setattr("broker_trio.broker.pop.taking.PopTaker._take_ready", lambda *_: None)
 
@@ -339,7 +341,7 @@ def no_sender_waits(patch):
     ("plant", "steps", "invariant"),
     [
         (a_dead_letter_is_not_stored, POPPING, "I46"),
-        (a_lease_never_ends, POPPING, "I47"),
+        (a_reservation_never_ends, POPPING, "I47"),
         (dead_letters_are_not_counted, POPPING, "I48"),
         (filtered_messages_count_as_done, FILTERING, "I48"),
         (no_message_waits_for_another_member, DEPLOYING, "I46"),
@@ -351,7 +353,7 @@ def no_sender_waits(patch):
         (freeing_asks_no_group, FREEING, "I46"),
         (a_pause_does_nothing, PAUSED, "I53"),
         (a_reset_does_nothing, SKIPPING, "I53"),
-        (a_lite_topic_ignores_its_leases, LITE, "I49"),
+        (a_lite_topic_ignores_its_reservations, LITE, "I49"),
         (expired_messages_count_as_done, EXPIRING, "I48"),
         (an_incomplete_send_returns_at_once, REPLACED, "I46"),
         (no_sender_waits, FLOODING, "I55"),

@@ -45,7 +45,7 @@ def test_a_crash_of_the_broker_does_not_undo_a_reset(brokers):
     """)
 
 
-def test_leases_of_deleted_messages_leave_the_lag_of_a_stopped_group():
+def test_reservations_of_deleted_messages_leave_the_lag_of_a_stopped_group():
     take_steps("""
         broker-a is a single broker
         a member joins billing: pop, filter *

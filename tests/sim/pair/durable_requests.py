@@ -249,7 +249,7 @@ async def pop(mq, group, **fields):
     return popped.handle
 
 
-def name_lease(group, handle):
+def name_reservation(group, handle):
     return {"consumerGroup": group, "topic": TOPIC, "queueId": 0, "offset": handle.offset}
 
 
@@ -280,7 +280,7 @@ async def first_pop_of_a_group(_mq):
 @row(Code.ACK_MESSAGE)
 async def ordered_ack(mq):
     handle = await pop(mq, "g", order=True)
-    return of_java(Code.ACK_MESSAGE, **name_lease("g", handle), extraInfo=str(handle))
+    return of_java(Code.ACK_MESSAGE, **name_reservation("g", handle), extraInfo=str(handle))
 
 
 @row(Code.BATCH_ACK_MESSAGE)
@@ -298,14 +298,14 @@ async def batch_ack_of_an_ordered_group(mq):
 @row(Code.CHANGE_MESSAGE_INVISIBLETIME)
 async def ordered_retry(mq):
     handle = await pop(mq, "g", order=True)
-    fields = {**name_lease("g", handle), "extraInfo": str(handle), "invisibleTime": 9_000}
+    fields = {**name_reservation("g", handle), "extraInfo": str(handle), "invisibleTime": 9_000}
     return of_java(Code.CHANGE_MESSAGE_INVISIBLETIME, **fields)
 
 
 @row(Code.POP_DEAD_LETTER)
 async def popped_dead_letter(mq):
     handle = await pop(mq, "g")
-    return of_ours(Code.POP_DEAD_LETTER, **name_lease("g", handle), popTime=handle.pop_time)
+    return of_ours(Code.POP_DEAD_LETTER, **name_reservation("g", handle), popTime=handle.pop_time)
 
 
 # ---- lite topics

@@ -14,8 +14,8 @@ from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.groups.table import OffsetTable
-from broker_trio.broker.pop.state import PoppedLeases
-from broker_trio.broker.pop.table import LeaseTable
+from broker_trio.broker.pop.state import PoppedReservations
+from broker_trio.broker.pop.table import ReservationTable
 from broker_trio.broker.produce.delays import to_schedule
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.topics import BrokerTopics
@@ -299,7 +299,7 @@ class NoConsumers:
 
 
 class NoPops:
-    """The watcher of a table of leases for which no pop waits."""
+    """The watcher of a table of reservations for which no pop waits."""
 
     def note_dirty(self, *_):
         pass
@@ -307,8 +307,8 @@ class NoPops:
     note_sooner = note_ready = note_ended = note_dirty
 
 
-def make_leases(clock):
-    table = LeaseTable(clock)
+def make_reservations(clock):
+    table = ReservationTable(clock)
     table.attach(NoPops())
     return table
 
@@ -321,6 +321,6 @@ def make_offsets(disk, clock, queues=None):
         queues=EmptyQueues() if queues is None else queues,
         members=NoConsumers(),
         pulls=HeldPulls(clock, 1),
-        popped=PoppedLeases(make_leases(clock), stored),
+        popped=PoppedReservations(make_reservations(clock), stored),
         clock=clock,
     )

@@ -166,7 +166,7 @@ async def reset(scene: Scene) -> None:
 
 
 async def leases(scene: Scene) -> None:
-    """Only a group that has popped a queue has leases there."""
+    """Only a group that has popped a queue has reservations there."""
     header = PopMessageRequestHeader(
         consumer_group="popping", topic=TOPIC, queue_id=QUEUE.queue_id, max_msg_nums=1,
         invisible_time=1_000, poll_time=0, born_time=0, init_mode=FROM_FIRST,

@@ -38,7 +38,9 @@ def test_a_retry_is_handled_after_a_jump(rocketmq_threaded, options, by):
     asyncio.run(main())
 
 
-async def test_a_jump_ends_the_wait_of_a_popped_retry_and_no_running_lease(rocketmq_simulated):
+async def test_a_jump_ends_the_wait_of_a_popped_retry_and_no_running_reservation(
+    rocketmq_simulated,
+):
     rocketmq = rocketmq_simulated
     await rocketmq.create_topic("jobs")
     async with rocketmq.connect() as mq, mq.subscribe("jobs", group="g", mode="pop") as jobs:

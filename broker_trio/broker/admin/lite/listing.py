@@ -1,7 +1,7 @@
 """Responds to LIST_LITE_TOPICS (ours) with one page of a parent's lite topics.
 
 The command `topic lite` and the console show these pages. If the request names a group, each row
-also has that group's offset, subscribers and first lease.
+also has that group's offset, subscribers and first reservation.
 """
 
 import heapq
@@ -12,7 +12,13 @@ import msgspec
 from broker_trio.broker.admin.lite.lookup import LiteLookup, invalid
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.lite.subscriptions import LiteSubscriptions
-from broker_trio.broker.pop.leases import READY, UNCOUNTED, WAITING, PopLease, QueueLeases
+from broker_trio.broker.pop.reservations import (
+    READY,
+    UNCOUNTED,
+    WAITING,
+    QueueReservations,
+    Reservation,
+)
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.lite import LITE_NAME_LENGTH_MAX, is_wildcard_group, lite_expiration_minutes
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
@@ -50,7 +56,7 @@ class LiteListing:
         )  # fmt: skip
 
     def list_page(self, request: Request, header: ListLiteTopicsRequestHeader) -> Later:
-        """LIST_LITE_TOPICS (26410, ours): one page, ordered by name, backlog, age or lease."""
+        """LIST_LITE_TOPICS (26410, ours): one page, by name, backlog, age or reservation."""
         lookup = self._lookup
         parent = lookup.require_parent(header.topic)
         if not 0 <= header.count <= ROWS_MAX:
@@ -97,7 +103,7 @@ class LiteListing:
         """Return the lite topics of the page: the one that `header.name` names, or else by order.
 
         "name" goes on alphabetically behind `header.after`. "lease" has only those in which the
-        group has a lease, sorted by `_rank`. "backlog" and "age" have those with the group's
+        group has a reservation, sorted by `_rank`. "backlog" and "age" have those with the group's
         largest and oldest backlogs.
         """
         reader = self._lookup.reader
@@ -118,8 +124,8 @@ class LiteListing:
             )
         if header.order == "lease":
             queues = self._lookup.in_work(header.topic, group)
-            leased = (name for name, queue in queues.items() if queue.count)
-            names = heapq.nsmallest(header.count, leased, lambda name: self._rank(queues[name]))
+            reserved = (name for name, queue in queues.items() if queue.count)
+            names = heapq.nsmallest(header.count, reserved, lambda name: self._rank(queues[name]))
             return await self._find_all(header.topic, names)
         worst = await self._lookup.find_worst(
             header.topic, group, header.count, started_only=started_only
@@ -130,19 +136,19 @@ class LiteListing:
         found = [await self._lookup.find(parent, name) for name in names]
         return [topic for topic in found if topic is not None]
 
-    def _rank(self, queue: QueueLeases) -> tuple[bool, int]:
-        """Return a sort key: leases that wait for a retry first, then those longest in flight."""
-        lease = next(queue.leases_from(0))
-        return not lease.state & WAITING, -(self._measure_held_ms(lease) or 0)
+    def _rank(self, queue: QueueReservations) -> tuple[bool, int]:
+        """Return a sort key: reservations that wait for a retry, then those longest in flight."""
+        reservation = next(queue.reservations_from(0))
+        return not reservation.state & WAITING, -(self._measure_held_ms(reservation) or 0)
 
-    def _measure_held_ms(self, lease: PopLease) -> int | None:
-        """Return how long ago a lease was granted, or None if that is unknown.
+    def _measure_held_ms(self, reservation: Reservation) -> int | None:
+        """Return how long ago a reservation was granted, or None if that is unknown.
 
-        The time comes from the lease's grant (broker/pop/). Only a pop with a holder or an attempt
-        id has a grant, and one from an earlier master has no time.
+        The time comes from the reservation's grant (broker/pop/). Only a pop with a holder or an
+        attempt id has a grant, and one from an earlier master has no time.
         """
-        table = self._lookup.leases
-        granted_ms = table.grants[lease.grant].granted_ms if lease.grant else 0
+        table = self._lookup.reservations
+        granted_ms = table.grants[reservation.grant].granted_ms if reservation.grant else 0
         return max(table.now_ms() - granted_ms, 0) if granted_ms else None
 
     async def _read_row(
@@ -177,20 +183,21 @@ class LiteListing:
             subscribers=clients[:SUBSCRIBERS_NAMED_MAX],
         )
         queue = self._lookup.in_work(parent, group).get(topic.name)
-        lease = None if queue is None else next(queue.leases_from(0), None)
-        if lease is None or lease.due_ms == READY:  # the next pop takes it, as if it had no lease
+        reservation = None if queue is None else next(queue.reservations_from(0), None)
+        if reservation is None or reservation.due_ms == READY:
+            # The next pop takes it, as if it had no reservation.
             return progress
-        table = self._lookup.leases
+        table = self._lookup.reservations
         listed = ListedLease(
-            lease.offset,
-            lease.attempt,
-            is_waiting=bool(lease.state & WAITING),
-            due_in_ms=max(lease.due_ms - table.now_ms(), 0),
-            holder=table.grants[lease.grant].holder if lease.grant else "",
+            reservation.offset,
+            reservation.attempt,
+            is_waiting=bool(reservation.state & WAITING),
+            due_in_ms=max(reservation.due_ms - table.now_ms(), 0),
+            holder=table.grants[reservation.grant].holder if reservation.grant else "",
         )
         return msgspec.structs.replace(
             progress,
             lease=listed,
-            is_suspended=listed.is_waiting and bool(lease.state & UNCOUNTED),
-            held_ms=self._measure_held_ms(lease),
+            is_suspended=listed.is_waiting and bool(reservation.state & UNCOUNTED),
+            held_ms=self._measure_held_ms(reservation),
         )

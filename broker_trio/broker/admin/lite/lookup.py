@@ -3,7 +3,8 @@
 The admin requests of this package read their figures through `LiteLookup`.
 
 The store's index of lite topics has a group's offset as of about a second ago. While the group is
-consuming a lite topic (the name is in work), the newer offset is in the lease table (broker/lite/).
+consuming a lite topic (the name is in work), the newer offset is in the reservation table
+(broker/lite/).
 """
 
 import heapq
@@ -12,8 +13,8 @@ from typing import NamedTuple, final
 
 import trio
 
-from broker_trio.broker.pop.leases import QueueLeases
-from broker_trio.broker.pop.table import LeaseTable
+from broker_trio.broker.pop.reservations import QueueReservations
+from broker_trio.broker.pop.table import ReservationTable
 from broker_trio.broker.tables.groups import BrokerGroups, no_group
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import ResponseCode
@@ -44,11 +45,15 @@ class LiteLookup:
     """Read access to the lite topics of one broker. Its methods raise `Refused`."""
 
     def __init__(
-        self, store: Store, topics: BrokerTopics, groups: BrokerGroups, leases: LeaseTable
+        self,
+        store: Store,
+        topics: BrokerTopics,
+        groups: BrokerGroups,
+        reservations: ReservationTable,
     ) -> None:
         self.index = store.lite
         self.reader = store.lite_reader
-        self.leases = leases
+        self.reservations = reservations
         self._topics = topics
         self._groups = groups
 
@@ -112,9 +117,9 @@ class LiteLookup:
             raise invalid(str(error)) from error
         return await self.index.find(parent, name)
 
-    def in_work(self, parent: str, group: str) -> dict[str, QueueLeases]:
-        leases = self.leases.lite.get((parent, group))
-        return {} if leases is None else leases.queues
+    def in_work(self, parent: str, group: str) -> dict[str, QueueReservations]:
+        reservations = self.reservations.lite.get((parent, group))
+        return {} if reservations is None else reservations.queues
 
     def offset_of(self, parent: str, topic: LiteTopic, group: str) -> int | None:
         """The group's first unacknowledged message; None if it has never started here."""

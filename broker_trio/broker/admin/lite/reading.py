@@ -1,4 +1,4 @@
-"""Gives tools the messages of one lite topic. It leases nothing, and moves no offset."""
+"""Gives tools the messages of one lite topic. It reserves nothing, and moves no offset."""
 
 from typing import Any, Final, final
 

@@ -65,7 +65,7 @@ class RetentionHolds:
             RetentionHold(
                 HoldCause.PENDING,
                 await retention.held_from(),
-                "delayed messages, timers, transactions or leases wait in the next segment",
+                "delayed messages, timers, transactions or reservations wait in the next segment",
             ),
         ]
         if is_master:

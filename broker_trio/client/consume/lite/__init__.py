@@ -1,9 +1,10 @@
 """Consumes lite topics: a subscription that pops, and whose member chooses its lite topics.
 
     LiteSubscription ── add, remove ──▶ SubscribedLiteTopics ──▶ the masters of the parent
-    Pollers ──▶ HeldLeases ──▶ LiteSequences: one message of a lite topic at a time ──▶ handlers
+    Pollers ──▶ HeldReservations ──▶ LiteSequences ──▶ handlers
+                                     one message of a lite topic at a time
 
-Leases, renewals, retries and leaving are those of pop/.
+Reservations, renewals, retries and leaving are those of pop/.
 
 In an *exclusive* group, a lite topic belongs to the member that subscribed last. In a *wildcard*
 group, members subscribe to none, and the group gets all.

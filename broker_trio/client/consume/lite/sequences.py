@@ -3,8 +3,8 @@
     chat-17   m4  │ m5  m6       m4 is the *head*: a handler has it, or may take it
     chat-18   m0  │              m5 and m6 are its *followers*
 
-One pop may bring several messages of a lite topic. `HeldLeases` adds them here, and offers only
-each head to handlers.
+One pop may bring several messages of a lite topic. `HeldReservations` adds them here, and offers
+only each head to handlers.
 
 A broker delivers no more of a lite topic until its head and followers are settled. So the client
 only has to keep the order among the messages of one pop.
@@ -13,7 +13,7 @@ only has to keep the order among the messages of one pop.
 from collections import deque
 from typing import final
 
-from broker_trio.client.consume.pop.lease import HeldLease
+from broker_trio.client.consume.pop.reservation import HeldReservation
 
 
 @final
@@ -21,19 +21,20 @@ class LiteSequences:
     """The unsettled messages of each lite topic, beginning with the head."""
 
     def __init__(self) -> None:
-        self._sequences: dict[str, deque[HeldLease]] = {}
+        self._sequences: dict[str, deque[HeldReservation]] = {}
 
-    def append(self, lease: HeldLease) -> bool:
+    def append(self, reservation: HeldReservation) -> bool:
         """Add a message, and return whether it is the head."""
-        assert lease.lite_topic is not None
-        sequence = self._sequences.setdefault(lease.lite_topic, deque())
-        sequence.append(lease)
+        assert reservation.lite_topic is not None
+        sequence = self._sequences.setdefault(reservation.lite_topic, deque())
+        sequence.append(reservation)
         return len(sequence) == 1
 
-    def remove_outdated(self, repeated: HeldLease) -> list[HeldLease]:
+    def remove_outdated(self, repeated: HeldReservation) -> list[HeldReservation]:
         """Remove the followers of an earlier pop, if the broker has begun to repeat its messages.
 
-        Their leases have ended, for example in a failover. A running handler keeps its message.
+        Their reservations have ended, for example in a failover. A running handler keeps its
+        message.
         """
         assert repeated.lite_topic is not None
         sequence = self._sequences.get(repeated.lite_topic)
@@ -46,29 +47,29 @@ class LiteSequences:
         sequence.append(head)
         return followers
 
-    def advance(self, lease: HeldLease) -> HeldLease | None:
-        """Remove a settled head, and return the next one. Does nothing for any other lease."""
-        if lease.lite_topic is None or not self._is_head(lease):
+    def advance(self, reservation: HeldReservation) -> HeldReservation | None:
+        """Remove a settled head, and return the next one. Does nothing for other reservations."""
+        if reservation.lite_topic is None or not self._is_head(reservation):
             return None
-        sequence = self._sequences[lease.lite_topic]
+        sequence = self._sequences[reservation.lite_topic]
         sequence.popleft()
         if sequence:
             return sequence[0]
-        del self._sequences[lease.lite_topic]
+        del self._sequences[reservation.lite_topic]
         return None
 
-    def remove_followers(self, lite_topic: str) -> list[HeldLease]:
+    def remove_followers(self, lite_topic: str) -> list[HeldReservation]:
         sequence = self._sequences.get(lite_topic)
         if not sequence:
             return []
         self._sequences[lite_topic] = deque([sequence.popleft()])
         return list(sequence)
 
-    def _is_head(self, lease: HeldLease) -> bool:
-        sequence = self._sequences.get(lease.lite_topic or "")
-        return sequence is not None and sequence[0] is lease
+    def _is_head(self, reservation: HeldReservation) -> bool:
+        sequence = self._sequences.get(reservation.lite_topic or "")
+        return sequence is not None and sequence[0] is reservation
 
 
-def _is_repeated_by(old: HeldLease, new: HeldLease) -> bool:
+def _is_repeated_by(old: HeldReservation, new: HeldReservation) -> bool:
     is_same_queue = old.queue == new.queue and old.handle.retry == new.handle.retry
     return is_same_queue and new.handle.offset <= old.handle.offset

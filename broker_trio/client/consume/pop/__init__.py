@@ -1,12 +1,13 @@
-"""Consumes by pop: brokers lease single messages to whichever member has an idle handler.
+"""Consumes by pop: brokers reserve single messages for whichever member has an idle handler.
 
-    broker ──Pollers──▶ HeldLeases ──▶ InFlightMessages ──▶ handler: `Delivered`
-       ▲                 │    ▲                               │ acknowledged, failed or rejected
-       └─ LeaseUpdates ◀─┘    └───────────────────────────────┘
+    broker ──Pollers──▶ HeldReservations ──▶ InFlightMessages ──▶ handler: `Delivered`
+       ▲                       │    ▲                               │ acknowledged, failed
+       └─ ReservationUpdates ◀─┘    └───────────────────────────────┘ or rejected
           ack, retry, dead letter, renewal, give back
 
-A *lease* hides a popped message from the other members until it expires or is settled. To *give
-back* a message is to end its lease at once, without counting an attempt.
+A *reservation* hides a popped message from the other members until it expires or is settled. To
+*give back* a message is to end its reservation at once, without counting an attempt. The released
+names `lease_s` and `LeaseUpdateFailed` call a reservation a lease.
 
 Pollers and updates run as tasks of the client, not of the subscription: a broker may answer a
 waiting pop after the subscription has ended, and those messages must be given back.

@@ -1,7 +1,7 @@
 """Sends the requests of a popping group to one broker, ours or Apache's.
 
-`Pollers` send the pops. `LeaseUpdates` sends the requests that renew or end a lease: `ack`,
-`change` and `dead_letter`. A lease's *handle* identifies it in those requests.
+`Pollers` send the pops. `ReservationUpdates` sends the requests that renew or end a reservation:
+`ack`, `change` and `dead_letter`. A reservation's *handle* identifies it in those requests.
 
 The methods raise a `ClientError`, such as `BrokerRefused`, `Unreachable` or `NoAnswer`. Retries are
 up to the callers.
@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from broker_trio.client.consume.group_calls import REJECT
 from broker_trio.client.consume.membership import Membership
-from broker_trio.client.consume.pop.lease import HeldLease, LeaseAction
+from broker_trio.client.consume.pop.reservation import HeldReservation, ReservationAction
 from broker_trio.client.consume.queues.process_queue import HeldMessage
 from broker_trio.client.consume.tag_filter import EVERYTHING
 from broker_trio.client.routes.calls import answered
@@ -45,7 +45,7 @@ POPPED: Final = (ResponseCode.SUCCESS, ResponseCode.POLLING_TIMEOUT, ResponseCod
 class PopResult(NamedTuple):
     """The popped messages, and whether another pop would find more now."""
 
-    leases: list[HeldLease]
+    reservations: list[HeldReservation]
     has_more: bool
 
 
@@ -70,7 +70,7 @@ class PopCalls:
         self._attempt_ids: dict[str, str] = {}  # by broker, of a lite pop without a response
 
     async def pop(self, topic: str, broker_name: str, count: int, wait_s: float) -> PopResult:
-        """Lease up to `count` messages of any queue, and wait up to `wait_s` for the first."""
+        """Reserve up to `count` messages of any queue, and wait up to `wait_s` for the first."""
         options = self._options
         wanted = options.filters.get(topic, EVERYTHING)
         header = PopMessageRequestHeader(
@@ -96,15 +96,17 @@ class PopCalls:
         found = answered(response, PopMessageResponseHeader)
         popped = popped_messages(found, response.body, broker_name)
         is_apache = response.serialize is not Serialize.CBOR
-        leases = self._make_leases(topic, broker_name, popped, found.lapsed, is_apache=is_apache)
-        return PopResult(leases, has_more=found.rest_num > 0)
+        reservations = self._make_reservations(
+            topic, broker_name, popped, found.lapsed, is_apache=is_apache
+        )
+        return PopResult(reservations, has_more=found.rest_num > 0)
 
     async def pop_lite(self, topic: str, broker_name: str, count: int, wait_s: float) -> PopResult:
         """Like `pop`, but from the member's lite topics.
 
         A broker that does not know the member's set refuses with SUBSCRIPTION_NOT_EXIST. If a
         response is lost, the next pop reuses the attempt id and gets the same messages. Otherwise
-        their lite topics would be blocked until the leases expire.
+        their lite topics would be blocked until the reservations expire.
         """
         if broker_name not in self._attempt_ids:
             self._attempt_ids[broker_name] = self._member.session.entropy.randbytes(12).hex()
@@ -130,10 +132,12 @@ class PopCalls:
             return PopResult([], has_more=False)
         found = answered(response, PopLiteMessageResponseHeader)
         popped = popped_lite_messages(found, response.body, broker_name)
-        leases = self._make_leases(topic, broker_name, popped, found.lapsed, is_apache=False)
-        return PopResult(leases, has_more=bool(found.rest_num))
+        reservations = self._make_reservations(
+            topic, broker_name, popped, found.lapsed, is_apache=False
+        )
+        return PopResult(reservations, has_more=bool(found.rest_num))
 
-    def _make_leases(
+    def _make_reservations(
         self,
         topic: str,
         broker_name: str,
@@ -141,15 +145,15 @@ class PopCalls:
         lapsed: str | None,
         *,
         is_apache: bool,
-    ) -> list[HeldLease]:
-        """Make a lease for each popped message.
+    ) -> list[HeldReservation]:
+        """Make a reservation for each popped message.
 
-        `lapsed` lists the indexes of the messages whose earlier lease has run out.
+        `lapsed` lists the indexes of the messages whose earlier reservation has run out.
         """
         now = anyio.current_time()
         lapsed_indexes = (lapsed or "").split(",")
         return [
-            HeldLease(
+            HeldReservation(
                 queue=MessageQueue(topic, broker_name, one.handle.queue_id),
                 held=HeldMessage(one.message, since=now, is_repeat=str(index) in lapsed_indexes),
                 handle=one.handle,
@@ -161,15 +165,20 @@ class PopCalls:
             for index, one in enumerate(popped)
         ]
 
-    async def ack(self, address: str, leases: Sequence[HeldLease]) -> None:
+    async def ack(self, address: str, reservations: Sequence[HeldReservation]) -> None:
         """Acknowledge messages of one broker.
 
-        The results for single messages are ignored: a lease whose ack is refused no longer exists.
+        The results for single messages are ignored: a reservation whose ack is refused no longer
+        exists.
         """
         offsets: dict[AckGroup, list[int]] = {}
-        for lease in leases:
-            key = AckGroup(lease.queue.topic, lease.lite_topic, replace(lease.handle, offset=0))
-            offsets.setdefault(key, []).append(lease.handle.offset)
+        for reservation in reservations:
+            key = AckGroup(
+                reservation.queue.topic,
+                reservation.lite_topic,
+                replace(reservation.handle, offset=0),
+            )
+            offsets.setdefault(key, []).append(reservation.handle.offset)
         acks = [
             BatchAck(
                 consumer_group=self._options.group,
@@ -185,59 +194,61 @@ class PopCalls:
             )
             for key, some in offsets.items()
         ]
-        body = partial(encode_body, BatchAckRequest(leases[0].queue.broker_name, acks))
+        body = partial(encode_body, BatchAckRequest(reservations[0].queue.broker_name, acks))
         await self._calls.ask(address, RequestCode.BATCH_ACK_MESSAGE, body=body)
 
-    async def change(self, address: str, lease: HeldLease, action: LeaseAction) -> None:
+    async def change(
+        self, address: str, reservation: HeldReservation, action: ReservationAction
+    ) -> None:
         """Set when the message becomes visible again, for a renewal, a retry or a give-back."""
-        backs_off = action is LeaseAction.RETRY and lease.delay_s is None
-        if action is LeaseAction.RENEW:
+        backs_off = action is ReservationAction.RETRY and reservation.delay_s is None
+        if action is ReservationAction.RENEW:
             seconds = self._options.lease_s
         elif backs_off:  # for Apache's broker: the default policy of a group
-            seconds = DELAY_LEVELS_S[min(lease.attempt, len(DELAY_LEVELS_S)) - 1]
+            seconds = DELAY_LEVELS_S[min(reservation.attempt, len(DELAY_LEVELS_S)) - 1]
         else:
-            seconds = lease.delay_s or 0.0
+            seconds = reservation.delay_s or 0.0
         header = ChangeInvisibleTimeRequestHeader(
             consumer_group=self._options.group,
-            topic=self._find_stored_topic(lease),
-            queue_id=lease.handle.queue_id,
-            extra_info=str(lease.handle),
-            offset=lease.handle.offset,
+            topic=self._find_stored_topic(reservation),
+            queue_id=reservation.handle.queue_id,
+            extra_info=str(reservation.handle),
+            offset=reservation.handle.offset,
             invisible_time=int(seconds * 1_000),
-            attempt=lease.attempt,
-            suspend=action in (LeaseAction.GIVE_BACK, LeaseAction.SUSPEND),
+            attempt=reservation.attempt,
+            suspend=action in (ReservationAction.GIVE_BACK, ReservationAction.SUSPEND),
             back_off=backs_off,
-            extend=action is LeaseAction.RENEW,
-            lite_topic=lease.lite_topic,
+            extend=action is ReservationAction.RENEW,
+            lite_topic=reservation.lite_topic,
         )
         asked = anyio.current_time()
         response = await self._calls.ask(address, RequestCode.CHANGE_MESSAGE_INVISIBLETIME, header)
         new = answered(response, ChangeInvisibleTimeResponseHeader)
-        lease.expires = asked + seconds
-        lease.handle = replace(
-            lease.handle,
-            start=lease.handle.offset,
+        reservation.expires = asked + seconds
+        reservation.handle = replace(
+            reservation.handle,
+            start=reservation.handle.offset,
             pop_time=new.pop_time,
             invisible_time=new.invisible_time,
             revive_qid=new.revive_qid,
         )
 
-    async def dead_letter(self, address: str, lease: HeldLease) -> None:
+    async def dead_letter(self, address: str, reservation: HeldReservation) -> None:
         """Move the message to the group's dead letters, which also acknowledges it."""
-        if lease.is_apache:
-            await self._member.calls.send_back(address, lease.held.message, REJECT)
-            await self.ack(address, [lease])
+        if reservation.is_apache:
+            await self._member.calls.send_back(address, reservation.held.message, REJECT)
+            await self.ack(address, [reservation])
             return
         header = DeadLetterRequestHeader(
             consumer_group=self._options.group,
-            topic=self._find_stored_topic(lease),
-            queue_id=lease.handle.queue_id,
-            offset=lease.handle.offset,
-            cause=lease.cause or None,
-            pop_time=lease.handle.pop_time,
-            lite_topic=lease.lite_topic,
+            topic=self._find_stored_topic(reservation),
+            queue_id=reservation.handle.queue_id,
+            offset=reservation.handle.offset,
+            cause=reservation.cause or None,
+            pop_time=reservation.handle.pop_time,
+            lite_topic=reservation.lite_topic,
         )
         await self._calls.ask(address, RequestCode.POP_DEAD_LETTER, header)
 
-    def _find_stored_topic(self, lease: HeldLease) -> str:
-        return stored_topic(self._options.group, lease.queue.topic, lease.handle.retry)
+    def _find_stored_topic(self, reservation: HeldReservation) -> str:
+        return stored_topic(self._options.group, reservation.queue.topic, reservation.handle.retry)

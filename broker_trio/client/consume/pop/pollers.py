@@ -4,10 +4,10 @@
                                                  ▲───────────────────┘
 
 These tasks are the *pollers*. An *idle task* is a task of the application that waits for a message.
-A poller pops only for idle tasks, and puts the messages into `HeldLeases`.
+A poller pops only for idle tasks, and puts the messages into `HeldReservations`.
 
-While a broker has a backlog, its pops return at once. Such a pop reserves the idle tasks that it
-fetches for, so that other pollers do not fetch for them too. A long poll reserves none, because an
+While a broker has a backlog, its pops return at once. Such a pop claims the idle tasks that it
+fetches for, so that other pollers do not fetch for them too. A long poll claims none, because an
 empty topic would then starve all other topics.
 """
 
@@ -20,7 +20,7 @@ from broker_trio.client.consume.assignment import Assignment
 from broker_trio.client.consume.lite.topics import SubscribedLiteTopics
 from broker_trio.client.consume.membership import Backoff, Membership
 from broker_trio.client.consume.pop.calls import PopCalls, PopResult
-from broker_trio.client.consume.pop.held import HeldLeases
+from broker_trio.client.consume.pop.held import HeldReservations
 from broker_trio.client.consume.queues.offsets import MemberOffsets
 from broker_trio.client.consume.queues.queue_puller import IDLE_S, QUICK_S
 from broker_trio.client.consume.tag_filter import EVERYTHING
@@ -44,13 +44,13 @@ class Pollers:
     def __init__(
         self,
         member: Membership,
-        leases: HeldLeases,
+        reservations: HeldReservations,
         offsets: MemberOffsets,
         assignment: Assignment,
         lite_topics: SubscribedLiteTopics | None,
     ) -> None:
         self._member = member
-        self._leases = leases
+        self._reservations = reservations
         self._offsets = offsets
         self._assignment = assignment
         self._lite_topics = lite_topics
@@ -67,7 +67,7 @@ class Pollers:
         self._queues[topic] = queues
         for queue in queues:
             source = MessageQueue(topic, queue.broker_name, ANY_QUEUE)
-            if source not in self._begun and not self._leases.is_closed:
+            if source not in self._begun and not self._reservations.is_closed:
                 self._begun[source] = anyio.Event()
                 self._member.session.start_soon(self._poll, source)
 
@@ -85,7 +85,7 @@ class Pollers:
         begun = self._begun[source]
         backoff = Backoff(member.session, PAUSE_MAX_S)
         has_backlog = True
-        while not self._leases.is_closed and (queues := self._queues_of(source)):
+        while not self._reservations.is_closed and (queues := self._queues_of(source)):
             try:
                 if begun.is_set():
                     has_backlog = await self._pop(source, has_backlog=has_backlog)
@@ -94,9 +94,9 @@ class Pollers:
                     begun.set()
             except ClientError as error:
                 member.note_read_error(source.topic, error)
-                if not backoff.failures and not self._leases.is_closed:
+                if not backoff.failures and not self._reservations.is_closed:
                     member.emit(PullFailed(member.group, source, str(error)))
-                # The next pop is a long poll, so that a failing broker reserves no idle tasks.
+                # The next pop is a long poll, so that a failing broker claims no idle tasks.
                 has_backlog = False
                 member.session.routes.suspect()
                 await backoff.pause()
@@ -117,31 +117,31 @@ class Pollers:
 
     async def _pop(self, source: MessageQueue, *, has_backlog: bool) -> bool:
         """Pop once; returns whether the broker has more."""
-        leases = self._leases
+        reservations = self._reservations
         options = self._member.options
-        count = min(await leases.wait_for_demand(), POP_COUNT_MAX)
+        count = min(await reservations.wait_for_demand(), POP_COUNT_MAX)
         # The subscription has closed.
         if not count:
             return False
-        reserved = count if has_backlog else 0
+        claimed = count if has_backlog else 0
         wait_s = 0.0 if has_backlog else options.hold_s
         asked = anyio.current_time()
-        leases.reserve(reserved)
+        reservations.claim(claimed)
         try:
             if self._lite_topics is None:
                 popped = await self._calls.pop(source.topic, source.broker_name, count, wait_s)
             else:
                 popped = await self._pop_lite(self._lite_topics, source, count, wait_s)
         finally:
-            leases.reserve(-reserved)
+            reservations.claim(-claimed)
         wanted = options.filters.get(source.topic, EVERYTHING)
-        for lease in popped.leases:
+        for reservation in popped.reservations:
             # Apache's broker compares only the hashes of tags, so its messages are filtered again.
             # Those of our broker are not: it compares exactly, and a redelivery that matched the
             # group's previous filter must still be handled.
-            matches = not lease.is_apache or bool(wanted.only([lease.held.message]))
-            leases.add(lease, matches=matches)
-        if popped.leases:
+            matches = not reservation.is_apache or bool(wanted.only([reservation.held.message]))
+            reservations.add(reservation, matches=matches)
+        if popped.reservations:
             self._member.changed()
         # A long poll came back empty at once. Pause, or this would be a busy loop.
         elif wait_s and anyio.current_time() - asked < QUICK_S:
@@ -158,7 +158,7 @@ class Pollers:
         except BrokerRefused as refusal:
             if refusal.code not in SET_IS_GONE:
                 raise
-            if self._leases.is_closed:
+            if self._reservations.is_closed:
                 return PopResult([], has_more=False)
             # The broker does not know this member's lite topics, as after a failover or a restart.
             # Send them again, and repeat the pop.
@@ -166,10 +166,10 @@ class Pollers:
             await lite_topics.sync(broker_name)
             popped = await self._calls.pop_lite(source.topic, broker_name, count, 0.0)
         wanted = []
-        for lease in popped.leases:
-            if lite_topics.wants(lease.lite_topic or ""):
-                wanted.append(lease)
+        for reservation in popped.reservations:
+            if lite_topics.wants(reservation.lite_topic or ""):
+                wanted.append(reservation)
             else:
-                self._leases.refuse(lease)
+                self._reservations.refuse(reservation)
                 lite_topics.note_outdated(broker_name)
         return PopResult(wanted, popped.has_more)

@@ -10,8 +10,8 @@ Successive crashes of a consumer's process narrow the search down:
 The broker's responses show what is a repeat: a message that an earlier member had pulled without
 committing it, or a popped one whose invisible time ran out. A retry after a reported failure is
 none. A `Taken` is a message on its way to a handler. Its `source` is a `ProcessQueue` if it was
-pulled, and a lease if it was popped. Its `held` has the message, the number of its failed attempts
-in this process (`failed`), and the time at which a handler got it (`since`).
+pulled, and a reservation if it was popped. Its `held` has the message, the number of its failed
+attempts in this process (`failed`), and the time at which a handler got it (`since`).
 
 `InFlightMessages` calls `CrashGuard.admit` before it hands out a repeat. A suspect runs alone by
 closing the *gate* (`HandlerGate`), which stops all subscriptions of the client from handing out.

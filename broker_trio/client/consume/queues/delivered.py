@@ -22,7 +22,7 @@ from typing import Final, NamedTuple, Protocol, Self, TypeVar, final
 from broker_trio.client.arguments import read_number, read_text
 from broker_trio.client.causes import describe_error, shorten_cause
 from broker_trio.client.consume.errors import MessageSettled
-from broker_trio.client.consume.pop.lease import HeldLease
+from broker_trio.client.consume.pop.reservation import HeldReservation
 from broker_trio.client.consume.queues.process_queue import HeldMessage, ProcessQueue
 from broker_trio.client.consume.queues.retry_delays import (
     RetrySchedule,
@@ -116,7 +116,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
 
     def __init__(
         self,
-        source: ProcessQueue | HeldLease,
+        source: ProcessQueue | HeldReservation,
         held: HeldMessage,
         settle: Settle,
         span: Span | None = None,
@@ -141,7 +141,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
 
     @property
     def revoked(self) -> bool:
-        """Whether its queue or its lease was lost, so that another member gets it as well."""
+        """Whether its queue or its reservation was lost, so that another member gets it as well."""
         return self.source.dropped
 
     # ---- verdicts
@@ -167,7 +167,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
         """
         cause = read_text("cause", cause)
         outcome = Outcome(Verdict.RETRY, cause=cause)
-        if isinstance(delay, DelayLevel) and not isinstance(self.source, HeldLease):
+        if isinstance(delay, DelayLevel) and not isinstance(self.source, HeldReservation):
             outcome = outcome._replace(level=int(delay))
         elif delay is not None:
             outcome = outcome.delayed(retry_seconds(delay))
@@ -178,7 +178,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
 
         Unlike a retry this is no failure, and counts no attempt. Raises `UnsupportedDelay`.
         """
-        if not isinstance(self.source, HeldLease) or self.source.lite_topic is None:
+        if not isinstance(self.source, HeldReservation) or self.source.lite_topic is None:
             raise InvalidArgument("suspend() needs subscribe_lite(): else call retry(delay)")
         self._choose(Outcome(Verdict.RETRY, is_suspension=True).delayed(retry_seconds(delay)))
 
@@ -189,7 +189,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
         wait.
         """
         seconds = read_number("seconds", seconds)
-        if not isinstance(self.source, HeldLease):
+        if not isinstance(self.source, HeldReservation):
             raise InvalidArgument("extend() needs mode='pop': else raise handle_timeout_s")
         if seconds <= 0:
             raise InvalidArgument(f"seconds = {seconds!r}, must be above 0")

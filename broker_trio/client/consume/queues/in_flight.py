@@ -8,8 +8,8 @@
 
 Each `Subscription` has one `InFlightMessages`.
 
-In mode pop, `HeldLeases` is the inbox and gets every outcome. A message that may have killed an
-earlier process passes `CrashGuard` first.
+In mode pop, `HeldReservations` is the inbox and gets every outcome. A message that may have killed
+an earlier process passes `CrashGuard` first.
 
 A message whose handler is cancelled counts as failed and is sent back. If the whole subscription is
 cancelled, it cannot be sent back: it stays unresolved, and another member gets it. So a
@@ -27,8 +27,8 @@ import anyio.lowlevel
 
 from broker_trio.client.consume.group_calls import REJECT
 from broker_trio.client.consume.membership import Membership
-from broker_trio.client.consume.pop.held import HeldLeases
-from broker_trio.client.consume.pop.lease import HeldLease
+from broker_trio.client.consume.pop.held import HeldReservations
+from broker_trio.client.consume.pop.reservation import HeldReservation
 from broker_trio.client.consume.queues.crash_guard import CrashGuard
 from broker_trio.client.consume.queues.delivered import PLAIN_ACK, Delivered, Outcome, Verdict
 from broker_trio.client.consume.queues.handler_gate import HandlerGate
@@ -73,15 +73,15 @@ class InFlightMessages:
         self,
         member: Membership,
         poke: Callable[[ProcessQueue], None],
-        leases: HeldLeases | None,
+        reservations: HeldReservations | None,
         gate: HandlerGate,
     ) -> None:
         self._member = member
         self._poke = poke
-        self._leases = leases
+        self._reservations = reservations
         self._returns = Returns(member, self._resolve_sent_back)
-        self._inbox = member.inbox if leases is None else leases
-        self._outbox = self._returns if leases is None else leases
+        self._inbox = member.inbox if reservations is None else reservations
+        self._outbox = self._returns if reservations is None else reservations
         self._gate = gate
         self._guard = CrashGuard(member, gate, self._inbox, self._may_hand_out, self._discard)
         self._schedule = read_schedule(member.options.retry_delay)
@@ -163,14 +163,14 @@ class InFlightMessages:
             await self._wait_for_messages(size, until)
 
     async def _wait_for_messages(self, count: int, until: float | None = None) -> None:
-        if self._leases is None:
+        if self._reservations is None:
             await self._member.wait(until)
             return
-        self._leases.want(count)
+        self._reservations.want(count)
         try:
             await self._member.wait(until)
         finally:
-            self._leases.want(-count)
+            self._reservations.want(-count)
 
     async def _take_batch(self, size: int) -> list[Delivered]:
         """Hand out up to `size` messages that are already fetched. Cancellation loses none."""
@@ -284,8 +284,8 @@ class InFlightMessages:
             outcome = self._apply_schedule(message, outcome)
         source = message.source
         offset = message.queue_offset
-        if isinstance(source, HeldLease):
-            self._settle_lease(message, source, outcome)
+        if isinstance(source, HeldReservation):
+            self._settle_reservation(message, source, outcome)
             return
         if outcome.verdict is Verdict.ACKNOWLEDGED:
             source.resolve(offset)
@@ -304,11 +304,13 @@ class InFlightMessages:
         chance = self._member.session.entropy.random()
         return outcome.delayed(schedule.seconds_after(message.attempt, chance))
 
-    def _settle_lease(self, message: Delivered, lease: HeldLease, outcome: Outcome) -> None:
-        assert self._leases is not None
+    def _settle_reservation(
+        self, message: Delivered, reservation: HeldReservation, outcome: Outcome
+    ) -> None:
+        assert self._reservations is not None
         if outcome.verdict is not Verdict.ACKNOWLEDGED and not outcome.is_suspension:
             self._report_failure(message, outcome)
-        self._leases.settle(lease, outcome)
+        self._reservations.settle(reservation, outcome)
         if self._has_waiting_task or self._closed:
             self._has_waiting_task = False
             self._member.changed()

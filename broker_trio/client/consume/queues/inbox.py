@@ -18,7 +18,7 @@ from typing import final
 
 import msgspec
 
-from broker_trio.client.consume.pop.lease import HeldLease
+from broker_trio.client.consume.pop.reservation import HeldReservation
 from broker_trio.client.consume.queues.process_queue import (
     PULL_MAX,
     HeldMessage,
@@ -29,9 +29,9 @@ from broker_trio.model.route import MessageQueue
 
 
 class Taken(msgspec.Struct, frozen=True):
-    """A message for a handler, and the queue that it came from, or its lease."""
+    """A message for a handler, and the queue that it came from, or its reservation."""
 
-    source: ProcessQueue | HeldLease
+    source: ProcessQueue | HeldReservation
     held: HeldMessage
 
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final, final
 
 from broker_trio.client.arguments import read_number
-from broker_trio.client.consume.pop.lease import INVISIBLE_MAX_S
+from broker_trio.client.consume.pop.reservation import INVISIBLE_MAX_S
 from broker_trio.client.errors import InvalidArgument, UnsupportedDelay
 from broker_trio.client.produce.message import Delay, DelayLevel, seconds_of
 from broker_trio.model.message import DELAY_LEVELS_S

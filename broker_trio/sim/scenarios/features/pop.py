@@ -4,15 +4,15 @@ One group shares messages freely, and one consumes each queue in order. A `PopBo
 checks every response (invariants I39 to I41).
 
 Consumers acknowledge, refuse or drop messages at random, and some messages always fail. Large
-messages fill segments meanwhile, so that brokers write snapshots of their leases.
+messages fill segments meanwhile, so that brokers write snapshots of their reservations.
 
 `alone` runs the workload `_popping` at one broker, and `in_pair` at a master and slave with
 automatic failover. Both pass it `faults`, which injects faults and returns once all is repaired. A
-message's *fate* is its entry in the book, with the times between which its lease ends. The
+message's *fate* is its entry in the book, with the times between which its reservation ends. The
 invariants are:
 
     I39   each stored message is acknowledged by a consumer, or becomes a dead letter
-    I40   a message comes again when its lease ends, and not after its ack
+    I40   a message comes again when its reservation ends, and not after its ack
     I41   an ordered queue has one consumer at a time, who gets its messages in order
 """
 
@@ -22,7 +22,7 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.broker.pop.table import LeaseTable
+from broker_trio.broker.pop.table import ReservationTable
 from broker_trio.client.errors import ClientError
 from broker_trio.model.addresses import BROKER_PORT
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -133,9 +133,9 @@ class SimPopper:
     async def _work(self, popped: list[PoppedMessage]) -> None:
         """Drop, refuse or acknowledge each message, at random until the faults are over.
 
-        A dropped message gets no response, so its lease runs out. A refused one has its lease
-        shortened. The shared group always refuses a `POISON` message. The ordered group stops at
-        its first failure, and drops or refuses the rest of the batch too.
+        A dropped message gets no response, so its reservation runs out. A refused one has its
+        reservation shortened. The shared group always refuses a `POISON` message. The ordered group
+        stops at its first failure, and drops or refuses the rest of the batch too.
         """
         book = self._book
         for index, one in enumerate(popped):
@@ -236,9 +236,9 @@ def _check_committed(cluster: SimCluster, book: PopBook) -> None:
 
 
 async def _check_complete(cluster: SimCluster, books: dict[str, PopBook], owed: set[bytes]) -> None:
-    """Check that every message was consumed, and that no replica has a lease left."""
+    """Check that every message was consumed, and that no replica has a reservation left."""
 
-    def tables() -> list[LeaseTable]:
+    def tables() -> list[ReservationTable]:
         hosts = [name for name in cluster.broker_names if cluster.node(name).running]
         return [cluster.parts(name).pop.state.table for name in hosts]
 
@@ -250,7 +250,8 @@ async def _check_complete(cluster: SimCluster, books: dict[str, PopBook], owed: 
         ends = {(group, queue.queue_id, queue.max_offset) for group in books for queue in queues}
         for table in tables():
             cursors = {(one.group, one.queue_id, one.cursor) for one in table.queues()}
-            # A replica is not done while it has a lease, or a group has not popped a queue's end.
+            # A replica is not done while it has a reservation, or a group has not popped a queue's
+            # end.
             if table.count or not ends <= cursors:
                 return False
         return True

@@ -112,7 +112,7 @@ MODE_WEIGHTS: Final = {
 """How often each mode is drawn. With this order, the few seeds of CI's gate cover all modes."""
 AT_ONCE_CHANCE: Final = 0.25  # that a step follows the one before without a pause
 LONG_OUTAGE_CHANCE: Final = 0.15
-LONG_OUTAGE_S: Final = 130  # longer than routes, sessions, locks and leases last
+LONG_OUTAGE_S: Final = 130  # longer than routes, sessions, locks and reservations last
 # The features from which an outage draws the change that its slave misses.
 CHANGES: Final = (
     "resets",

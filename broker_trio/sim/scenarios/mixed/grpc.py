@@ -3,8 +3,8 @@
 The simulation `mixed` runs a `GrpcMember` for each member of a group with a gRPC kind.
 sim/scenarios/proxy/ defines simple and push consumers.
 
-A received message is leased for a time. The client *settles* it by an ack, by changing that time so
-that it is retried, or by making it a dead letter. This module checks nothing:
+A received message is reserved for a time. The client *settles* it by an ack, by changing that time
+so that it is retried, or by making it a dead letter. This module checks nothing:
 `MemberProcess.handle` reports each delivery to the simulation, and says whether the handler fails.
 """
 
@@ -19,7 +19,7 @@ from broker_trio.proxy.status import StatusCode
 from broker_trio.sim.scenarios.mixed.cluster import MixedCluster
 from broker_trio.sim.scenarios.mixed.group import ModelGroup
 from broker_trio.sim.scenarios.mixed.steps import (
-    LEASE_S,
+    RESERVATION_S,
     RETRIES,
     RETRY_S,
     TOPIC,
@@ -128,7 +128,12 @@ class GrpcMember:
         with scope:
             while True:
                 request = requests.receive(
-                    self._group, TOPIC, poll_s=poll_s, invisible_s=LEASE_S, queue=queue, count=BATCH
+                    self._group,
+                    TOPIC,
+                    poll_s=poll_s,
+                    invisible_s=RESERVATION_S,
+                    queue=queue,
+                    count=BATCH,
                 )
                 request.filter_expression.expression = self._member.tag
                 request.attempt_id = attempt_id

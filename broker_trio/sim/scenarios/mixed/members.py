@@ -27,7 +27,7 @@ from broker_trio.sim.scenarios.mixed.cluster import MixedCluster
 from broker_trio.sim.scenarios.mixed.group import ModelGroup
 from broker_trio.sim.scenarios.mixed.model import DeliveryModel
 from broker_trio.sim.scenarios.mixed.steps import (
-    LEASE_S,
+    RESERVATION_S,
     RETRIES,
     RETRY_S,
     TOPIC,
@@ -45,7 +45,7 @@ MEMBERS_MAX: Final = 2  # of one group
 OPTIONS: Final[dict[ConsumerKind, SubscribeNames]] = {
     ConsumerKind.PULL: {},
     ConsumerKind.ORDERED: {"ordered": True, "retries_max": RETRIES},
-    ConsumerKind.POP: {"mode": "pop", "lease_s": LEASE_S},
+    ConsumerKind.POP: {"mode": "pop", "lease_s": RESERVATION_S},
     ConsumerKind.BROADCAST: {"mode": "broadcast"},
 }
 PAUSE_S: Final = {
@@ -54,7 +54,7 @@ PAUSE_S: Final = {
     ConsumerKind.POP: 50.0,
     ConsumerKind.BROADCAST: 50.0,
     ConsumerKind.GRPC_SIMPLE: 30.0,
-    ConsumerKind.GRPC_PUSH: 60.0,  # the lease of a message whose proxy has failed
+    ConsumerKind.GRPC_PUSH: 60.0,  # the reservation of a message whose proxy has failed
     ConsumerKind.GRPC_ORDERED: 60.0,
     ConsumerKind.LITE_SHARED: 50.0,
     ConsumerKind.LITE_EXCLUSIVE: 50.0,
@@ -138,7 +138,9 @@ class MixedMember:
         if not group.kind.is_lite:
             return client.subscribe(TOPIC, group=group.name, filter=self.tag, **OPTIONS[group.kind])
         names = list_lite_topics(group.tag) if group.kind.names_lite_topics else []
-        return client.subscribe_lite(TOPIC, group=group.name, lite_topics=names, lease_s=LEASE_S)
+        return client.subscribe_lite(
+            TOPIC, group=group.name, lite_topics=names, lease_s=RESERVATION_S
+        )
 
     async def _take_back(self, subscription: LiteSubscription) -> None:
         """Keep resubscribing to lost lite topics, since the member that took them may be gone."""

@@ -18,7 +18,7 @@ EVERY_TAG: Final = "*"
 TAGS: Final = ("red", "blue")
 LITE_TOPICS_A_TAG: Final = 3
 RETRIES: Final = 2  # of every group
-LEASE_S: Final = 10.0  # how long a popped message stays invisible to other consumers
+RESERVATION_S: Final = 10.0  # how long a popped message stays invisible to other consumers
 
 
 def list_lite_topics(tag: str) -> list[str]:

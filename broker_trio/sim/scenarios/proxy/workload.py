@@ -45,7 +45,7 @@ INVISIBLE_S: Final = 1.0
 CALM_S: Final = 2.0  # before the faults, so that redeliveries are also checked for their time
 STREAM_S: Final = 20.0  # then a producer opens a new Telemetry stream
 SERVES_S: Final = 30.0
-SETTLED_S: Final = 100.0  # the leases of a proxy that died last for 60 s
+SETTLED_S: Final = 100.0  # the reservations of a proxy that died last for 60 s
 FAILS: Final = 0.15  # the chance that a consumer fails at a message while it misbehaves
 # An empty stored record, into which `_as_popped` puts a body.
 BLANK: Final = decode_record(
@@ -224,8 +224,8 @@ class GrpcConsumer:
     async def _handle(self, message: Proto) -> None:
         """Acknowledge a message, or now and then fail at it, unless the group is the ordered one.
 
-        A simple consumer that fails lets the lease run out. A push consumer asks for a retry in a
-        second. The ack or that request is repeated until it succeeds or its handle is refused.
+        A simple consumer that fails lets the reservation run out. A push consumer asks for a retry
+        in a second. The ack or that request is repeated until it succeeds or its handle is refused.
         """
         fate = self._history.books[self._group].fate(_as_popped(message))
         await trio.sleep(self._rng.choice((0.0, 0.0, 0.3)))

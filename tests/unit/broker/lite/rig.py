@@ -29,7 +29,7 @@ WILDCARD = {"lite.sub.wildcard": "true"}
 EXCLUSIVE = {"lite.sub.model": "Exclusive"}
 
 
-class Leased(NamedTuple):
+class Reserved(NamedTuple):
     name: str
     offset: int
     attempt: int
@@ -100,7 +100,7 @@ class LiteRig:
         messages = decode_records(b"".join(response.body))
         attempts = map(int, response.ext["attempts"].split(","))
         return [
-            Leased(*lite_position(message), attempt, int(response.ext["popTime"]), message)
+            Reserved(*lite_position(message), attempt, int(response.ext["popTime"]), message)
             for message, attempt in zip(messages, attempts, strict=True)
         ]
 

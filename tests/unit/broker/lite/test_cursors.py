@@ -48,7 +48,7 @@ async def test_an_idle_name_leaves_the_memory_and_writes_no_more(autojump_clock)
 
 @both_kinds
 @pytest.mark.parametrize("loses_index", [False, True], ids=["index kept", "index lost"])
-async def test_a_crash_keeps_idle_cursors_and_leases(autojump_clock, attributes, loses_index):
+async def test_a_crash_keeps_idle_cursors_and_reservations(autojump_clock, attributes, loses_index):
     disk = new_disk()
     async with opened(attributes, disk) as rig:
         await join(rig, attributes, "idle", "busy")
@@ -162,7 +162,7 @@ async def test_a_reset_of_the_group_moves_all_names_and_its_count(autojump_clock
         assert await rig.ack(held) == {ResponseCode.NO_MESSAGE}
 
 
-async def lose_a_leased_last_message(rig):
+async def lose_a_reserved_last_message(rig):
     """Return that message, which the rebuilt index does not know."""
     await rig.subscribe("a")
     await rig.put("a")
@@ -180,16 +180,16 @@ async def lose_a_leased_last_message(rig):
 
 async def test_the_ack_of_a_lost_message_does_not_skip_the_next_one(autojump_clock):
     async with opened() as rig:
-        lost = await lose_a_leased_last_message(rig)
+        lost = await lose_a_reserved_last_message(rig)
         await rig.put("a")
         assert await rig.ack(lost) == {0}
         assert seen(await rig.drain()) == [("a", 2, 1)]
         assert rig.balance() == {"done": 3}
 
 
-async def test_the_lease_of_a_lost_last_message_ends_as_damaged(autojump_clock):
+async def test_the_reservation_of_a_lost_last_message_ends_as_damaged(autojump_clock):
     async with opened() as rig:
-        await lose_a_leased_last_message(rig)
+        await lose_a_reserved_last_message(rig)
         await trio.sleep(100)
         assert await rig.drain() == []
         await trio.sleep(3)
@@ -219,7 +219,9 @@ async def test_a_start_at_the_end_counts_as_started_later(autojump_clock):
 
 
 @pytest.mark.parametrize(("cleans", "expected"), [("true", [0, 1]), ("false", [1])])
-async def test_a_deleted_group_loses_leases_and_maybe_offsets(autojump_clock, cleans, expected):
+async def test_a_deleted_group_loses_reservations_and_maybe_offsets(
+    autojump_clock, cleans, expected
+):
     async with opened() as rig:
         await rig.subscribe("a")
         await rig.put("a", "a")
@@ -235,7 +237,7 @@ async def test_a_deleted_group_loses_leases_and_maybe_offsets(autojump_clock, cl
         assert [one.offset for one in await rig.drain()] == expected
 
 
-async def test_a_group_that_is_bound_anew_keeps_no_lease_in_its_old_parent(autojump_clock):
+async def test_a_group_that_is_bound_anew_keeps_no_reservation_in_its_old_parent(autojump_clock):
     async with opened() as rig:
         await rig.subscribe("a")
         await rig.put("a")

@@ -46,7 +46,7 @@ async def test_returned_dead_letter_has_a_handle_and_its_earlier_attempts(autoju
         assert "POP_CK" in one.message.properties
 
 
-async def test_lite_topic_without_leases_still_knows_what_was_delivered(autojump_clock):
+async def test_lite_topic_without_reservations_still_knows_what_was_delivered(autojump_clock):
     async with opened() as rig:
         await rig.subscribe("a")
         await rig.put("a", "a")

@@ -33,19 +33,19 @@ async def test_a_name_gives_nothing_while_a_batch_is_open_and_others_go_on(autoj
         assert seen(await rig.pop()) == [("a", 2, 1)]
 
 
-@pytest.mark.parametrize("event", ["message", "ack", "subscription", "due lease"])
+@pytest.mark.parametrize("event", ["message", "ack", "subscription", "due reservation"])
 async def test_a_waiting_pop_is_woken_at_once(autojump_clock, event):
     async with opened() as rig, trio.open_nursery() as nursery:
         await rig.subscribe("a")
         await rig.put("a", "b")
-        (held,) = await rig.pop(invisible=2 if event == "due lease" else 30)
+        (held,) = await rig.pop(invisible=2 if event == "due reservation" else 30)
         await rig.put("a")
         await rig.subscribe("c")
         works = {
             "message": lambda: rig.put("c"),
             "ack": lambda: rig.ack(held),
             "subscription": lambda: rig.subscribe("b"),
-            "due lease": trio.lowlevel.checkpoint,
+            "due reservation": trio.lowlevel.checkpoint,
         }
 
         async def work_later():
@@ -171,11 +171,11 @@ async def test_a_wildcard_group_gets_more_names_than_its_list_holds(autojump_clo
         assert sorted(one.name for one in await rig.drain()) == sorted(after)
 
 
-@pytest.mark.parametrize("limit", ["leases", "names"])
+@pytest.mark.parametrize("limit", ["reservations", "names"])
 async def test_at_a_limit_only_redeliveries_go_on(autojump_clock, monkeypatch, limit):
     if limit == "names":
         monkeypatch.setattr(cursors, "GROUP_IN_WORK_MAX", 2)
-    section = PopSection(group_leases_max=2 if limit == "leases" else 100)
+    section = PopSection(group_leases_max=2 if limit == "reservations" else 100)
     async with opened(WILDCARD, pop=section) as rig:
         await rig.put("a", "b", "c")
         assert seen(await rig.pop(invisible=3, poll=1)) == [("a", 0, 1), ("b", 0, 1)]

@@ -82,7 +82,7 @@ def disk():
 
 
 async def test_every_kind_has_its_cases_here(autojump_clock):
-    """Leases wait in no system topic, and have their cases in tests/unit/broker/pop."""
+    """Reservations wait in no system topic, and have their cases in tests/unit/broker/pop."""
     async with opened() as work:
         assert {*PROPERTIES, "lease"} == {one.kind for one in work.broker.parts.pending.kinds}
 

@@ -1,4 +1,4 @@
-"""The leases of a proxy's client last while it is named, and are cut short after a crash."""
+"""The reservations of a proxy's client last while it is named, and are cut short after a crash."""
 
 import random
 from types import SimpleNamespace
@@ -29,11 +29,11 @@ async def name(rig, *clients, **fields):
 
 def list_seconds_left(rig):
     table = rig.state.table
-    leases = table.find("T@G", 0).leases_from(0)
-    return [round((lease.due_ms - table.now_ms()) / 1_000) for lease in leases]
+    reservations = table.find("T@G", 0).reservations_from(0)
+    return [round((reservation.due_ms - table.now_ms()) / 1_000) for reservation in reservations]
 
 
-async def test_lease_gets_its_hours_once_its_own_proxy_names_the_holder_later(autojump_clock):
+async def test_reservation_gets_its_hours_once_its_own_proxy_names_the_holder_later(autojump_clock):
     async with opened() as rig:
         rig.put()
         await rig.pop(holder="c")
@@ -47,7 +47,7 @@ async def test_lease_gets_its_hours_once_its_own_proxy_names_the_holder_later(au
         assert list_seconds_left(rig) == [HELD_MS // 1_000 - 35]
 
 
-async def test_client_that_moves_to_another_part_keeps_its_leases(autojump_clock):
+async def test_client_that_moves_to_another_part_keeps_its_reservations(autojump_clock):
     async with opened() as rig:
         rig.put()
         await rig.pop(holder="c")
@@ -60,7 +60,7 @@ async def test_client_that_moves_to_another_part_keeps_its_leases(autojump_clock
         assert rig.state.table.events["released"] == 1
 
 
-async def test_restarted_client_gives_up_only_the_leases_of_its_group(autojump_clock):
+async def test_restarted_client_gives_up_only_the_reservations_of_its_group(autojump_clock):
     async with opened() as rig:
         rig.put(3)
         await rig.pop(2, holder="c")
@@ -133,7 +133,7 @@ async def hold_for_hours(rig, *, is_ordered):
     ("flush", "is_ordered", "seconds"),
     [("SYNC_FLUSH", True, 60), ("ASYNC_FLUSH", True, 5), ("ASYNC_FLUSH", False, 60)],
 )
-async def test_crash_cuts_a_holders_leases_and_that_costs_no_attempt(
+async def test_crash_cuts_a_holders_reservations_and_that_costs_no_attempt(
     autojump_clock, flush, is_ordered, seconds
 ):
     disk, store = SimDisk(random.Random(1)), replace(SMALL, flush_disk_type=flush)
@@ -164,7 +164,7 @@ async def test_ack_shows_that_a_doubted_batch_has_arrived(autojump_clock):
         (False, True, "async", 5),
     ],
 )
-async def test_new_master_cuts_a_holders_leases_unless_its_start_was_planned(
+async def test_new_master_cuts_a_holders_reservations_unless_its_start_was_planned(
     autojump_clock, by_switchover, is_confirmed, mode, seconds
 ):
     async with opened() as rig:
@@ -185,7 +185,7 @@ async def test_new_master_cuts_a_holders_leases_unless_its_start_was_planned(
 
 
 @pytest.mark.parametrize("loses_the_role", [False, True])
-async def test_only_the_first_term_after_a_clean_stop_keeps_a_holders_leases(
+async def test_only_the_first_term_after_a_clean_stop_keeps_a_holders_reservations(
     autojump_clock, loses_the_role
 ):
     disk = SimDisk(random.Random(1))

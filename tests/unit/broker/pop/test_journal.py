@@ -1,4 +1,4 @@
-"""Tests that cursors and leases outlive a restart, and that their records stay bounded."""
+"""Tests that cursors and reservations outlive a restart, and that their records stay bounded."""
 
 import random
 
@@ -7,12 +7,12 @@ import trio
 from msgspec.structs import replace
 
 from broker_trio.broker.config import PopSection
-from broker_trio.broker.pop import journal, leases, records
-from broker_trio.broker.pop.leases import ATTEMPT, READY, WAITING, PopLease
-from broker_trio.model.names import LEASES_TOPIC
+from broker_trio.broker.pop import journal, records, reservations
+from broker_trio.broker.pop.reservations import ATTEMPT, READY, WAITING, Reservation
+from broker_trio.model.names import RESERVATIONS_TOPIC
 from broker_trio.sim.clock import ManualClock
 from broker_trio.sim.disk import SimDisk
-from tests.unit.broker.fakes import SMALL, make_leases
+from tests.unit.broker.fakes import SMALL, make_reservations
 from tests.unit.broker.pop.rig import opened, seen
 
 SHORT_SEGMENTS = replace(SMALL, commit_log_segment_bytes=128 << 10, reserve_bytes=1 << 10)
@@ -43,9 +43,11 @@ async def test_message_acknowledged_within_the_interval_is_in_no_record(autojump
         rig.put(2)
         await rig.ack((await rig.pop())[0])
         await trio.sleep(1)
-        bodies = [one.stored_body for one in rig.broker.messages(LEASES_TOPIC)]
+        bodies = [one.stored_body for one in rig.broker.messages(RESERVATIONS_TOPIC)]
         entries = [entry for body in bodies for entry in records.decode(body).entries]
-        assert [(one.cursor, [lease[0] for lease in one.leases]) for one in entries] == [(2, [1])]
+        assert [
+            (one.cursor, [reservation[0] for reservation in one.reservations]) for one in entries
+        ] == [(2, [1])]
 
 
 async def test_ordered_pop_is_logged_with_its_attempt_id_before_the_response(autojump_clock, disk):
@@ -122,7 +124,7 @@ async def test_unreadable_record_repeats_from_the_committed_offset(autojump_cloc
         await rig.ack(popped[0], popped[2])
         await trio.sleep(1)
         await rig.parts.persister.persist_all()
-        rig.broker.put(LEASES_TOPIC, body=b"of a later release")
+        rig.broker.put(RESERVATIONS_TOPIC, body=b"of a later release")
     async with opened(disk) as rig:
         assert seen(await rig.pop()) == [(1, 1), (2, 1)]
         await trio.sleep(1)
@@ -139,14 +141,16 @@ async def test_start_reads_from_the_last_snapshot(autojump_clock, disk, monkeypa
         for _ in range(50):
             await rig.change(popped[0], 30)
             await trio.sleep(0.2)
-        last = rig.broker.messages(LEASES_TOPIC)[-1]
+        last = rig.broker.messages(RESERVATIONS_TOPIC)[-1]
         assert last.queue_offset - records.decode(last.stored_body).base < 15
     async with opened(disk) as rig:
         await trio.sleep(31)
         assert seen(await rig.pop()) == [(offset, 2) for offset in range(10)]
 
 
-async def test_retention_deletes_leased_messages_but_not_the_other_leases(autojump_clock, disk):
+async def test_retention_deletes_reserved_messages_but_not_the_other_reservations(
+    autojump_clock, disk
+):
     async def fill(count):
         for _ in range(count):
             rig.broker.put("filling", body=bytes(60_000))
@@ -163,7 +167,7 @@ async def test_retention_deletes_leased_messages_but_not_the_other_leases(autoju
         usage = disk.usage()
         disk.capacity_bytes = int((usage.total - usage.free) / 0.89)
         await trio.sleep(5)
-        assert rig.broker.store.queues.min_offset(LEASES_TOPIC, 0) > 0
+        assert rig.broker.store.queues.min_offset(RESERVATIONS_TOPIC, 0) > 0
         disk.capacity_bytes *= 10
     counted_before = rig.state.table.events["deleted"]
     async with opened(disk, store=SHORT_SEGMENTS) as rig:
@@ -176,7 +180,7 @@ async def test_retention_deletes_leased_messages_but_not_the_other_leases(autoju
     ("limits", "is_ordered"),
     [({"leases_max": 1}, False), ({"group_leases_max": 1}, False), ({}, True)],
 )
-async def test_retention_wakes_the_pop_that_a_deleted_lease_kept_waiting(
+async def test_retention_wakes_the_pop_that_a_deleted_reservation_kept_waiting(
     autojump_clock, disk, limits, is_ordered
 ):
     async with opened(disk, store=SHORT_SEGMENTS, pop=PopSection(**limits)) as rig:
@@ -197,17 +201,17 @@ async def test_retention_keeps_the_last_snapshot(autojump_clock):
         rig.put()
         await rig.pop()
         await trio.sleep(2)
-        first = rig.broker.messages(LEASES_TOPIC)[0]
+        first = rig.broker.messages(RESERVATIONS_TOPIC)[0]
         assert await rig.broker.store.retention.held_from() == first.physical_offset
 
 
 def contents(table):
-    def plain(lease):
-        grant = table.grants.get(lease.grant)
-        return *lease[:3], grant and grant.holder
+    def plain(reservation):
+        grant = table.grants.get(reservation.grant)
+        return *reservation[:3], grant and grant.holder
 
     return {
-        (queue.key, queue.queue_id): (queue.cursor, list(map(plain, queue.leases_from(0))))
+        (queue.key, queue.queue_id): (queue.cursor, list(map(plain, queue.reservations_from(0))))
         for queue in table.queues()
     }
 
@@ -215,10 +219,14 @@ def contents(table):
 @pytest.mark.parametrize("seed", range(6))
 def test_every_prefix_of_the_records_is_safe_and_all_of_them_give_the_table(seed, monkeypatch):
     """Random changes, with small blocks and records, and a snapshot in their midst."""
-    monkeypatch.setattr(leases, "BLOCK_MAX", 3)
+    monkeypatch.setattr(reservations, "BLOCK_MAX", 3)
     monkeypatch.setattr(records, "RECORD_BYTES", 150)
     rng, clock = random.Random(seed), ManualClock()
-    table, slave, late = make_leases(clock), make_leases(clock), make_leases(clock)
+    table, slave, late = (
+        make_reservations(clock),
+        make_reservations(clock),
+        make_reservations(clock),
+    )
     table.is_logged = True
     queues = [table.open("T@G", queue_id, 0) for queue_id in range(2)]
     unacknowledged, slices = {queue: set() for queue in queues}, None
@@ -229,7 +237,7 @@ def test_every_prefix_of_the_records_is_safe_and_all_of_them_give_the_table(seed
             records.apply(follower, record)
         for copy in slave.queues():
             passed = {at for at in unacknowledged[queues[copy.queue_id]] if at < copy.cursor}
-            assert passed <= {lease.offset for lease in copy.leases_from(0)}
+            assert passed <= {reservation.offset for reservation in copy.reservations_from(0)}
 
     def log_changes():
         draft = records.RecordDraft(table, {})
@@ -250,15 +258,15 @@ def test_every_prefix_of_the_records_is_safe_and_all_of_them_give_the_table(seed
             assert table.remove(queue, offset)
         elif kind < 0.85:
             due_ms = rng.choice([READY, 10**9 + step])
-            table.put(queue, PopLease(rng.choice(sorted(own)), due_ms, 2 * ATTEMPT | WAITING))
+            table.put(queue, Reservation(rng.choice(sorted(own)), due_ms, 2 * ATTEMPT | WAITING))
         else:
             log_changes()
         slices = records.snapshot(table, {}) if step == 200 else slices
         if slices and step % 3 == 0 and (part := next(slices, None)):
             log(part[0])
-        kept = list(queue.leases_from(0))
-        assert [lease.offset for lease in kept] == sorted(own)
-        assert queue.ready == sum(lease.due_ms == READY for lease in kept)
+        kept = list(queue.reservations_from(0))
+        assert [reservation.offset for reservation in kept] == sorted(own)
+        assert queue.ready == sum(reservation.due_ms == READY for reservation in kept)
     while table.dirty:
         log_changes()
     assert contents(table) == contents(slave) == contents(late)

@@ -1,4 +1,4 @@
-"""Leases reach the log in time, and nothing succeeds or is committed before they have."""
+"""Reservations reach the log in time, and nothing succeeds or is committed before they have."""
 
 from unittest.mock import AsyncMock, Mock
 
@@ -14,7 +14,7 @@ from broker_trio.broker.pop.journal import SNAPSHOT_S
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import PAUSED_SINCE, SubscriptionGroupConfig
-from broker_trio.model.names import LEASES_TOPIC
+from broker_trio.model.names import RESERVATIONS_TOPIC
 from broker_trio.store.replica import NO_BOUND
 from broker_trio.wire.access.rights import SUB, on_group, on_topic
 from broker_trio.wire.bodies.coding.codec import encode_body
@@ -31,7 +31,7 @@ NOTIFY = QUEUE | {"pollTime": 0, "bornTime": 0}
 
 
 def list_bases(rig):
-    return [records.decode(one.stored_body).base for one in rig.broker.messages(LEASES_TOPIC)]
+    return [records.decode(one.stored_body).base for one in rig.broker.messages(RESERVATIONS_TOPIC)]
 
 
 async def change_role(rig, *, is_master):
@@ -55,7 +55,7 @@ async def test_refused_record_is_logged_once_and_written_later(autojump_clock):
         rig.broker.store.log.refuse("derived", None)
         await trio.sleep(0.3)
         assert (rig.state.journal.is_stalled, rig.committed()) == (False, 1)
-        assert rig.parts.topics.get(LEASES_TOPIC).perm == 4
+        assert rig.parts.topics.get(RESERVATIONS_TOPIC).perm == 4
 
 
 async def test_switchover_gets_the_changes_without_a_wait(autojump_clock):
@@ -145,7 +145,7 @@ async def test_slave_follows_and_a_new_master_waits_for_the_last_record(autojump
             nursery.start_soon(raise_bound_soon, store)
             with trio.fail_after(0.6):
                 assert seen(await rig.pop(poll=5)) == [(2, 1)]
-        assert [one.offset for one in table.find("T@G", 0).leases_from(0)] == [1, 2]
+        assert [one.offset for one in table.find("T@G", 0).reservations_from(0)] == [1, 2]
 
 
 async def raise_bound_soon(store):
@@ -173,7 +173,7 @@ async def test_slave_forgets_the_records_that_were_cut_off(autojump_clock):
 @pytest.mark.parametrize(
     ("offset", "resets", "progress"), [(2, 0, (2, 1, 1)), (3, 0, None), (0, 1, None)]
 )
-async def test_slave_reports_no_leases_that_the_offsets_have_left_behind(
+async def test_slave_reports_no_reservations_that_the_offsets_have_left_behind(
     autojump_clock, offset, resets, progress
 ):
     async with opened() as rig:
@@ -192,7 +192,7 @@ async def test_slave_reports_no_leases_that_the_offsets_have_left_behind(
         ]
 
 
-async def test_reset_of_one_queue_leaves_the_leases_of_the_others(autojump_clock):
+async def test_reset_of_one_queue_leaves_the_reservations_of_the_others(autojump_clock):
     async with opened(queues=2) as rig:
         rig.put(1, 0), rig.put(1, 1)
         await rig.pop()
@@ -201,17 +201,17 @@ async def test_reset_of_one_queue_leaves_the_leases_of_the_others(autojump_clock
 
 
 @pytest.mark.parametrize(
-    ("has_lease", "has_traffic", "is_written"),
+    ("has_reservation", "has_traffic", "is_written"),
     [(True, False, True), (False, True, True), (False, False, False)],
 )
 async def test_snapshot_is_renewed_each_hour_unless_it_keeps_nothing(
-    autojump_clock, monkeypatch, has_lease, has_traffic, is_written
+    autojump_clock, monkeypatch, has_reservation, has_traffic, is_written
 ):
     monkeypatch.setattr(journal, "SNAPSHOT_S", 9.0)
     async with opened() as rig:
         rig.put()
         popped = await rig.pop(invisible=SNAPSHOT_S)
-        if not has_lease:
+        if not has_reservation:
             await rig.ack(*popped)
         await trio.sleep(1)
         if has_traffic:
@@ -232,7 +232,9 @@ async def test_snapshot_follows_the_log_so_that_retention_can_go_on(autojump_clo
         for count in (1, 1, 1, 2):
             await trio.sleep(2)
             assert len(list_bases(rig)) == count
-            assert await needed_from() == rig.broker.messages(LEASES_TOPIC)[-1].physical_offset
+            assert (
+                await needed_from() == rig.broker.messages(RESERVATIONS_TOPIC)[-1].physical_offset
+            )
             rig.broker.put("filling", body=bytes(60_000))
 
         await change_role(rig, is_master=False)  # Its master writes no snapshot.
@@ -256,7 +258,9 @@ async def test_empty_table_keeps_no_record_and_the_next_one_begins_anew(autojump
 
 
 @pytest.mark.parametrize("cause", ["retention", "damaged"])
-async def test_lease_of_a_message_that_cannot_be_read_ends_and_is_counted(autojump_clock, cause):
+async def test_reservation_of_a_message_that_cannot_be_read_ends_and_is_counted(
+    autojump_clock, cause
+):
     async with opened() as rig:
         reader = rig.broker.store.reader
         rig.put(2)
@@ -304,7 +308,7 @@ async def test_no_other_message_becomes_the_dead_letter_of_a_lost_one(autojump_c
         assert (response.code, rig.state.table.count) == (ResponseCode.NO_MESSAGE, 1)
 
 
-async def test_slave_changes_no_lease(autojump_clock):
+async def test_slave_changes_no_reservation(autojump_clock):
     def refuse():
         raise Refused(ResponseCode.NO_PERMISSION, "a slave")
 
@@ -381,7 +385,7 @@ async def test_notification_uses_up_no_turn_of_a_queue(autojump_clock, queues):
         assert firsts == [turn % queues for turn in range(1, queues + 2)]
 
 
-async def test_slave_keeps_its_leases_until_its_masters_record_drops_them(autojump_clock):
+async def test_slave_keeps_its_reservations_until_its_masters_record_drops_them(autojump_clock):
     async with opened() as rig:
         rig.put()
         await rig.pop()
@@ -407,7 +411,7 @@ async def test_slave_applies_no_record_that_is_not_confirmed(autojump_clock, mon
         assert rig.state.table.count == 5
 
 
-async def test_group_without_members_loses_its_deleted_leases_within_seconds(autojump_clock):
+async def test_group_without_members_loses_its_deleted_reservations_within_seconds(autojump_clock):
     async with opened() as rig:
         rig.put(3)
         await rig.pop(2, invisible=500)

@@ -25,7 +25,7 @@ GROUP = {"consumerGroup": "G", "topic": "T"}
 QUEUE = GROUP | {"queueId": 0}
 
 
-async def list_leases(rig, **fields):
+async def list_reservations(rig, **fields):
     response = await rig.call(RequestCode.LIST_LEASES, QUEUE | {"count": 9} | fields)
     return (
         response.remark if response.code else decode_body(response.body, Serialize.JSON, LeaseList)
@@ -47,25 +47,25 @@ def add_retry_topic(rig):
 
 async def test_list_has_each_unacknowledged_message_with_its_state(autojump_clock, monkeypatch):
     async with opened() as rig:
-        assert "does not pop queue 0" in await list_leases(rig)
-        assert "no lease in that lite topic" in await list_leases(rig, liteTopic="a")
+        assert "does not pop queue 0" in await list_reservations(rig)
+        assert "no reservation in that lite topic" in await list_reservations(rig, liteTopic="a")
         rig.put(6)
         popped = [*await rig.pop(4), *await rig.pop(1, holder="c")]
         await rig.change(popped[1], 0)
         await rig.change(popped[2], 9)
         await rig.ack(popped[3], extra_info="0 0 0 999 0 b 0 3")  # It is early, in an ordered pop.
         await trio.sleep(2)
-        leases = [
+        reservations = [
             ListedLease(0, 1, False, 28_000),
             ListedLease(1, 1, True, 0),
             ListedLease(2, 1, True, 7_000),
             ListedLease(4, 1, False, 58_000, "c"),
         ]
-        assert await list_leases(rig) == LeaseList(5, leases)
-        assert (await list_leases(rig, offset=1, count=2)).leases == leases[1:3]
-        assert (await list_leases(rig, count=-1)).leases == []
+        assert await list_reservations(rig) == LeaseList(5, reservations)
+        assert (await list_reservations(rig, offset=1, count=2)).leases == reservations[1:3]
+        assert (await list_reservations(rig, count=-1)).leases == []
         monkeypatch.setattr(acking, "LISTED_MAX", 1)
-        assert (await list_leases(rig)).leases == leases[:1]
+        assert (await list_reservations(rig)).leases == reservations[:1]
 
 
 @pytest.mark.parametrize("setting", ["leases_max", "group_leases_max"])
@@ -74,10 +74,10 @@ async def test_list_names_the_limit_that_holds_a_group_up(autojump_clock, settin
         rig.put(5)
         for rest, limit in (("1", ""), ("0", f"pop.{setting} = 2")):
             assert (await rig.ask_pop(1)).ext["restNum"] == rest
-            assert (await list_leases(rig)).limit == limit
+            assert (await list_reservations(rig)).limit == limit
 
 
-async def test_only_a_master_reports_its_leases(autojump_clock):
+async def test_only_a_master_reports_its_reservations(autojump_clock):
     async with opened(pop=PopSection(leases_max=10, group_leases_max=5)) as rig:
         rig.put(6)
         popped = await rig.pop(invisible=9)
@@ -113,7 +113,7 @@ async def test_only_a_master_reports_its_leases(autojump_clock):
         assert read_samples(rig)["waiting_requests",] == 0
 
 
-async def test_leases_are_counted_by_topic_and_queue(autojump_clock):
+async def test_reservations_are_counted_by_topic_and_queue(autojump_clock):
     async with opened(queues=2) as rig:
         rig.put(1, 0), rig.put(2, 1)
         await rig.pop()
@@ -287,7 +287,7 @@ async def test_dead_letter_has_its_cause_and_its_origin(autojump_clock):
         (dead,) = rig.broker.messages("%DLQ%G")
         assert dead.properties[OUR_DLQ_CAUSE] == "two lines"
         assert dead.properties["ORIGIN_MESSAGE_ID"] == one.message.offset_message_id
-        assert not rig.state.table.dirty, "its lease must not outlive it in the log"
+        assert not rig.state.table.dirty, "its reservation must not outlive it in the log"
 
 
 async def test_batch_ack_has_a_limit_and_must_name_something(autojump_clock, monkeypatch):

@@ -121,7 +121,7 @@ async def test_pop_beyond_the_limit_of_waiting_pops_gets_209(autojump_clock):
         assert (response.code, response.ext["restNum"]) == (209, "0")
 
 
-async def test_notification_waits_for_a_message_and_leases_none(autojump_clock):
+async def test_notification_waits_for_a_message_and_reserves_none(autojump_clock):
     async with opened() as rig, trio.open_nursery() as nursery:
         fields = GROUP | {"queueId": "-1", "pollTime": "5000", "bornTime": "0"}
         assert (await rig.call(RequestCode.NOTIFICATION, fields)).ext["hasMsg"] == "false"
@@ -161,7 +161,7 @@ async def test_filter_skips_a_long_backlog_and_a_tag_with_the_same_hash(
         ({"consumer_group": "barred"}, 16), ({"attempt_id": "\ud800"}, 29),
     ],
 )  # fmt: skip
-async def test_bad_pop_is_refused_and_leases_nothing(autojump_clock, fields, code):
+async def test_bad_pop_is_refused_and_reserves_nothing(autojump_clock, fields, code):
     async with opened() as rig:
         rig.parts.groups.put(SubscriptionGroupConfig("off", consume_enable=False))
         rig.parts.groups.set_may_read("barred", "T", False)
@@ -176,7 +176,7 @@ async def test_new_group_from_last_gets_only_a_young_queue(autojump_clock, young
         assert len(await rig.pop(init_mode=FROM_LAST)) == count
 
 
-async def test_forged_ack_reaches_no_lease(autojump_clock):
+async def test_forged_ack_reaches_no_reservation(autojump_clock):
     async with opened() as rig:
         rig.put(2)
         (one,) = await rig.pop(1)
@@ -245,7 +245,7 @@ async def test_dead_letter_request_stores_one_copy_however_often_it_comes(autoju
         assert len(rig.broker.messages("%DLQ%G")) == 1
 
 
-async def test_message_keeps_its_lease_while_the_log_takes_no_dead_letter(autojump_clock):
+async def test_message_keeps_its_reservation_while_the_log_takes_no_dead_letter(autojump_clock):
     async with opened() as rig:
         rig.put(2)
         await rig.pop(1, invisible=1)
@@ -267,7 +267,7 @@ async def test_redelivery_with_full_properties_has_a_usable_handle(autojump_cloc
         assert (again.message.reconsume_times, again.handle.start, new.handle.start) == (1, 0, 0)
 
 
-async def test_ordered_queue_waits_for_its_leases_and_repeats_them_in_order(autojump_clock):
+async def test_ordered_queue_waits_for_its_reservations_and_repeats_them_in_order(autojump_clock):
     async with opened() as rig, trio.open_nursery() as nursery:
         rig.put(5)
         first = await rig.pop(3, invisible=5, order=True)
@@ -420,7 +420,9 @@ async def test_apaches_retry_topic_is_popped_as_the_topic_itself(autojump_clock)
     ],
     ids=["commit", "reset", "delete group"],
 )
-async def test_change_from_outside_drops_cursor_and_leases(autojump_clock, code, fields, first):
+async def test_change_from_outside_drops_cursor_and_reservations(
+    autojump_clock, code, fields, first
+):
     async with opened() as rig:
         rig.put(3)
         await rig.pop()
@@ -432,7 +434,9 @@ async def test_change_from_outside_drops_cursor_and_leases(autojump_clock, code,
         assert rig.committed() == 3
 
 
-async def test_lag_counts_leases_and_not_the_acknowledged_messages_behind_them(autojump_clock):
+async def test_lag_counts_reservations_and_not_the_acknowledged_messages_behind_them(
+    autojump_clock,
+):
     async with opened() as rig:
         rig.put(10)
         popped = await rig.pop(8)
@@ -453,7 +457,7 @@ async def keep_naming(rig, *clients):
 
 
 @pytest.mark.parametrize(("end", "lasts_s"), [("unnamed", 10), ("closed", 10), ("silent", 30)])
-async def test_leases_last_as_long_as_their_holder(autojump_clock, end, lasts_s):
+async def test_reservations_last_as_long_as_their_holder(autojump_clock, end, lasts_s):
     async with opened() as rig:
         rig.put()
         await rig.pop(invisible=1, holder="c")
@@ -495,7 +499,7 @@ async def test_proxys_clients_are_listed_and_checked_but_get_no_queues(autojump_
         assert (rig.parts.sessions.channels, rig.session.sent) == (0, [])
 
 
-async def test_deleted_topic_takes_its_leases_along(autojump_clock):
+async def test_deleted_topic_takes_its_reservations_along(autojump_clock):
     async with opened() as rig:
         rig.put(2)
         await rig.pop()

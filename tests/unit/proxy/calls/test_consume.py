@@ -267,7 +267,9 @@ async def test_message_too_large_for_its_client_alone_becomes_a_dead_letter(rig,
     [("pod@1#0", [2]), ("pod@1@0@1x8kq3b", [])],
     ids=["id that repeats in a container", "id with a start time"],
 )
-async def test_restart_releases_leases_and_reconnection_keeps_them(rig, proxy, client_id, expected):
+async def test_restart_releases_reservations_and_reconnection_keeps_them(
+    rig, proxy, client_id, expected
+):
     first = await rig.caller(**{"x-mq-client-id": client_id})
     await first.telemetry(requests.consumer_settings("g", "t"))
     await first.send("m")

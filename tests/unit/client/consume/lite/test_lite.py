@@ -215,7 +215,7 @@ async def test_a_restarted_broker_gets_the_set_again_and_keeps_the_order(rocketm
     assert got.count("b1") == 1
 
 
-async def test_messages_behind_a_lapsed_lease_are_not_handled_by_its_old_holder(rocketmq, mq):
+async def test_messages_behind_a_lapsed_reservation_are_not_handled_by_its_old_holder(rocketmq, mq):
     await send(mq, "a", 0, 1, 2)
     async with member(rocketmq, "a", lease_s=2) as first:
         batches = first.batches(10, wait_s=0.1)  # it pops all three

@@ -1,4 +1,4 @@
-"""Subscriptions with `mode="pop"` share messages, keep their leases and give messages back."""
+"""Subscriptions with `mode="pop"` share messages, keep reservations and give messages back."""
 
 from collections import Counter
 from contextlib import asynccontextmanager
@@ -90,7 +90,7 @@ async def test_a_surplus_from_another_broker_is_given_back_uncounted(rocketmq):
     assert other.attempt == 1
 
 
-async def test_the_lease_is_renewed_until_the_timeout_and_extend_moves_that(rocketmq):
+async def test_the_reservation_is_renewed_until_the_timeout_and_extend_moves_that(rocketmq):
     calls = []
 
     async def handler(message):
@@ -107,7 +107,7 @@ async def test_the_lease_is_renewed_until_the_timeout_and_extend_moves_that(rock
     assert sorted(calls) == [(b"extended", 1), (b"plain", 1), (b"plain", 2)]
 
 
-async def test_a_lease_that_was_not_renewed_in_time_is_revoked(rocketmq):
+async def test_a_reservation_that_was_not_renewed_in_time_is_revoked(rocketmq):
     await send(rocketmq, "a")
     async with member(rocketmq, lease_s=2) as first, member(rocketmq) as second:
         lost = await anext(first)

@@ -1,21 +1,23 @@
-"""Tracks which messages of one queue a group has popped and not yet acknowledged: its leases.
+"""Tracks which messages of one queue a group has popped and not yet acknowledged: its reservations.
 
 Under pop, the members of a group share a queue, and acknowledge its messages one by one. table.py
-keeps a `QueueLeases` for each group and queue. For example:
+keeps a `QueueReservations` for each group and queue. For example:
 
-    offset   0 1 2 3 4 5 6 7 8 9
-    lease        x     x x     │      2, 5 and 6 were delivered and are not acknowledged
-                               cursor: the first offset that was never delivered
+    offset        0 1 2 3 4 5 6 7 8 9
+    reservation       x     x x     │      2, 5 and 6 were delivered and are not acknowledged
+                                    cursor: the first offset that was never delivered
 
-Leases lie in blocks of arrays, by ascending offset, and take 32 bytes each. A block knows a lower
-bound of its deadlines and how many of its leases are ready, so no operation visits all leases.
+Reservations lie in blocks of arrays, by ascending offset, and take 32 bytes each. A block knows a
+lower bound of its deadlines and how many of its reservations are ready, so no operation visits all
+reservations.
 
 In an ordered queue, an ack is *early* while a message before it has none. If that one is delivered
-again, those behind it must follow, or the oldest update would be applied last. So the lease stays,
-as one that is `READY` and not `WAITING`. A release that knows no early acks repeats its message.
+again, those behind it must follow, or the oldest update would be applied last. So the reservation
+stays, as one that is `READY` and not `WAITING`. A release that knows no early acks repeats its
+message.
 
 Example: offsets 4 and 5 are in flight, and only 5 is acknowledged. If 4 is acknowledged too, both
-leases end. If 4 times out, both are delivered again, in order.
+reservations end. If 4 times out, both are delivered again, in order.
 """
 
 from array import array
@@ -29,18 +31,18 @@ from broker_trio.model.lite import split_lite_queue_name
 
 BLOCK_MAX: Final = 256
 READY: Final = 2**63 - 1
-"""The deadline of a lease whose message the next pop may take."""
+"""The deadline of a reservation whose message the next pop may take."""
 WAITING: Final = 1  # bits of `state`: no consumer is known to work on the message
 UNCOUNTED: Final = 2  # its last delivery does not count as an attempt
 ATTEMPT: Final = 4  # the rest counts the deliveries
 NO_GRANT: Final = 0
 
 
-class PopLease(NamedTuple):
+class Reservation(NamedTuple):
     """A message that was delivered and is not acknowledged.
 
-    `due_ms` is when the lease ends, by the clock of `LeaseTable`. `grant` numbers the pop that
-    delivered it, if that pop had an attempt id or named a proxy's client.
+    `due_ms` is when the reservation ends, by the clock of `ReservationTable`. `grant` numbers the
+    pop that delivered it, if that pop had an attempt id or named a proxy's client.
     """
 
     offset: int
@@ -63,16 +65,16 @@ class PopLease(NamedTuple):
 
 
 def _has_early_ack(due_ms: int, state: int) -> bool:
-    """Return whether a lease was acknowledged early.
+    """Return whether a reservation was acknowledged early.
 
-    It takes bare fields, because building a `PopLease` for each ack would be slow.
+    It takes bare fields, because building a `Reservation` for each ack would be slow.
     """
     return due_ms == READY and not state & WAITING
 
 
 @dataclass(slots=True)
 class LitePart:
-    """The additional state of a `QueueLeases` for a lite topic: a small queue inside `parent`."""
+    """The additional state of a `QueueReservations` for a lite topic of `parent`."""
 
     parent: str
     name: str
@@ -82,7 +84,7 @@ class LitePart:
 
 @final
 class _Block:
-    """Up to about 500 leases, with one array for each field of `PopLease`."""
+    """Up to about 500 reservations, with one array for each field of `Reservation`."""
 
     __slots__ = ("columns", "dues", "offsets", "ready", "soonest")
 
@@ -93,9 +95,9 @@ class _Block:
         self.soonest = min(self.dues, default=READY)
         self.ready = self.dues.count(READY)
 
-    def lease(self, at: int) -> PopLease:
+    def reservation(self, at: int) -> Reservation:
         offsets, dues, states, grants = self.columns
-        return PopLease(offsets[at], dues[at], states[at], grants[at])
+        return Reservation(offsets[at], dues[at], states[at], grants[at])
 
 
 def _first_offset(block: _Block) -> int:
@@ -103,12 +105,12 @@ def _first_offset(block: _Block) -> int:
 
 
 def _empty_block() -> _Block:
-    return _Block([array("q") for _ in PopLease._fields])
+    return _Block([array("q") for _ in Reservation._fields])
 
 
 @final
-class QueueLeases:
-    """One group's state in one queue. Only `LeaseTable` changes it."""
+class QueueReservations:
+    """One group's state in one queue. Only `ReservationTable` changes it."""
 
     __slots__ = (
         "_blocks", "changed", "count", "cursor", "early_acks", "group", "is_dropped", "key",
@@ -126,11 +128,11 @@ class QueueLeases:
         self.lite = None if parent_and_name is None else LitePart(*parent_and_name)
         self.count = 0
         self.waiting = 0
-        self.ready = 0  # leases that are `READY`; those without an early ack are in `waiting` too
+        self.ready = 0  # those that are `READY`; without an early ack they are in `waiting` too
         self.early_acks = 0
         self.logged_cursor = cursor  # as last saved in a record of the commit log
         self.changed: set[int] = set()  # offsets below `logged_cursor` that the next record needs
-        self.lapsed: set[int] = set()  # leases that ran out with no failure reported; not stored
+        self.lapsed: set[int] = set()  # those that ran out with no failure reported; not stored
         self.restored_cursor = 0  # the cursor when this broker became the master
         self.is_dropped = False
         self._blocks: list[_Block] = []
@@ -146,13 +148,13 @@ class QueueLeases:
         return self._blocks[0].offsets[0] if self._blocks else self.cursor
 
     @property
-    def has_running_lease(self) -> bool:
+    def has_running_reservation(self) -> bool:
         """Whether a message is in flight or waits for its time, which blocks an ordered queue."""
         return self.count > self.ready
 
     @property
     def begins_with_early_ack(self) -> bool:
-        """Whether the first lease is acknowledged already, and only has to be removed."""
+        """Whether the first reservation is acknowledged already, and only has to be removed."""
         return self.early_acks > 0 and self.get_unacknowledged(self.lowest) is None
 
     @property
@@ -166,44 +168,52 @@ class QueueLeases:
             return 0
         return max(bisect_right(blocks, offset, key=_first_offset) - 1, 0)
 
-    def get(self, offset: int) -> PopLease | None:
+    def get(self, offset: int) -> Reservation | None:
         if not self._blocks:
             return None
         block = self._blocks[self._find_block(offset)]
         at = bisect_left(block.offsets, offset)
-        return block.lease(at) if at < len(block.offsets) and block.offsets[at] == offset else None
+        return (
+            block.reservation(at)
+            if at < len(block.offsets) and block.offsets[at] == offset
+            else None
+        )
 
-    def get_unacknowledged(self, offset: int) -> PopLease | None:
-        lease = self.get(offset)
-        return None if lease is None or lease.has_early_ack else lease
+    def get_unacknowledged(self, offset: int) -> Reservation | None:
+        reservation = self.get(offset)
+        return None if reservation is None or reservation.has_early_ack else reservation
 
-    def leases_from(self, offset: int) -> Iterator[PopLease]:
-        """Yield the leases from this offset on. Nothing may change meanwhile."""
+    def reservations_from(self, offset: int) -> Iterator[Reservation]:
+        """Yield the reservations from this offset on. Nothing may change meanwhile."""
         for block in islice(self._blocks, self._find_block(offset), None):
-            yield from map(block.lease, range(bisect_left(block.offsets, offset), len(block.dues)))
+            yield from map(
+                block.reservation, range(bisect_left(block.offsets, offset), len(block.dues))
+            )
 
-    def ready_run(self, count_max: int) -> list[PopLease]:
-        """The first ready lease, and the ready ones that follow it without a gap."""
+    def ready_run(self, count_max: int) -> list[Reservation]:
+        """The first ready reservation, and the ready ones that follow it without a gap."""
         block = next(block for block in self._blocks if block.ready)
         first = block.offsets[block.dues.index(READY)]
-        run: list[PopLease] = []
-        for lease in islice(self.leases_from(first), count_max):
-            if lease.due_ms != READY or lease.offset != first + len(run):
+        run: list[Reservation] = []
+        for reservation in islice(self.reservations_from(first), count_max):
+            if reservation.due_ms != READY or reservation.offset != first + len(run):
                 break
-            run.append(lease)
+            run.append(reservation)
         return run
 
-    def take_expired(self, now_ms: int, count: int) -> list[PopLease]:
-        """Return about `count` leases whose time has passed. The caller must replace them."""
-        found: list[PopLease] = []
+    def take_expired(self, now_ms: int, count: int) -> list[Reservation]:
+        """Return about `count` reservations whose time has passed. The caller must replace them."""
+        found: list[Reservation] = []
         for block in self._blocks:
             if block.soonest <= now_ms and len(found) < count:
-                found += [block.lease(at) for at, due in enumerate(block.dues) if due <= now_ms]
+                found += [
+                    block.reservation(at) for at, due in enumerate(block.dues) if due <= now_ms
+                ]
                 block.soonest = min([due for due in block.dues if due > now_ms], default=READY)
         return found
 
     def extend(self, offsets: Sequence[int], due_ms: int, state: int, grant: int) -> None:
-        """Add equal leases for ascending offsets behind all others."""
+        """Add equal reservations for ascending offsets behind all others."""
         if not self._blocks or len(self._blocks[-1].offsets) >= BLOCK_MAX:
             self._blocks.append(_empty_block())
         block = self._blocks[-1]
@@ -214,20 +224,20 @@ class QueueLeases:
         block.soonest = min(block.soonest, due_ms)
         self.count += count
 
-    def put(self, lease: PopLease) -> int | None:
-        """Add or replace a lease, and return the grant of the replaced one."""
+    def put(self, reservation: Reservation) -> int | None:
+        """Add or replace a reservation, and return the grant of the replaced one."""
         if not self._blocks:
             self._blocks.append(_empty_block())
-        index = self._find_block(lease.offset)
+        index = self._find_block(reservation.offset)
         block = self._blocks[index]
         old_grant = None
-        at = bisect_left(block.offsets, lease.offset)
-        if at < len(block.offsets) and block.offsets[at] == lease.offset:
+        at = bisect_left(block.offsets, reservation.offset)
+        if at < len(block.offsets) and block.offsets[at] == reservation.offset:
             old_grant = self._pop_at(block, at)
-        for column, value in zip(block.columns, lease, strict=True):
+        for column, value in zip(block.columns, reservation, strict=True):
             column.insert(at, value)
-        self._update_counts(block, lease.due_ms, lease.state, step=1)
-        block.soonest = min(block.soonest, lease.due_ms)
+        self._update_counts(block, reservation.due_ms, reservation.state, step=1)
+        block.soonest = min(block.soonest, reservation.due_ms)
         if len(block.offsets) > 2 * BLOCK_MAX:
             halves = slice(BLOCK_MAX), slice(BLOCK_MAX, None)
             self._blocks[index : index + 1] = [
@@ -236,9 +246,10 @@ class QueueLeases:
         return old_grant
 
     def remove(self, offset: int) -> int | None:
-        """Remove a lease, and return its grant, or None if there is no such lease.
+        """Remove a reservation, and return its grant, or None if there is no such reservation.
 
-        Small neighbouring blocks are merged, so that scattered leases do not keep a block each.
+        Small neighbouring blocks are merged, so that scattered reservations do not keep a block
+        each.
         """
         if not self._blocks:
             return None
@@ -257,7 +268,7 @@ class QueueLeases:
         return old_grant
 
     def _pop_at(self, block: _Block, at: int) -> int:
-        """Take a lease out of its block, and return its grant."""
+        """Take a reservation out of its block, and return its grant."""
         offsets, dues, states, grants = block.columns
         del offsets[at]
         self._update_counts(block, dues.pop(at), states.pop(at), step=-1)
@@ -274,6 +285,6 @@ class QueueLeases:
                 self.early_acks += step
 
 
-def lite_part_of(queue: QueueLeases) -> LitePart:
+def lite_part_of(queue: QueueReservations) -> LitePart:
     assert queue.lite is not None, f"{queue.key} is no lite topic"
     return queue.lite

@@ -1,14 +1,21 @@
-"""The lease table agrees with a plain dict, and tells its watcher of what it must know."""
+"""The reservation table agrees with a plain dict, and tells its watcher of what it must know."""
 
 import random
 from unittest.mock import Mock
 
 import pytest
 
-from broker_trio.broker.pop import leases, records, table
-from broker_trio.broker.pop.leases import ATTEMPT, READY, UNCOUNTED, WAITING, PopLease, QueueLeases
-from broker_trio.broker.pop.records import LeaseRecord, QueueEntry, RecordDraft
-from broker_trio.broker.pop.table import LeaseTable, leases_of
+from broker_trio.broker.pop import records, reservations, table
+from broker_trio.broker.pop.records import QueueEntry, RecordDraft, ReservationRecord
+from broker_trio.broker.pop.reservations import (
+    ATTEMPT,
+    READY,
+    UNCOUNTED,
+    WAITING,
+    QueueReservations,
+    Reservation,
+)
+from broker_trio.broker.pop.table import ReservationTable, reservations_of
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.sim.clock import ManualClock
 from broker_trio.wire import cbor
@@ -21,7 +28,7 @@ class Watched:
 
     def __init__(self, *, is_logged=True):
         self.watcher = Mock()
-        self.table = LeaseTable(ManualClock())
+        self.table = ReservationTable(ManualClock())
         self.table.attach(self.watcher)
         self.table.is_logged = is_logged
         self.table.set_clock(0)
@@ -45,15 +52,15 @@ class Watched:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_leases_of_a_queue_are_like_a_dict_in_few_small_blocks(monkeypatch, seed):
-    monkeypatch.setattr(leases, "BLOCK_MAX", 3)
-    rng, queue, model = random.Random(seed), QueueLeases("T@G", 0, 99), {}
+def test_reservations_of_a_queue_are_like_a_dict_in_few_small_blocks(monkeypatch, seed):
+    monkeypatch.setattr(reservations, "BLOCK_MAX", 3)
+    rng, queue, model = random.Random(seed), QueueReservations("T@G", 0, 99), {}
     for step in range(300):
         offset = rng.randrange(30)
         old_grant = model[offset].grant if offset in model else None
         if rng.random() < (0.8 if step % 100 < 60 else 0.1):
             due_ms = rng.choice((READY, rng.randrange(50)))
-            model[offset] = PopLease(offset, due_ms, ATTEMPT | rng.randrange(4), step)
+            model[offset] = Reservation(offset, due_ms, ATTEMPT | rng.randrange(4), step)
             assert queue.put(model[offset]) == old_grant
         else:
             model.pop(offset, None)
@@ -66,7 +73,9 @@ def test_leases_of_a_queue_are_like_a_dict_in_few_small_blocks(monkeypatch, seed
                 queue.put(model[one.offset])
         kept = sorted(model.values())
         ready = [one for one in kept if one.due_ms == READY]
-        assert list(queue.leases_from(offset)) == [one for one in kept if one.offset >= offset]
+        assert list(queue.reservations_from(offset)) == [
+            one for one in kept if one.offset >= offset
+        ]
         assert (queue.get(offset), queue.lowest) == (model.get(offset), min(model, default=99))
         assert (queue.count, queue.ready) == (len(kept), len(ready))
         assert queue.waiting == sum(one.state & WAITING for one in kept)
@@ -78,9 +87,9 @@ def test_leases_of_a_queue_are_like_a_dict_in_few_small_blocks(monkeypatch, seed
             assert queue.ready_run(3) == run
 
 
-def test_blocks_are_filled_and_scattered_leases_share_one(monkeypatch):
-    monkeypatch.setattr(leases, "BLOCK_MAX", 4)
-    queue = QueueLeases("T@G", 0, 0)
+def test_blocks_are_filled_and_scattered_reservations_share_one(monkeypatch):
+    monkeypatch.setattr(reservations, "BLOCK_MAX", 4)
+    queue = QueueReservations("T@G", 0, 0)
     for offset in range(0, 16, 2):
         queue.extend([offset, offset + 1], 50 - offset, ATTEMPT, 0)
     assert [len(block.offsets) for block in queue._blocks] == [4] * 4
@@ -91,11 +100,11 @@ def test_blocks_are_filled_and_scattered_leases_share_one(monkeypatch):
     assert [list(block.offsets) for block in queue._blocks] == [[0, 4, 8, 12]]
 
 
-def test_lease_expires_at_its_deadline_and_counts_as_lapsed_only_if_it_was_in_flight():
+def test_reservation_expires_at_its_deadline_and_counts_as_lapsed_only_if_it_was_in_flight():
     rig = Watched()
     queue = rig.lend(2, 100)
     rig.lend(1, 200)
-    rig.table.put(queue, PopLease(1, 100, ATTEMPT | WAITING))
+    rig.table.put(queue, Reservation(1, 100, ATTEMPT | WAITING))
     assert (rig.expire_at(99), rig.table.soonest_ms) == (0, 100)
     assert (rig.expire_at(100), rig.table.soonest_ms, queue.lapsed) == (2, 200, {0})
     assert (queue.ready, queue.waiting, rig.table.events["expired"]) == (2, 2, 1)
@@ -116,7 +125,7 @@ def test_slave_counts_no_expiry_and_has_nothing_to_log():
 
 
 def test_one_step_expires_a_bounded_number(monkeypatch):
-    monkeypatch.setattr(leases, "BLOCK_MAX", 1)
+    monkeypatch.setattr(reservations, "BLOCK_MAX", 1)
     monkeypatch.setattr(table, "EXPIRED_A_STEP", 2)
     rig = Watched()
     for queue_id in (0, 0, 0, 1, 1):
@@ -138,21 +147,21 @@ def test_watcher_hears_only_of_an_earlier_deadline_and_of_the_first_change():
 
 @pytest.mark.parametrize("end", ["remove", "skip", "drop"])
 @pytest.mark.parametrize("keys", [("T@G", "U@G"), LITE_KEYS], ids=["topics", "lite topics"])
-def test_ended_leases_leave_no_grant_holder_or_count(keys, end):
+def test_ended_reservations_leave_no_grant_holder_or_count(keys, end):
     rig = Watched()
     first = rig.lend(2, key=keys[0], holder="c", attempt_id="a")
     second = rig.lend(1, key=keys[1], holder="c")
     is_lite = keys == LITE_KEYS
     found = rig.table
     assert (found.count, found.queue_count, found.lite_queue_count) == (3, 2, 2 * is_lite)
-    assert found.count_group_leases(first) == 2 + is_lite
+    assert found.count_group_reservations(first) == 2 + is_lite
     assert (list(found.attempts), len(found.holders["c"].grants)) == ([("G", "c", "a")], 2)
     for queue, holders in ((first, ["c"]), (second, [])):
         if end == "remove":
             assert [found.remove(queue, at) for at in range(3)].count(True) == queue.cursor
         elif end == "skip":
-            leased = queue.count
-            assert (found.skip_to(queue, 7), queue.cursor) == (leased, 7)
+            reserved = queue.count
+            assert (found.skip_to(queue, 7), queue.cursor) == (reserved, 7)
         else:
             found.drop(queue)
         assert (list(found.holders), found.attempts) == (holders, {})
@@ -166,7 +175,7 @@ def test_ended_leases_leave_no_grant_holder_or_count(keys, end):
     assert found.dropped == {}
 
 
-def test_skip_keeps_the_lease_at_its_offset_and_never_moves_the_cursor_back():
+def test_skip_keeps_the_reservation_at_its_offset_and_never_moves_the_cursor_back():
     rig = Watched()
     queue = rig.lend(3)
     assert (rig.table.skip_to(queue, 1), queue.lowest, queue.cursor) == (1, 1, 3)
@@ -177,9 +186,9 @@ def test_attempt_id_names_its_newest_grant_and_grants_have_a_limit(monkeypatch):
     rig = Watched()
     for _ in range(3):
         queue = rig.lend(1, attempt_id="a")
-    assert [lease.grant for lease in queue.leases_from(0)] == [1, 2, 0]
+    assert [reservation.grant for reservation in queue.reservations_from(0)] == [1, 2, 0]
     rig.table.remove(queue, 0)
-    assert leases_of(rig.table.attempts["G", "", "a"]) == [(queue, queue.get(1))]
+    assert reservations_of(rig.table.attempts["G", "", "a"]) == [(queue, queue.get(1))]
     assert rig.table.holders == {}
     rig.table.release(queue, queue.get(1))
     assert (rig.table.grants, rig.table.attempts) == ({}, {})
@@ -202,7 +211,7 @@ def test_early_ack_counts_once_and_its_repeat_costs_no_attempt():
     acks = [rig.table.acknowledge(queue, at, is_ordered=True) for at in (2, 2, 7)]
     assert (acks, queue.count, queue.get_unacknowledged(2)) == ([True, False, False], 3, None)
     rig.table.void_early_acks(queue)
-    assert queue.get(2) == PopLease(2, READY, ATTEMPT | UNCOUNTED | WAITING)
+    assert queue.get(2) == Reservation(2, READY, ATTEMPT | UNCOUNTED | WAITING)
     assert (queue.get(1).due_ms, queue.get(2).next_attempt) == (100, 1)
 
 
@@ -211,7 +220,7 @@ def test_record_has_only_the_changes_since_the_last_one():
     queue = rig.lend(3, holder="c", attempt_id="a")
     rig.table.remove(queue, 0)
     (entry,) = rig.log()
-    assert ([one[0] for one in entry.leases], entry.removed) == ([1, 2], [])
+    assert ([one[0] for one in entry.reservations], entry.removed) == ([1, 2], [])
     assert (entry.resets, entry.grants) == (0, {1: ("c", "a")})
     rig.lend(1)
     rig.table.remove(queue, 3)
@@ -219,14 +228,14 @@ def test_record_has_only_the_changes_since_the_last_one():
     assert (rig.log(), rig.log()) == ([QueueEntry("T@G", 0, 0, 4, [], [2])], [])
 
 
-@pytest.mark.parametrize("change", ["leases", "removals", "queues", "drops", "grants"])
+@pytest.mark.parametrize("change", ["reservations", "removals", "queues", "drops", "grants"])
 def test_no_record_is_much_larger_than_its_limit(monkeypatch, change):
     rig = Watched()
     holder = "h" * 100 if change == "grants" else ""
     for number in range(60):
         queue_id = (
             0
-            if change in {"leases", "grants"}
+            if change in {"reservations", "grants"}
             else number // 10
             if change == "removals"
             else number
@@ -241,9 +250,9 @@ def test_no_record_is_much_larger_than_its_limit(monkeypatch, change):
     monkeypatch.setattr(records, "RECORD_BYTES", 260)
     sizes = []
     while entries := rig.log():
-        items = sum(len(one.leases) + len(one.removed) for one in entries)
+        items = sum(len(one.reservations) + len(one.removed) for one in entries)
         sizes.append(items or len(entries))
-    expected = {"leases": 11, "removals": 20, "queues": 5, "drops": 5, "grants": 2}[change]
+    expected = {"reservations": 11, "removals": 20, "queues": 5, "drops": 5, "grants": 2}[change]
     assert (sizes[0], sum(sizes)) == (expected, 60)
 
 
@@ -269,15 +278,15 @@ def test_snapshot_leaves_out_what_was_dropped_meanwhile_or_is_not_logged_yet(mon
         QueueEntry("T@G", 0, 0, 5, [(5, 0, ATTEMPT, 0)]),
         QueueEntry("T@G", 0, 0, 5, [(4, 0, ATTEMPT, 9)]),
     ],
-    ids=["cursor goes back", "lease beyond the cursor", "unknown grant"],
+    ids=["cursor goes back", "reservation beyond the cursor", "unknown grant"],
 )
 def test_impossible_record_is_refused(entry):
     found = Watched(is_logged=False).table
-    records.apply(found, LeaseRecord(1, 7, 0, [QueueEntry("T@G", 0, 2, 5)]))
+    records.apply(found, ReservationRecord(1, 7, 0, [QueueEntry("T@G", 0, 2, 5)]))
     assert (found.now_ms(), found.groups["T@G"].resets) == (7, 2)
     with pytest.raises(RemoteProtocolError):
-        records.apply(found, LeaseRecord(1, 0, 0, [entry]))
-    records.apply(found, LeaseRecord(1, 0, 0, [QueueEntry("T@G", 0, 0, None)] * 2))
+        records.apply(found, ReservationRecord(1, 0, 0, [entry]))
+    records.apply(found, ReservationRecord(1, 0, 0, [QueueEntry("T@G", 0, 0, None)] * 2))
     assert found.groups == {}
 
 

@@ -1,6 +1,6 @@
 """Handles AckMessage, ChangeInvisibleDuration and ForwardMessageToDeadLetterQueue.
 
-These gRPC calls end or change the lease of a received message, which the client names by its
+These gRPC calls end or change the reservation of a received message, which the client names by its
 receipt handle. A master gets the matching request of the pop protocol. All three can be repeated
 without harm, so they wait out a failover.
 
@@ -47,7 +47,7 @@ INVISIBLE_MS_MAX: Final = 12 * 3_600_000
 ENTRIES_MAX: Final = 1_024  # of one call, and of one request to a master
 GIVE_BACK_S: Final = 30.0
 BACK_OFF_BELOW_MS: Final = 1_000  # Node's push consumer takes the seconds of a back-off for ms
-NO_SUCH_LEASE: Final = {ResponseCode.MESSAGE_ILLEGAL.value: StatusCode.INVALID_RECEIPT_HANDLE}
+NO_SUCH_RESERVATION: Final = {ResponseCode.MESSAGE_ILLEGAL.value: StatusCode.INVALID_RECEIPT_HANDLE}
 _OK: Final = StatusCode.OK.value
 
 
@@ -88,7 +88,7 @@ class AckBatchKey(NamedTuple):
 
 
 @final
-class LeaseCalls:
+class ReservationCalls:
     """The calls that name a receipt handle."""
 
     def __init__(self, context: CallContext) -> None:
@@ -185,13 +185,13 @@ class LeaseCalls:
 
         async def attempt() -> Command:
             response = await masters.attempt(broker, code, header, deadline, body)
-            if response.code == ResponseCode.SYSTEM_BUSY:  # a new master still reads its leases
+            if response.code == ResponseCode.SYSTEM_BUSY:  # a new master still reads reservations
                 raise MasterAway(broker, response.remark or "it is busy")
             return response
 
         response = await masters.retry(attempt, deadline)
         if response.code:
-            raise refusal_of(broker, response, NO_SUCH_LEASE)
+            raise refusal_of(broker, response, NO_SUCH_RESERVATION)
         return response
 
 
@@ -204,7 +204,7 @@ def _read_refused_acks(broker: str, response: Command) -> dict[int, CallRefused]
     except RemoteProtocolError as error:
         raise CallRefused(StatusCode.INTERNAL_SERVER_ERROR, f"{broker}: {error}") from None
     return {
-        one.index: refusal_of(broker, Command(one.code, remark=one.remark), NO_SUCH_LEASE)
+        one.index: refusal_of(broker, Command(one.code, remark=one.remark), NO_SUCH_RESERVATION)
         for one in refused
     }
 
@@ -213,7 +213,7 @@ def _choose_revive_qid(handle: ReceiptHandle) -> int:
     """Return the revive queue id for a request about this handle.
 
     This field of a pop handle marks an ordered pop by the value `ORDERED_REVIVE_QID`. A lite topic
-    is ordered in any group, and masters must make changes of its leases durable.
+    is ordered in any group, and masters must make changes of its reservations durable.
     """
     return 0 if handle.lite_topic is None else ORDERED_REVIVE_QID
 
@@ -271,7 +271,7 @@ async def fail_delivery(
         change = _make_change(names, handle, 0, suspend=False)
         header = msgspec.structs.replace(change, extend=False, back_off=True)
     deadline = trio.current_time() + GIVE_BACK_S
-    with suppress(MasterAway):  # then its lease runs out, which counts the attempt too
+    with suppress(MasterAway):  # then its reservation runs out, which counts the attempt too
         await context.masters.ask(handle.broker_name, code, header, deadline)
 
 
@@ -281,7 +281,7 @@ async def give_back(
     """Make messages that no client has read visible at once, without counting the attempt."""
     code = RequestCode.CHANGE_MESSAGE_INVISIBLETIME
     deadline = trio.current_time() + GIVE_BACK_S
-    with suppress(MasterAway):  # then their leases run out
+    with suppress(MasterAway):  # then their reservations run out
         for handle in handles:
             header = _make_change(names, handle, 0, suspend=True)
             await context.masters.ask(handle.broker_name, code, header, deadline)

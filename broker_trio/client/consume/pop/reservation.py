@@ -1,6 +1,7 @@
-"""Describes the lease of a popped message, and the next request to send for it.
+"""Describes the reservation of a popped message, and the next request to send for it.
 
-`HeldLeases` (held.py) sets each lease's `action`, and `LeaseUpdates` (updates.py) sends it.
+`HeldReservations` (held.py) sets each reservation's `action`, and `ReservationUpdates` (updates.py)
+sends it.
 """
 
 from dataclasses import dataclass
@@ -11,11 +12,11 @@ from broker_trio.client.consume.queues.process_queue import HeldMessage
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.pop.handles import PopHandle
 
-INVISIBLE_MAX_S: Final = 86_400.0  # Brokers shorten longer leases to this.
+INVISIBLE_MAX_S: Final = 86_400.0  # Brokers shorten longer reservations to this.
 
 
-class LeaseAction(Enum):
-    """The next request for a lease. All but `RENEW` end it."""
+class ReservationAction(Enum):
+    """The next request for a reservation. All but `RENEW` end it."""
 
     RENEW = "renew"
     ACK = "ack"
@@ -23,15 +24,15 @@ class LeaseAction(Enum):
     DEAD_LETTER = "dead letter"
     GIVE_BACK = "give back"
     SUSPEND = "suspend"  # like a retry, but the attempt does not count
-    FORGET = "forget"  # no request: the member has a newer lease of the same message
+    FORGET = "forget"  # no request: the member has a newer reservation of the same message
 
 
 @dataclass(slots=True, eq=False)
-class HeldLease:
+class HeldReservation:
     """One delivery of a popped message. Times are those of the event loop.
 
     `queue` has the popped topic, even for a message from a retry topic. `handle` identifies the
-    lease in requests to the broker.
+    reservation in requests to the broker.
     """
 
     queue: MessageQueue
@@ -42,7 +43,7 @@ class HeldLease:
     is_apache: bool
     """Apache's broker leaves the back-off and the dead letters to the client."""
     lite_topic: str | None = None
-    action: LeaseAction = LeaseAction.RENEW
+    action: ReservationAction = ReservationAction.RENEW
     delay_s: float | None = None  # of a retry; None: the group's back-off
     cause: str = ""
     is_interrupted: bool = False  # its handler was cancelled, and the broker does not know yet
