@@ -116,8 +116,8 @@ class Spreading:
             self.note_if_alone()
             done.set()
             await self._file.save()
-            is_settled = self._file.is_complete and not peer.problem
-            with trio.move_on_after(INTERVAL_S if is_settled else RETRY_S):
+            is_spread = self._file.is_complete and not peer.problem
+            with trio.move_on_after(INTERVAL_S if is_spread else RETRY_S):
                 await peer.wake.wait()
 
     async def _exchange(self, client: RemotingClient, peer: TablePeer) -> None:

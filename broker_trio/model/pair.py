@@ -12,12 +12,12 @@ A, B and D above are *store ids*, random names of the replicas' data directories
 number of copies that an acknowledgement needs, so the master of epoch 2 runs degraded. Replicas and
 nameservers both keep the records.
 
-A replica has *proposed* a record that it made and that is not yet in force. It has *settled* a
+A replica has *proposed* a record that it made and that is not yet in force. It has *established* a
 record that is in force for it. *Promised* is the highest epoch that it has accepted or made.
 
-A store whose settled epoch is below a record's *floor* may lack acknowledged messages. `why_not` is
-rule 1 of docs/internals/failover-rules.md, which replicas and nameservers both apply. Other rule
-numbers here, such as T12, refer to the same page.
+A store whose established epoch is below a record's *floor* may lack acknowledged messages.
+`why_not` is rule 1 of docs/internals/failover-rules.md, which replicas and nameservers both apply.
+Other rule numbers here, such as T12, refer to the same page.
 
 `MemberStatus` and its parts are what a server reports about a pair. Their fields are JSON keys, in
 which "owner" means master, "witness" a nameserver, "takeover" an automatic failover, "handover" a
@@ -79,8 +79,8 @@ class EpochRecord(msgspec.Struct, frozen=True, kw_only=True):
     epoch: Epoch
     members: tuple[StoreId, ...]  # one or two, the master among them
     min: int  # copies that SEND_OK needs; with 2 and only one member, nothing is acknowledged
-    floor: Epoch  # a store whose settled epoch is lower may lack acknowledged messages
-    prev: Epoch  # the master's settled epoch when it made this epoch record
+    floor: Epoch  # a store whose established epoch is lower may lack acknowledged messages
+    prev: Epoch  # the master's established epoch when it made this epoch record
     start: int
     wait: bool = False  # the master waits for one lease period before its first write
     handover: bool = False  # made for a switchover, a planned change of master
@@ -116,7 +116,7 @@ class DurableState(msgspec.Struct, frozen=True, kw_only=True):
     """What a replica keeps on disk, and saves before it sends anything that depends on it."""
 
     store_id: StoreId
-    settled: EpochRecord = NO_EPOCH_RECORD
+    settled: EpochRecord = NO_EPOCH_RECORD  # the established record, under its released name
     proposed: EpochRecord | None = None
     promised: Epoch = NO_EPOCH
     epochs: tuple[EpochStart, ...] = ()  # where in its log each epoch begins
@@ -125,7 +125,7 @@ class DurableState(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def current(self) -> EpochRecord:
-        """Return the newest epoch record that the replica made or settled."""
+        """Return the newest epoch record that the replica made or established."""
         return self.proposed or self.settled
 
 
@@ -141,7 +141,7 @@ class PairState(StrEnum):
     RESTARTED = "restarted owner"  # makes a new epoch record before it writes again
     PROPOSING = "proposing"  # made an epoch record that is not in force yet
     SLAVE = "slave"  # follows its master, and counts as in sync
-    CATCHING_UP = "catching up"  # follows, and counts as in sync once it has settled the record
+    CATCHING_UP = "catching up"  # follows, and counts as in sync once it has established the record
     LEARNER = "learner"  # follows, and does not count as in sync
     DETACHED = "detached"  # is no master and follows nobody
     FENCED = "fenced"
@@ -614,15 +614,15 @@ def is_member(store_id: StoreId, record: EpochRecord) -> bool:
     return store_id in record.members
 
 
-def is_declared_lost(store_id: StoreId, *, settled: Epoch, newest: Epoch) -> bool:
+def is_declared_lost(store_id: StoreId, *, established: Epoch, newest: Epoch) -> bool:
     """Return whether the pair was recovered without this store, after the loss of most hosts.
 
     The survivor then raised the epoch counter by `EPOCH_LEAP`. A difference of half that is enough,
     because this store may have been ahead of what the survivor knew.
     """
-    if settled == NO_EPOCH or newest.master == store_id:
+    if established == NO_EPOCH or newest.master == store_id:
         return False
-    return newest.counter - settled.counter >= EPOCH_LEAP // 2
+    return newest.counter - established.counter >= EPOCH_LEAP // 2
 
 
 def meets_floor(record: EpochRecord, held: EpochRecord) -> bool:

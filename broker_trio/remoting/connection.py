@@ -41,7 +41,7 @@ from broker_trio.remoting.dispatch import (
     Parked,
     Request,
     Response,
-    settle,
+    await_later,
 )
 from broker_trio.remoting.limits import RemotingLimits
 from broker_trio.remoting.stats import RemotingStats
@@ -395,7 +395,7 @@ class Connection:
 
     async def _run_task(self, request: Request, later: Later) -> None:
         try:
-            result = await settle(later)
+            result = await await_later(later)
         finally:
             self._tasks -= 1
             self._stats.wait(self._dispatcher.processor_of(request.command.code), -1)

@@ -391,7 +391,7 @@ def error_response(error: Refused | msgspec.ValidationError | RemoteProtocolErro
     return Response(ResponseCode.SYSTEM_ERROR, f"{type(error).__name__}: {error}")
 
 
-async def settle(later: Later) -> Response | Parked:
+async def await_later(later: Later) -> Response | Parked:
     """Await a `Later`, and turn its errors into responses, so that no request stops the process.
 
     An `OSError` means that the disk could not read the requested data. Other requests are still

@@ -18,5 +18,5 @@ platter, and promises.py a cell of the table of guarantees.
 
 A pair's modes A and B replicate asynchronously, C and D synchronously; B and D also fsync before
 they acknowledge (SYNC_FLUSH). The *members* of an epoch record are the replicas that count as in
-sync. cluster/pair_watch.py says how such a record is proposed and settled.
+sync. cluster/pair_watch.py says how such a record is proposed and established.
 """

@@ -133,7 +133,7 @@ class Attach(_Body, frozen=True):
     it. `crc` covers its bytes [crc_from, written_end).
     """
 
-    settled: Epoch
+    settled: Epoch  # the established epoch, under its released name
     promised: Epoch
     epochs: list[EpochRow]
     written_end: int
@@ -453,11 +453,11 @@ def _decode_chunk(payload: bytes) -> Chunk:
 def _decode_ack(payload: bytes) -> Ack:
     if len(payload) != _ACK.size:
         raise RemoteProtocolError(f"an ack of {len(payload)} bytes")
-    store_id, counter, master, written, fsynced, settled = _ACK.unpack(payload)
+    store_id, counter, master, written, fsynced, established = _ACK.unpack(payload)
     if not 0 <= fsynced <= written:
         raise RemoteProtocolError(f"an ack of {written} written and {fsynced} fsynced bytes")
     epoch = (counter, _unpack_id(master))
-    return Ack(_unpack_id(store_id), epoch, written, fsynced, settled)
+    return Ack(_unpack_id(store_id), epoch, written, fsynced, established)
 
 
 def _convert(payload: bytes, body: type[T]) -> T:

@@ -29,7 +29,7 @@ from tests.interop.secured.site import SECRET, secured_up
 from tests.waiting import let_last, wait_for
 
 SHOWN_S: Final = 44
-SETTLE_S: Final = 10
+WARM_UP_S: Final = 10
 WAIT_S: Final = 180.0
 SHORTER: Final = {"5m": "15s"}  # what the start stirred up is forgotten
 NO_TIME_SERVER: Final = ("--no-collector.timex",)  # A machine without one would raise ClockSkew.
@@ -81,7 +81,7 @@ def record_views(directory: Path) -> Iterator[Views]:
         running = stack.enter_context(run_healthy_cluster(directory))
         pids = {one["role"]: one["pid"] for one in running.ready_line["brokers"]}
         with send_other_kinds(running, directory):
-            let_last("the load that the panels show", SETTLE_S + SHOWN_S)
+            let_last("the load that the panels show", WARM_UP_S + SHOWN_S)
             healthy = wait_for_view(running, HEALTHY)
         with_accounts = wait_for_view(secured, ALL_UP)
         os.kill(pids["master"], signal.SIGKILL)

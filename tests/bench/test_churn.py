@@ -30,7 +30,7 @@ pytestmark = pytest.mark.bench
 CLIENTS = 5_000  # enough to fill the broker's table of SQL92 filters
 WAVE = 50
 INDEXED = 50_000
-SETTLE_S = 1.5
+FOLLOW_UP_S = 1.5
 
 
 class Churn:
@@ -99,7 +99,7 @@ class Churn:
     def memory(self):
         """Anonymous memory in MB, once all clients have left."""
         self._leave()
-        let_last("the servers' work after that", SETTLE_S)
+        let_last("the servers' work after that", FOLLOW_UP_S)
         return {one.directory.name: machine.memory_mb(one.pid) for one in self.cluster.servers}
 
 

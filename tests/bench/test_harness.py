@@ -10,9 +10,9 @@ import pytest
 
 from tests.bench import command
 from tests.bench.benchmarks.catalogue import BENCHMARKS
-from tests.bench.harness import machine, pages, settling
+from tests.bench.harness import machine, pages, steady_cost
 from tests.bench.harness.go_load import LoadError, Outcome
-from tests.bench.harness.settling import Window
+from tests.bench.harness.steady_cost import Window
 from tests.bench.harness.turns import Rounds, take_turns
 
 OUTCOME = Outcome(0, 2, 4, {"proxy": 1}, 800, 200, refused=0, received=1_000, missing=0, broken=0)
@@ -20,12 +20,12 @@ OUTCOME = Outcome(0, 2, 4, {"proxy": 1}, 800, 200, refused=0, received=1_000, mi
 
 def warm(costs, compiler_share=0.0):
     windows = (Window(5, cost, compiler_share) for cost in costs)
-    return settling.warm_up(lambda: next(windows), seconds_max=100)
+    return steady_cost.warm_up(lambda: next(windows), seconds_max=100)
 
 
 def test_warm_up_ends_once_the_cost_is_flat():
     windows = warm([600, 400, 200, 120, 100, 102, 99, 101, 100, 100, 100])
-    assert "settled after 45 s of load, from 6.0 times" in settling.describe(windows)
+    assert "levelled off after 45 s of load, from 6.0 times" in steady_cost.describe(windows)
 
 
 @pytest.mark.parametrize(
@@ -33,9 +33,9 @@ def test_warm_up_ends_once_the_cost_is_flat():
     [(0.97, 0), (1.03, 0), (1, 0.1)],
     ids=["falling", "rising", "flat while the JVM compiles"],
 )
-def test_warm_up_that_does_not_settle_ends_in_time_and_says_so(factor, compiler_share):
+def test_warm_up_that_does_not_level_off_ends_in_time_and_says_so(factor, compiler_share):
     windows = warm((factor**number for number in count()), compiler_share)
-    assert "had not settled after 100 s" in settling.describe(windows)
+    assert "had not levelled off after 100 s" in steady_cost.describe(windows)
 
 
 def test_a_few_equal_windows_are_no_proof():
@@ -146,4 +146,4 @@ def test_each_benchmark_has_one_place_in_the_manual():
 def test_published_table_has_rows_and_no_cold_peer(name):
     _, _, block, _ = pages.split_page(name)
     assert "---|\n| " in block
-    assert "not settled" not in block
+    assert "not levelled off" not in block

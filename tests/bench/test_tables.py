@@ -34,7 +34,7 @@ QUEUES = 8
 LIST = 100  # entries of one request that fills a table
 FEW = 100  # topics that the larger number is compared with
 SAMPLES = 20  # topics that are made one by one at each size
-SETTLE_S = 1.5  # what a change leaves to be done is done by then
+FOLLOW_UP_S = 1.5  # what a change leaves to be done is done by then
 WHOLE_BROKER = (
     RequestCode.GET_ALL_TOPIC_CONFIG,
     RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG,
@@ -118,21 +118,21 @@ class TableWork:
             "f": "0", "g": "0", "h": "0", "i": "", "j": "0", "k": "false", "m": "false",
         }  # fmt: skip
         await self.ask(self.cluster.master, RequestCode.SEND_MESSAGE_V2, fields, b"hello")
-        await trio.sleep(SETTLE_S)
+        await trio.sleep(FOLLOW_UP_S)
 
     # -- measuring -----------------------------------------------------------------------------
 
     async def cost_of_a_topic(self, what):
         """CPU ms for one more topic, without what the processes take when idle."""
-        await trio.sleep(SETTLE_S)
+        await trio.sleep(FOLLOW_UP_S)
         before, began = cpu_s(read_steps(self.cluster)), time.monotonic()
-        await trio.sleep(SETTLE_S)
+        await trio.sleep(FOLLOW_UP_S)
         idle = (cpu_s(read_steps(self.cluster)) - before) / (time.monotonic() - began)
         before, began = cpu_s(read_steps(self.cluster)), time.monotonic()
         for _ in range(SAMPLES):
             self.made += 1
             await self.make_topic(f"one-more-{self.made}")
-        await trio.sleep(SETTLE_S)
+        await trio.sleep(FOLLOW_UP_S)
         self.rows[what] = read_steps(self.cluster)
         taken = cpu_s(self.rows[what]) - before - idle * (time.monotonic() - began)
         return 1e3 * taken / SAMPLES
@@ -153,31 +153,31 @@ class TableWork:
         first = TOPICS + self.listed
         self.listed += LIST
         await self.fill_topics(first, first + LIST)
-        await trio.sleep(SETTLE_S)
+        await trio.sleep(FOLLOW_UP_S)
 
     async def list_more_groups(self):
         """Each with its retry topic."""
         first = GROUPS + self.listed
         self.listed += LIST
         await self.fill_groups(first, first + LIST)
-        await trio.sleep(SETTLE_S)
+        await trio.sleep(FOLLOW_UP_S)
 
     async def delete_a_topic(self):
         """After it the broker registers its whole table."""
         self.deleted += 1
         fields = {"topic": topic_of(self.deleted)}
         await self.ask(self.cluster.master, RequestCode.DELETE_TOPIC_IN_BROKER, fields)
-        await trio.sleep(SETTLE_S)
+        await trio.sleep(FOLLOW_UP_S)
 
     async def measure(self):
         """Fill the tables, and look at each of their costs."""
-        await trio.sleep(2 * SETTLE_S)
+        await trio.sleep(2 * FOLLOW_UP_S)
         await self.fill_topics(0, FEW)
         few = await self.cost_of_a_topic("one more of few topics")
         await self.fill_topics(FEW, TOPICS)
         many = await self.cost_of_a_topic("one more of many topics")
         await self.fill_groups(0, GROUPS)
-        await trio.sleep(SETTLE_S)
+        await trio.sleep(FOLLOW_UP_S)
         read_steps(self.cluster)
         await self.fill_offsets()
         await trio.sleep(PERSIST_S)
@@ -212,7 +212,7 @@ def test_large_tables_hold_no_loop_up(tmp_path):
         (few, many), rows = trio.run(measure, cluster.start())
         for broker in cluster.brokers:
             broker.stop()
-        let_last("the nameserver's work after that", SETTLE_S)
+        let_last("the nameserver's work after that", FOLLOW_UP_S)
         rows["brokers left"] = read_steps(cluster)
     assert len(rows) == 10
     for what, counted in rows.items():

@@ -281,7 +281,7 @@ def test_a_killed_django_process_leaves_both_row_and_message_or_neither(
         assert worker.stop() == 0
         assert count_undecided() == 1
     assert list_checkouts(rocketmq_threaded) == django()
-    assert "not settled" not in worker.output
+    assert "not decided" not in worker.output
 
 
 @pytest.mark.parametrize("kind", ["sync", "gevent"])

@@ -77,7 +77,7 @@ async def ask_all(peer: Peer, burst: Sequence[Hostile], codes: dict[int, int]) -
 
 STEP_S = 0.5  # CPU time that one task step may take: others wait for so long
 MEMORY_MAX = 5 << 20  # bytes that a storm may leave behind
-SETTLED_S = 130.0  # until held pulls, members and idle connections have gone
+ALL_GONE_S = 130.0  # until held pulls, members and idle connections have gone
 
 
 def stormed(server: str, seed: int, share: float) -> None:
@@ -122,7 +122,7 @@ async def test_a_storm_leaves_no_memory_behind(world: World, server):
         tracemalloc.start()
         try:
             await attack(target, server, frames)
-            await trio.sleep(SETTLED_S)
+            await trio.sleep(ALL_GONE_S)
             gc.collect()
             snapshot = tracemalloc.take_snapshot()
         finally:

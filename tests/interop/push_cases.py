@@ -11,7 +11,7 @@ QUEUES = 4  # of a topic that a Java producer creates by sending
 
 
 def make(driver: Driver, cluster: Cluster, topic: str) -> None:
-    """An empty topic, so that consumers can settle before the first message."""
+    """An empty topic, so that consumers can share its queues before the first message."""
     words = f"updateTopic -b {cluster.broker} -t {topic} -r {QUEUES} -w {QUEUES}".split()
     assert "success" in driver.ask(cluster, "mqadmin", *words)
 

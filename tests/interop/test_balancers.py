@@ -23,7 +23,7 @@ from tests.interop.clusters import ServerProcess, listens
 from tests.interop.driver import ClientError
 from tests.interop.grpc.clients import DRIVERS, LANGUAGES, runtime
 from tests.interop.grpc.conftest import driver_of, secure_files, secured_site, start
-from tests.interop.grpc.receiving import attempts, bodies, pushed, settled, take
+from tests.interop.grpc.receiving import attempts, bodies, pushed, take, wait_for_acks
 from tests.interop.grpc.site import SECRET, SHOP, proxy_process
 from tests.ports import take_port
 from tests.speed import measure_slowness
@@ -127,8 +127,8 @@ def test_clients_send_consume_and_answer_checks(secured_site, balancers, start, 
     producer.send(normal, "large", repeat=400_000)
     assert attempts(take(simple, 1)) == [("large" * 400_000, 1)]
     assert attempts(pushed(push, 1)) == [("commit-by-check", 1)]
-    settled(site, simple_group, normal)
-    settled(site, push_group, transactional)
+    wait_for_acks(site, simple_group, normal)
+    wait_for_acks(site, push_group, transactional)
 
 
 @pytest.mark.parametrize("name", [*CONFIGS, UNTUNED])
@@ -158,7 +158,7 @@ def test_message_too_large_for_node_ends_as_a_dead_letter(secured_site, balancer
         producer.send(topic, body)
     consumer = start("node", entry, "push", topic, group=group)
     dead = wait_for(lambda: site.stored(f"%DLQ%{group}"), "a dead letter")
-    settled(site, group, topic)
+    wait_for_acks(site, group, topic)
     assert [len(body) for body in dead] == [4 << 20]
     assert sorted(attempts(consumer.seen())) == [(body, 1) for body in "12345"]
 

@@ -164,7 +164,7 @@ class Ages:
                 if segment.end >= reader.visible_end():
                     return  # that record is not visible yet
                 record = await reader.record_at(segment.end)
-            self._marks.settle(None if record is None else store_timestamp_of(record))
+            self._marks.note_store_time(None if record is None else store_timestamp_of(record))
 
     async def poll(self) -> None:
         """Read the store times of the commit log's first message and the groups' next ones."""

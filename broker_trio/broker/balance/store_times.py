@@ -57,7 +57,7 @@ class StoreTimes:
             return self._marks[self._read][0]
         return None
 
-    def settle(self, stored_ms: int | None) -> None:
+    def note_store_time(self, stored_ms: int | None) -> None:
         """Give the first unread mark the store time of the first record at or after it.
 
         If that record cannot be read any more (None), the mark is dropped.

@@ -31,8 +31,8 @@ from broker_trio.remoting.dispatch import (
     Request,
     Response,
     Session,
+    await_later,
     error_response,
-    settle,
 )
 from broker_trio.runtime.seams import Clock
 from broker_trio.runtime.slices import for_each, in_slices
@@ -284,7 +284,7 @@ class HeldPulls:
 
 
 async def _respond_from_disk(disk_read: _DiskRead) -> None:
-    result = await settle(disk_read.read)
+    result = await await_later(disk_read.read)
     assert isinstance(result, Response), "a pull is held once"
     disk_read.request.respond(result)
 

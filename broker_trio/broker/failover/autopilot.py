@@ -274,7 +274,7 @@ class Autopilot:
         if not self._machine.leads:
             self._master_seen_at = now
             self._replication.slave.hurry()
-        self._count_settled_action()
+        self._count_established_action()
         self._news.set()
 
     def _may_take_over(self) -> bool:
@@ -521,9 +521,9 @@ class Autopilot:
             self._switchover_barred_until = self._clock.monotonic() + rules.BARRED_S
         self.proposed = ProposedAction(self._replica.epoch, verb, cause)
         log.info("pair.automatic_proposed", order=verb, cause=cause, epoch=str(self._replica.epoch))
-        self._count_settled_action()
+        self._count_established_action()
 
-    def _count_settled_action(self) -> None:
+    def _count_established_action(self) -> None:
         """Log and count the proposed action once it is in force, or drop it if another won."""
         if self.proposed is None or not self._machine.is_master:
             return

@@ -352,11 +352,11 @@ def against_failover(situation: Situation) -> str:
     behind (T3). In an asynchronous pair, the lag must be within its limit.
     """
     state = situation.state
-    settled = state.settled
-    is_async = settled.min == 1 and is_failover(state)
+    established = state.settled
+    is_async = established.min == 1 and is_failover(state)
     if situation.is_stopping:
         return "it is stopping"
-    if not is_member(state.store_id, settled):
+    if not is_member(state.store_id, established):
         return "it is not an in-sync member"
     if is_async and situation.settings.lag_max_messages < 0:
         return "the pair is asynchronous, and replication.takeover_lag_max_messages is not set"
@@ -610,8 +610,8 @@ def expects_learner(situation: Situation) -> bool:
 
 def _against_replacing(situation: Situation) -> str:
     """T13: require what a degrade does, but neither a waiting send nor `alone`."""
-    settled = situation.state.settled
-    if len(settled.members) == 1 or settled.min == 1:
+    established = situation.state.settled
+    if len(established.members) == 1 or established.min == 1:
         return "it has no synchronous slave"
     if not situation.is_slave_stopping and not _has_lost_slave(situation):
         return "the slave acknowledges"

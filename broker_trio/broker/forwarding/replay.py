@@ -26,7 +26,7 @@ from broker_trio.remoting.dispatch import (
     Request,
     Response,
     Route,
-    settle,
+    await_later,
 )
 from broker_trio.store.store import Store
 
@@ -83,6 +83,6 @@ class SendReplay(Dispatcher):
 
 
 async def _respond_later(request: Request, later: Later) -> None:
-    result = await settle(later)
+    result = await await_later(later)
     if isinstance(result, Response):
         request.respond(result)

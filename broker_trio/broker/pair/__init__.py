@@ -7,10 +7,10 @@ members are sure to hold every acknowledged message. A record is a *proposal* un
 lease for it, and then *in force*. The master is the replica that made the record in force.
 
 A replica has *promised* the highest epoch that it has accepted, and refuses lower ones. It has
-*settled* the last record that took effect on it: its log has all that was acknowledged before that
-record. It *leads* if the newest record is its own, even if only proposed. Its *epoch list* says at
-which offset of the commit log each epoch began. To *restore* a slave that has caught up is to make
-it a member again.
+*established* the last record that took effect on it: its log has all that was acknowledged before
+that record. It *leads* if the newest record is its own, even if only proposed. Its *epoch list*
+says at which offset of the commit log each epoch began. To *restore* a slave that has caught up is
+to make it a member again.
 
 A *stream* is a replication connection, and a slave is *attached* while it has one to its master. A
 *chunk* is a frame with the next bytes of the commit log. Messages have their required copies up to

@@ -252,7 +252,9 @@ class Lease:
         if status is None or status.kept is None:  # No response came, or none with a pair's state.
             return
         record = status.kept.settled
-        if pair.is_declared_lost(replica.store_id, settled=replica.settled, newest=record.epoch):
+        if pair.is_declared_lost(
+            replica.store_id, established=replica.established, newest=record.epoch
+        ):
             await self._accept_higher_record(record)
 
     def _may_contact(self, target: LeaseTarget) -> bool:
@@ -290,7 +292,7 @@ class Lease:
             await self._accept_higher_record(held)
             return False
         if held is not None and held.epoch == record.epoch and not target.is_nameserver:
-            return False  # the member accepted the epoch record and has not settled it yet
+            return False  # the member accepted the epoch record and has not established it yet
         return await self._announce(target, record)
 
     def _build_probe_request(self) -> bodies.ProbeRequest | None:
@@ -390,6 +392,6 @@ class Lease:
 
 
 def epoch_records_in(statuses: list[MemberStatus]) -> list[EpochRecord]:
-    """Return the epoch records that a replica has settled or a nameserver has accepted."""
-    settled = [status.kept.settled for status in statuses if status.kept is not None]
-    return settled + [status.record for status in statuses if status.record is not None]
+    """Return the epoch records that a replica has established or a nameserver has accepted."""
+    established = [status.kept.settled for status in statuses if status.kept is not None]
+    return established + [status.record for status in statuses if status.record is not None]

@@ -154,7 +154,7 @@ class Machine:
 
     @property
     def is_master(self) -> bool:
-        """Return whether it is master by a settled record on disk (rule 5 without the lease)."""
+        """Return whether it is master by an established record on disk (rule 5, lease aside)."""
         return self.leads and self.state.proposed is None and self.unsaved is None
 
     @property
@@ -169,7 +169,7 @@ class Machine:
         """
         state = self.state
         return pair.is_declared_lost(
-            state.store_id, settled=state.settled.epoch, newest=state.promised
+            state.store_id, established=state.settled.epoch, newest=state.promised
         )
 
     # -- rule 1, 2: taking a record --------------------------------------------------------------
@@ -214,17 +214,17 @@ class Machine:
         self.following = None
 
     def note_fsynced(self, durable_end: int) -> bool:
-        """Settle the master's record once this slave has all that was acknowledged before it.
+        """Establish the master's record once this slave has all that was acknowledged before it.
 
-        That is rule 11. Return whether the record was settled by this call.
+        That is rule 11. Return whether the record was established by this call.
         """
         record = self.following
         state = self.state
         if record is None or record.epoch != state.promised or state.settled.epoch == record.epoch:
-            return False  # It follows no master, or an outdated one, or has settled this record.
+            return False  # It follows no master or an outdated one, or has established this record.
         if not pair.is_member(state.store_id, record):
-            return False  # A slave that is not counted as in sync settles nothing.
-        # If this slave last settled an epoch below the record's `floor`, messages may have been
+            return False  # A slave that is not counted as in sync establishes nothing.
+        # If this slave last established an epoch below the record's `floor`, messages may have been
         # acknowledged without it. It must first have the log on disk up to where the epoch starts.
         if state.settled.epoch < record.floor and durable_end < record.start:
             return False
@@ -246,7 +246,7 @@ class Machine:
     # -- rule 4: leases --------------------------------------------------------------------------
 
     def confirms(self, epoch: Epoch) -> bool:
-        """Return whether this member settled exactly this epoch and promised nothing higher."""
+        """Return whether this member established exactly this epoch and promised nothing higher."""
         state = self.state
         return (
             self.unsaved is None
@@ -256,7 +256,7 @@ class Machine:
         )
 
     def may_ack(self, epoch: Epoch) -> bool:
-        """Return whether this is a settled member that follows in this epoch (rule 11)."""
+        """Return whether this is an established member that follows in this epoch (rule 11)."""
         following = self.following
         return self.confirms(epoch) and following is not None and following.epoch == epoch
 
@@ -269,7 +269,7 @@ class Machine:
             self.tick(now)
 
     def member_confirmed(self, store_id: StoreId, epoch: Epoch, sent: float, now: float) -> None:
-        """Note that the other member settled exactly this epoch and promised nothing higher."""
+        """Note that the other member established exactly this epoch and promised nothing higher."""
         other = self.current.other(self.store_id)
         if self.leads and epoch == self.current.epoch and other and store_id == other:
             self._member_sent = max(sent, self._member_sent)
@@ -301,12 +301,13 @@ class Machine:
     # -- rule 3, 12: a proposal comes into force -------------------------------------------------
 
     def tick(self, now: float) -> None:
-        """Settle a proposal or allow writes, if the time has come.
+        """Establish a proposal or allow writes, if the time has come.
 
         Both need a replica that leads, has saved its state and has a lease. The first lease of an
         epoch sets `active_at`, which is later only if an earlier master's lease may still last.
-        From then on a proposal is settled. Once that is saved, writes are allowed until the lease
-        ends, except during the pause for a switchover and while a new record is made (`held`).
+        From then on a proposal is established. Once that is saved, writes are allowed until the
+        lease ends, except during the pause for a switchover and while a new record is made
+        (`held`).
         """
         self._writable_until = NEVER
         self._leased_at = self.leased_at(now)
@@ -404,12 +405,12 @@ class Machine:
         return record
 
     def _check_request(self, request: EpochRequest) -> None:
-        settled = self.state.settled
+        established = self.state.settled
         if self.state.fenced:
             raise refuse("it is fenced: broker-trio pair rejoin first")
         # Rule 19: a counter that has leapt shows a forced record, even if this store never got it.
         has_leapt = self.has_learner and pair.is_declared_lost(
-            self.store_id, settled=settled.epoch, newest=Epoch(request.above, "")
+            self.store_id, established=established.epoch, newest=Epoch(request.above, "")
         )
         if (self.is_declared_lost or has_leapt) and request.purpose != "force":
             raise refuse(pair.DECLARED_LOST)
@@ -417,7 +418,9 @@ class Machine:
             case "first" if self.state.promised != NO_EPOCH:
                 raise refuse(f"it is in a pair already, epoch {self.state.promised}")
             case "promote" | "restart" | "handover" if not self.is_member:
-                raise refuse(f"it is not a member of epoch {settled.epoch}, which it settled last")
+                raise refuse(
+                    f"it is not a member of epoch {established.epoch}, which it established last"
+                )
             case "degrade" | "drop" | "restore":
                 self._check_membership_change(request)
             case "force" if request.risk is None:
@@ -435,19 +438,19 @@ class Machine:
         wanted = self._choose_membership(request)
         if proposed is not None and wanted != EpochMembers(proposed.members, proposed.min):
             raise refuse(f"epoch {proposed.epoch} is proposed but not in effect: finish it first")
-        settled = self.state.settled
+        established = self.state.settled
         may_restore = self.may_restore(request.follower, copies=request.min)
         if request.purpose == "restore" and proposed is None and not may_restore:
-            raise refuse(f"epoch {settled.epoch} has two members already: degrade first")
+            raise refuse(f"epoch {established.epoch} has two members already: degrade first")
         if request.purpose == "restore" and request.follower in {"", self.store_id}:
             raise refuse("no slave is attached that could be counted as in sync")
 
     def may_restore(self, follower: StoreId, *, copies: int) -> bool:
         """Return whether a restore would add a member, or make the same two synchronous."""
-        settled = self.state.settled
-        if len(settled.members) == 1:
+        established = self.state.settled
+        if len(established.members) == 1:
             return True
-        return follower in settled.members and copies > settled.min
+        return follower in established.members and copies > established.min
 
     def _choose_membership(self, request: EpochRequest) -> EpochMembers:
         match request.purpose:
@@ -459,8 +462,8 @@ class Machine:
                 return EpochMembers((self.store_id,), self.state.settled.min)
             case "restore":
                 return EpochMembers((self.store_id, request.follower), request.min)
-        settled = self.state.settled
-        return EpochMembers(settled.members, settled.min)
+        established = self.state.settled
+        return EpochMembers(established.members, established.min)
 
     def _next_epoch(self, request: EpochRequest) -> Epoch:
         """Return an epoch of this store that is higher than every one it knows of."""
@@ -479,16 +482,16 @@ class Machine:
         """Return whether an earlier master may still acknowledge sends without us (rule 12)."""
         if purpose == "force":
             return True
-        settled = self.state.settled
-        changes_master = settled.master not in {"", self.store_id}
-        return changes_master and settled.min == 1 and purpose in {"promote", "handover"}
+        established = self.state.settled
+        changes_master = established.master not in {"", self.store_id}
+        return changes_master and established.min == 1 and purpose in {"promote", "handover"}
 
     def _build_record(self, request: EpochRequest, log_end: int) -> EpochRecord:
         purpose = request.purpose
         membership = self._choose_membership(request)
         epoch = self._next_epoch(request)
         # The floor is the oldest epoch whose members surely hold every acknowledged message. A
-        # replica that has settled nothing since then may lack some.
+        # replica that has established nothing since then may lack some.
         raises_floor = membership.min_copies == 1 or purpose in {"first", "drop", "restore"}
         return EpochRecord(
             epoch=epoch,
@@ -503,7 +506,7 @@ class Machine:
         )
 
     def _previous_epoch(self) -> Epoch:
-        """Return the settled epoch, never a proposed one (rule 3)."""
+        """Return the established epoch, never a proposed one (rule 3)."""
         return self.state.settled.epoch
 
     def may_announce(self) -> bool:
@@ -520,8 +523,8 @@ class Machine:
     def may_tell_replicas(self) -> bool:
         """Return whether replicas may get the record: a new member only once it is in force.
 
-        That is rule 18. A learner that settled a proposal would count itself as a member, even if
-        this master abandoned the proposal and acknowledged sends with the third replica.
+        That is rule 18. A learner that established a proposal would count itself as a member, even
+        if this master abandoned the proposal and acknowledged sends with the third replica.
         """
         state = self.state
         slave = state.current.other(state.store_id)
@@ -601,12 +604,12 @@ class Machine:
         if state.settled.master == state.store_id and state.settled.epoch == state.promised:
             return self._state_as_master(now)
         # A replica that follows a master is a learner unless the record names it as a member. A
-        # member is catching up until it has settled that record on disk.
+        # member is catching up until it has established that record on disk.
         if self.following is not None:
             if not pair.is_member(state.store_id, self.following):
                 return PairState.LEARNER
-            is_settled = self.kept.settled.epoch == state.promised
-            return PairState.SLAVE if is_settled else PairState.CATCHING_UP
+            is_established = self.kept.settled.epoch == state.promised
+            return PairState.SLAVE if is_established else PairState.CATCHING_UP
         return PairState.DETACHED
 
     def _state_as_master(self, now: float) -> PairState:

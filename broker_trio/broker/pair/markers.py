@@ -161,7 +161,7 @@ class SentMarkers:
     def _is_late(self, began: float) -> bool:
         now = self._clock.monotonic()
         role = self._role
-        if self.expects_degrade or role.epoch != role.settled or role.min_copies == 1:
+        if self.expects_degrade or role.epoch != role.established or role.min_copies == 1:
             return now >= began + self._slave_timeout_s + DEGRADE_S
         if self._followers.candidates():
             return now >= began + SLAVE_S

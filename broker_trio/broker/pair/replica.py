@@ -95,17 +95,17 @@ class RoleSummary(NamedTuple):
     leads: bool
     is_master: bool
     promised: Epoch
-    settled: EpochRecord
+    established: EpochRecord
     is_fenced: bool
 
     def describe(self, store_id: str) -> dict[str, int]:
         """Return the values that the timeline shows. A master stays one while it proposes."""
         return {
-            "master": self.settled.master == store_id,
+            "master": self.established.master == store_id,
             "fenced": self.is_fenced,
-            "epoch": self.settled.epoch.counter,
-            "replicas": len(self.settled.members),
-            "copies needed": self.settled.min,
+            "epoch": self.established.epoch.counter,
+            "replicas": len(self.established.members),
+            "copies needed": self.established.min,
         }
 
 
@@ -247,7 +247,7 @@ class PairReplica:
         return self.machine.state.promised
 
     @property
-    def settled(self) -> Epoch:
+    def established(self) -> Epoch:
         return self.machine.state.settled.epoch
 
     @property
@@ -314,7 +314,7 @@ class PairReplica:
                 "it has this store's own id: a copied data directory? "
                 "stop it, and move its pair.cbor away"
             )
-        if is_declared_lost(claim.store_id, settled=claim.settled, newest=claim.promised):
+        if is_declared_lost(claim.store_id, established=claim.established, newest=claim.promised):
             return DECLARED_LOST
         if claim.promised > self.epoch:
             self.warning = f"the other replica awaits epoch {claim.promised.counter}"
@@ -417,7 +417,7 @@ class PairReplica:
         await self.save()
 
     async def note_fsynced(self, fsynced_end: int) -> None:
-        """Note how far the log is fsynced. Settle the record once nothing older is missing."""
+        """Note how far the log is fsynced. Establish the record once nothing older is missing."""
         if self.machine.note_fsynced(fsynced_end):
             await self.save()
 
@@ -536,8 +536,10 @@ class PairReplica:
             before=before.describe(self.store_id),
             after=after.describe(self.store_id),
         )
-        was_slave = before.settled.epoch != NO_EPOCH and before.settled.master != self.store_id
-        if was_slave and after.settled.master == self.store_id:
+        was_slave = (
+            before.established.epoch != NO_EPOCH and before.established.master != self.store_id
+        )
+        if was_slave and after.established.master == self.store_id:
             record_event("failover", f"became the master of {name}", changes=changes)
         elif changes:
             record_event("pair", f"state of {name} changed", changes=changes)
@@ -603,9 +605,9 @@ class PairReplica:
 
     @property
     def known_record(self) -> EpochRecord | None:
-        """Return the settled epoch record, or None if there never was one."""
-        settled = self.machine.kept.settled
-        return None if settled.epoch == NO_EPOCH else settled
+        """Return the established epoch record, or None if there never was one."""
+        established = self.machine.kept.settled
+        return None if established.epoch == NO_EPOCH else established
 
     @property
     def is_new(self) -> bool:

@@ -23,7 +23,7 @@ class Claim(NamedTuple):
     """Holds what a slave states about its store when it attaches."""
 
     store_id: StoreId
-    settled: Epoch
+    established: Epoch
     promised: Epoch
     written_end: int
     fsynced_end: int
@@ -42,7 +42,7 @@ class PairRole(Protocol):
 
     @property
     def is_master(self) -> bool:
-        """Return whether it is the master by a saved, settled record, with or without a lease."""
+        """Return whether it is master by a saved, established record, with or without a lease."""
         ...
 
     @property
@@ -51,11 +51,11 @@ class PairRole(Protocol):
         ...
 
     @property
-    def settled(self) -> Epoch: ...
+    def established(self) -> Epoch: ...
 
     @property
     def members(self) -> tuple[StoreId, ...]:
-        """Return the members of the settled record."""
+        """Return the members of the established record."""
         ...
 
     @property
@@ -70,7 +70,7 @@ class PairRole(Protocol):
 
     @property
     def min_copies(self) -> int:
-        """Return the settled record's `min`: 2 needs the other member's ack, 1 needs a lease."""
+        """Return the established record's `min`: 2 needs the other member's ack, 1 a lease."""
         ...
 
     @property
@@ -112,7 +112,7 @@ class PairRole(Protocol):
     # -- as a slave -------------------------------------------------------------------------------
 
     async def persisted(self) -> None:
-        """Wait until `settled` and `epoch` are on disk. Raises `Refused` if the disk is full."""
+        """Wait until `established` and `epoch` are on disk. Raises `Refused` on a full disk."""
         ...
 
     async def take(self, record: bytes) -> str:
@@ -128,7 +128,7 @@ class PairRole(Protocol):
         ...
 
     async def note_fsynced(self, fsynced_end: int) -> None:
-        """Note how far the log is fsynced. Settle the record once nothing older is missing."""
+        """Note how far the log is fsynced. Establish the record once nothing older is missing."""
         ...
 
     def note_progress(self) -> None:
@@ -140,7 +140,7 @@ class PairRole(Protocol):
         ...
 
     def may_ack(self, epoch: Epoch) -> bool:
-        """Return whether acks count: the epoch is settled, and no higher one promised (rule 11)."""
+        """Return whether acks count: the epoch is established, none higher promised (rule 11)."""
         ...
 
     # -- hooks ------------------------------------------------------------------------------------

@@ -29,8 +29,8 @@ from broker_trio.remoting.dispatch import (
     Request,
     Response,
     Session,
+    await_later,
     error_response,
-    settle,
 )
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.entry import Entry
@@ -262,7 +262,7 @@ class WaitingPops:
                 result = error_response(refusal)
             except Unfinished as unfinished:
                 # `PARKED` here means that the wait succeeded. A failed one gives an error response.
-                result = await settle(_return_parked_after(unfinished.wait))
+                result = await await_later(_return_parked_after(unfinished.wait))
                 if result is PARKED:
                     continue
             if result is not None:

@@ -34,8 +34,8 @@ from broker_trio.remoting.dispatch import (
     Request,
     Response,
     Route,
+    await_later,
     error_response,
-    settle,
 )
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.store import Draft, Store
@@ -311,7 +311,7 @@ class TransactionRequests:
                     nursery.start_soon(self._read_ahead, waiting, halves)
             for waiting in batch:
                 half = halves.get(waiting.physical_offset)
-                result = await settle(partial(self._serve, waiting, half))
+                result = await await_later(partial(self._serve, waiting, half))
                 self._store.write_out()
                 self._finish(result)
             if not self._waiting:

@@ -248,7 +248,7 @@ def e2e(
             async def load() -> None:
                 await producing.run()
                 meter.ended = sends.ended
-                await delivering.settle(sends.messages + sends.warm_messages)
+                await delivering.wait_for_deliveries(sends.messages + sends.warm_messages)
 
             nursery.start_soon(sub.each, handle)
             await watched(load, meter, plan.seconds, lambda: tail_of(producing))

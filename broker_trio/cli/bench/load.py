@@ -23,7 +23,7 @@ from broker_trio.ops.pace import Pace
 
 FAILED_PAUSE_S: Final = 0.05  # The pause after a failed send, if the rate is unlimited.
 IDLE_S: Final = 2.0  # A consumer counts as caught up after this time without a message.
-SETTLE_S: Final = 5.0  # how long deliveries are waited for after the last send
+LAST_DELIVERIES_S: Final = 5.0  # how long deliveries are waited for after the last send
 STAMP_BYTES: Final = 64  # The smallest e2e body, which has room for a `Stamp`.
 FOREVER_S: Final = 365 * 86_400.0
 
@@ -186,7 +186,7 @@ class Delivering:
         self._run = run
         self._meter = meter
         self._expected: int | None = None
-        self._settled = trio.Event()
+        self._all_arrived = trio.Event()
 
     def arrived(self, body: bytes) -> None:
         """Count a delivery under its due time, so that one arriving after the end still counts."""
@@ -197,11 +197,11 @@ class Delivering:
         now = trio.current_time()
         self._meter.done(now, stamp.sent, stamp.due, len(body), at=stamp.due)
         if self._expected is not None and self.delivered >= self._expected:
-            self._settled.set()
+            self._all_arrived.set()
 
-    async def settle(self, expected: int) -> None:
-        """Wait until `expected` messages have arrived, for at most `SETTLE_S`."""
+    async def wait_for_deliveries(self, expected: int) -> None:
+        """Wait until `expected` messages have arrived, for at most `LAST_DELIVERIES_S`."""
         self._expected = expected
         if self.delivered < expected:
-            with trio.move_on_after(SETTLE_S):
-                await self._settled.wait()
+            with trio.move_on_after(LAST_DELIVERIES_S):
+                await self._all_arrived.wait()

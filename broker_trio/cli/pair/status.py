@@ -1,7 +1,7 @@
 """`pair status` prints the statuses of a pair's replicas and nameservers, and what to do next.
 
-A replica's `settled` record and its `promised` epoch are part of `kept`, the state on its disk. The
-promised epoch is the higher one while a change is under way.
+A replica's established record (`settled`) and its `promised` epoch are part of `kept`, the state on
+its disk. The promised epoch is the higher one while a change is under way.
 
 During a migration, a broker_trio broker can be the slave of an Apache RocketMQ master. Such a
 broker has no epoch records, and its status has `classic` instead.
@@ -213,7 +213,7 @@ def _row(address: str, status: MemberStatus) -> tuple[Any, ...]:
     kept = status.kept
     assert kept is not None, "only replicas have rows here"
     epoch = str(kept.settled.epoch.counter)
-    if status.state is PairState.LEARNER:  # It follows an epoch without ever settling it.
+    if status.state is PairState.LEARNER:  # It follows an epoch without ever establishing it.
         epoch = str(kept.promised.counter)
     elif kept.promised != kept.settled.epoch:
         epoch += f", awaits {kept.promised.counter}"

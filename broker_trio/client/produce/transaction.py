@@ -10,7 +10,7 @@ for the decision on a half message that has none.
 
 A block's decision is repeated for as long as a send would be, so that later sends do not overtake
 it. Apache's broker would deliver a repeated commit twice, so there only a decision that cannot have
-arrived is repeated. If none arrives, a check settles the transaction.
+arrived is repeated. If none arrives, a check decides the transaction.
 """
 
 import logging
@@ -141,7 +141,7 @@ class ClientTransactions:
             raise InvalidArgument(f"a transaction takes no {unknown[0]}=")
         if topic not in self._answerers:
             raise InvalidArgument(
-                f"nobody would settle a transaction of topic {topic!r} after a crash: first call "
+                f"nobody would decide a transaction of topic {topic!r} after a crash: first call "
                 f"mq.answer_checks({topic!r}, check, group=…)"
             )
         group = self._answerers[topic].group
@@ -182,7 +182,7 @@ class ClientTransactions:
         - The broker accepts it: the transaction is `confirmed`.
         - The broker refuses a commit for good (`FINAL_REFUSALS`): that refusal is raised.
         - Any other failure, such as a timeout or a refused rollback: it is only reported. If the
-          transaction is still open, a check settles it.
+          transaction is still open, a check decides it.
         """
         receipt = transaction.receipt
         # Our brokers report a send's durability, and Apache's do not.
@@ -239,7 +239,7 @@ class ClientTransactions:
     def _report(self, message_id: str, cause: str) -> None:
         self._session.events.emit(TransactionUndecided(message_id, cause))
         logging.getLogger(LOGGER).warning(
-            one_line(f"transaction {message_id} was not settled: {cause}")
+            one_line(f"transaction {message_id} was not decided: {cause}")
         )
 
     # ---- checks

@@ -228,7 +228,7 @@ class KnownRoutes:
                 if request.ended == ended:  # no other caller has asked meanwhile
                     if kept is not None and not again and (for_send or not kept.template):
                         return kept
-                    await self._settle(request, topic, kept, for_send=for_send)
+                    await self._read_outcome(request, topic, kept, for_send=for_send)
                 if isinstance(request.outcome, KnownRoute):
                     return request.outcome
                 assert request.outcome is not None
@@ -238,7 +238,7 @@ class KnownRoutes:
             if not request.users:
                 self._requests.pop(key, None)
 
-    async def _settle(
+    async def _read_outcome(
         self, request: _Request, topic: str, kept: KnownRoute | None, *, for_send: bool
     ) -> None:
         try:

@@ -55,20 +55,20 @@ _OK: Final = StatusCode.OK.value
 class AckCall:
     """An AckMessage call, which is finished when the last of its entries has a status."""
 
-    __slots__ = ("call", "response", "unsettled")
+    __slots__ = ("call", "open_entries", "response")
 
     def __init__(self, call: GrpcCall, count: int) -> None:
         self.call = call
-        self.unsettled = count
+        self.open_entries = count
         self.response = pb.AckMessageResponse()
 
-    def settle(self, entry: Proto, refusal: CallRefused | None) -> None:
+    def set_entry_status(self, entry: Proto, refusal: CallRefused | None) -> None:
         if refusal is None:
             entry.status.code = _OK
         else:
             set_status(entry.status, refusal)
-        self.unsettled -= 1
-        if not self.unsettled:
+        self.open_entries -= 1
+        if not self.open_entries:
             finish_entries(self.call, self.response)
 
 
@@ -110,7 +110,7 @@ class ReservationCalls:
             try:
                 handle = read_handle(given.receipt_handle)
             except CallRefused as refusal:
-                ack_call.settle(entry, refusal)
+                ack_call.set_entry_status(entry, refusal)
                 continue
             ack = BatchAck(
                 consumer_group=names.group,
@@ -147,7 +147,7 @@ class ReservationCalls:
         except CallRefused as refusal:
             refusals = dict.fromkeys(range(len(batch)), CallRefused(refusal.code, refusal.text))
         for index, waiting in enumerate(batch):
-            waiting.ack_call.settle(waiting.entry, refusals.get(index))
+            waiting.ack_call.set_entry_status(waiting.entry, refusals.get(index))
 
     async def change(self, call: GrpcCall, sender: CallSender, request: Proto) -> None:
         names = self._context.authorize_consumer(sender, request.group, request.topic)

@@ -20,7 +20,7 @@ DERIVED_FILES: Final = ("consumequeue/", "index/")  # a store rebuilds these fro
 WEIGHTS: Final = {"commitlog": 8, "consumequeue": 2, "config": 2, "broker_trio": 3}
 """How often a directory is drawn. Any other has the weight 1, as the store's root has."""
 SCRUB_S: Final = 4  # between two passes of the scrubber, the broker's background check of its files
-SETTLE_S: Final = 2.0  # from the last send to a damage: a checkpoint has been written since
+CHECKPOINTED_S: Final = 2.0  # from the last send to a damage: a checkpoint has been written since
 
 
 class DamageKind(StrEnum):

@@ -154,13 +154,15 @@ class FailoverWatch:
             self._causes.setdefault(pilot, {})[pilot.proposed.epoch.counter] = pilot.proposed.cause
 
     def list_causes(self, name: str) -> tuple[str, ...]:
-        """Return why this process has acted by itself, also where its proposal did not settle."""
+        """Return why this process has acted by itself, even if its proposal was not established."""
         pilot = self.autopilot(name)
         if pilot is None:
             return ()
         self._note_proposed_action(name)
-        settled = {one.epoch: one.cause for one in pilot.status().orders}
-        return tuple(cause for _, cause in sorted((self._causes.get(pilot, {}) | settled).items()))
+        established = {one.epoch: one.cause for one in pilot.status().orders}
+        return tuple(
+            cause for _, cause in sorted((self._causes.get(pilot, {}) | established).items())
+        )
 
     def _is_outclassed(self, name: str) -> bool:
         """Return whether the network lets the other replica serve, and this one not."""

@@ -13,8 +13,8 @@ machines:
     D      SYNC    sync          on the disks of both
 
 The seed chooses the mode, so four consecutive seeds cover all four. `watch` checks both replicas
-many times a second, and notes every epoch record that comes into force. A member has *settled* the
-record once its log holds everything that was acknowledged before it.
+many times a second, and notes every epoch record that comes into force. A member has *established*
+the record once its log holds everything that was acknowledged before it.
 
 While a master is degraded, `min`, the copies that it needs, is 1. A replica's `machine` is its
 failover state machine, whose `may_write` returns None or the reason why not.
@@ -98,7 +98,7 @@ def with_witness_section(
 
 
 def is_in_sync(master: PairReplica, slave: PairReplica) -> bool:
-    """Return whether one replica may write, and the other follows it as a settled member."""
+    """Return whether one replica may write, and the other follows it as an established member."""
     if master.machine.may_write(trio.current_time()) is not None:
         return False
     epoch = master.machine.state.settled.epoch
@@ -243,7 +243,7 @@ class Pair(SimCluster):
         return replica is not None and replica.machine.following is not None
 
     def list_in_sync(self) -> list[str]:
-        """Return the host that may write, and then the one that follows as a settled member."""
+        """Return the host that may write, and then the one following as an established member."""
         name = self.master_name()
         master = self.replica(name)
         if master is None:

@@ -238,9 +238,9 @@ class Operator:
     async def _in_force(self, view: PairView, step: PairOrder) -> bool:
         """Wait until the replica shows what a step expects. Return False after `ACTION_S`.
 
-        `step.then` is the expected state, and `step.members` the number of members in its settled
-        epoch record; an empty state and 0 accept any. A replica that is the master, even a paused
-        one (`LEADING`), passes for any expected state.
+        `step.then` is the expected state, and `step.members` the number of members in its
+        established epoch record; an empty state and 0 accept any. A replica that is the master,
+        even a paused one (`LEADING`), passes for any expected state.
         """
         if not step.then and not step.members:
             return True

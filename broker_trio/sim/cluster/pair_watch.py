@@ -6,16 +6,16 @@ its state changes. A poll raises `Violation` unless:
     I1    a replica that is no member does not count towards an acknowledgement (rule 6)
     I7    under one master, a group's offset moves back only if a client commits a lower one
     I7    no group's offset is beyond the end of its queue (rule 16)
-    I8    a settled member's log is a prefix of its master's
+    I8    an established member's log is a prefix of its master's
     I9    at most one replica may acknowledge alone, and it stops when another's later epoch begins
-    I9    two replicas never settle different records of one epoch
+    I9    two replicas never establish different records of one epoch
     I10   each in-sync replica holds the log up to the confirm offset
 
 An epoch record lists its members by their stores, and has `min`, the copies that an acknowledgement
 needs. An epoch is a counter with its master's store id, and a higher counter is later. A future
-master proposes a record, and *settles* it, which puts it in force, once the other replica or most
-nameservers have accepted it. The *confirm offset* is the end of the log that consumers may see. The
-rules are in docs/internals/failover-rules.md.
+master proposes a record, and *establishes* it, which puts it in force, once the other replica or
+most nameservers have accepted it. The *confirm offset* is the end of the log that consumers may
+see. The rules are in docs/internals/failover-rules.md.
 
 The watch also keeps every epoch record that came into force, for the checkers at the run's end.
 
@@ -46,7 +46,7 @@ OffsetKey = tuple[str, str, int]
 
 
 class InForce(NamedTuple):
-    """Holds an epoch record, and the time when it was first seen settled."""
+    """Holds an epoch record, and the time when it was first seen established."""
 
     record: EpochRecord
     at: float
@@ -114,45 +114,47 @@ class PairWatch:
             poll()
 
     def _write_down(self, replica: PairReplica, now: float) -> None:
-        """Note the replica's settled record, and whether an operator is forcing a new one."""
-        settled = replica.machine.kept.settled
+        """Note the replica's established record, and whether an operator is forcing a new one."""
+        established = replica.machine.kept.settled
         proposed = replica.machine.kept.proposed
         if proposed is not None and proposed.forced:
             self.accepted_at = max(now, self.accepted_at)
-        if settled.epoch == NO_EPOCH:
+        if established.epoch == NO_EPOCH:
             return
-        known = self.records.setdefault(settled.epoch, InForce(settled, now))
-        if known.record != settled:
-            raise Violation("I9", f"epoch {settled.epoch} means {known.record} and {settled}")
+        known = self.records.setdefault(established.epoch, InForce(established, now))
+        if known.record != established:
+            raise Violation(
+                "I9", f"epoch {established.epoch} means {known.record} and {established}"
+            )
 
     def _check_one_copy_acks(self, seen: list[_Seen], now: float) -> None:
         alone = [one for one in seen if one.replica.machine.may_ack_with_one_copy(now)]
         if len(alone) > 1:
-            epochs = [f"{one.name} in {one.replica.settled}" for one in alone]
+            epochs = [f"{one.name} in {one.replica.established}" for one in alone]
             raise Violation("I9", f"two replicas may acknowledge alone: {' and '.join(epochs)}")
         newest = max(self.records, default=NO_EPOCH)
         for one in alone:
-            if one.replica.settled < newest and newest.master != one.replica.store_id:
-                text = f"{one.name} may acknowledge alone in {one.replica.settled}, "
+            if one.replica.established < newest and newest.master != one.replica.store_id:
+                text = f"{one.name} may acknowledge alone in {one.replica.established}, "
                 raise Violation("I9", f"{text}and {newest} is in force")
 
     def _check_master(self, master: _Seen, seen: list[_Seen]) -> None:
         """Check a master that may write, against the other replica and against the last poll.
 
-        A replica that has settled the master's epoch must have a prefix of its log. If
+        A replica that has established the master's epoch must have a prefix of its log. If
         acknowledgements also wait for that replica (`is_counted`), it must have all confirmed
         messages. Group offsets are compared only within one epoch of one master (a `Reign`).
         """
-        settled = master.replica.machine.state.settled
+        established = master.replica.machine.state.settled
         for other in seen:
-            is_counted = settled.min == 2 and other.replica.store_id == settled.other(
+            is_counted = established.min == 2 and other.replica.store_id == established.other(
                 master.replica.store_id
             )
-            if is_counted and other.replica.settled == settled.epoch:
+            if is_counted and other.replica.established == established.epoch:
                 self._check_held(master, other)
-            if other is not master and other.replica.settled == settled.epoch:
+            if other is not master and other.replica.established == established.epoch:
                 self._check_prefix(master, other)
-        reign = (master.name, settled.epoch)
+        reign = (master.name, established.epoch)
         if reign != self._reign:
             self._reign = reign
             self._stood = {}
@@ -177,15 +179,15 @@ class PairWatch:
         the member, as after its disk was emptied. The confirm offset must then stay where it was
         when that store was first seen (`_shown`), for as long as the epoch lasts.
         """
-        settled = master.replica.machine.state.settled
+        established = master.replica.machine.state.settled
         confirm = master.parts.store.confirm_offset
-        member = settled.other(master.replica.store_id)
+        member = established.other(master.replica.store_id)
         others = {one.replica.store_id for one in seen if one is not master}
-        if settled.min == 1 or not others or len(seen) < len(self._hosts) or member in others:
+        if established.min == 1 or not others or len(seen) < len(self._hosts) or member in others:
             self._shown = None
             return
-        first = self._shown = self._shown or (settled.epoch, confirm)
-        if first[0] == settled.epoch and confirm > first[1]:
+        first = self._shown = self._shown or (established.epoch, confirm)
+        if first[0] == established.epoch and confirm > first[1]:
             text = f"{master.name} shows up to {confirm}, {first[1]} when {others} came"
             raise Violation("I1", f"{text}, whose copy does not count")
 

@@ -103,7 +103,7 @@ class Index:
         self._flushing = trio.Lock()
         self._journal = IndexJournal()
         self._accepted_offset = self.durable_offset = 0
-        self.settled_ms = 0  # files that end at or before it are complete without the journal
+        self.complete_ms = 0  # files that end at or before it are complete without the journal
         self.key_count = 0
         self.generation = 0  # Grows whenever items or files are removed.
         self.rebuild: IndexRebuild | None = None
@@ -229,18 +229,18 @@ class Index:
 
     # -- flushing ---------------------------------------------------------------------------------
 
-    async def flush(self, *, settle: bool = False, pause: Pause = no_pause) -> None:
+    async def flush(self, *, with_slots: bool = False, pause: Pause = no_pause) -> None:
         """Make the keys of all records so far durable. Raises `OSError`.
 
-        `settle`: also fsync the slots, so that the files are complete without the journal, for
-        Apache's broker (`settled_ms`). After a cancellation, or if there is no space for pending
+        `with_slots`: also fsync the slots, so that the files are complete without the journal, for
+        Apache's broker (`complete_ms`). After a cancellation, or if there is no space for pending
         keys, the next flush begins again.
         """
         async with self._flushing:
             await self._flush_pending(pause)
-            if settle:
+            if with_slots:
                 await self._open.flush_touched()
-                self.settled_ms = max((file.applied.end_ms for file in self._files), default=0)
+                self.complete_ms = max((file.applied.end_ms for file in self._files), default=0)
 
     @asynccontextmanager
     async def hold_flushes(self) -> AsyncIterator[None]:
@@ -454,8 +454,8 @@ class Index:
         return dropped
 
     async def close(self) -> None:
-        """Flush with `settle`, and close the files. Raises `OSError`."""
-        await self.flush(settle=True)
+        """Flush with `with_slots`, and close the files. Raises `OSError`."""
+        await self.flush(with_slots=True)
         self._open.close()
 
     # -- finding ----------------------------------------------------------------------------------

@@ -276,7 +276,7 @@ class LogRepair:
         # device's bytes again repairs that.
         damaged = stored if stored.find_damage() else cached
         if not damaged.find_damage():
-            # Both match the checksums. That settles it, unless the checksums prove nothing or the
+            # Both match the checksums. That decides it, unless the checksums prove nothing or the
             # replicas are known to differ here.
             return stored.has_original_sums() and not suspect.compares
         if not stored.is_covered():  # Some checksums are missing, so copies cannot be verified.

@@ -127,7 +127,7 @@ class Salvage:
             await self._put(
                 best.data,
                 is_copied=not is_unchanged and best.grade > Grade.NAMED,
-                is_settled=is_unchanged and own.is_clean,
+                was_intact=is_unchanged and own.is_clean,
             )
 
     # -- giving up --------------------------------------------------------------------------------
@@ -234,10 +234,10 @@ class Salvage:
 
     # -- writing ----------------------------------------------------------------------------------
 
-    async def _put(self, data: bytes, *, is_copied: bool = False, is_settled: bool = False) -> None:
+    async def _put(self, data: bytes, *, is_copied: bool = False, was_intact: bool = False) -> None:
         """Buffer `data` as the next bytes of the repaired segment.
 
-        `is_copied`: report the bytes as repaired. `is_settled`: they were intact, and are only
+        `is_copied`: report the bytes as repaired. `was_intact`: they were intact, and are only
         written again.
         """
         begin = self._position
@@ -250,7 +250,7 @@ class Salvage:
             part = data[at - begin : page_begin + PAGE_SPAN - begin]
             self._pages[page_begin][at - page_begin : at - page_begin + len(part)] = part
         self._position = end
-        if not is_settled:  # The rest of its last sector must be judged for the new checksum.
+        if not was_intact:  # The rest of its last sector must be judged for the new checksum.
             self._patched_end = end + SECTOR_BYTES
         if is_copied:
             self._copied = range(self._copied.start if self._copied else begin, end)

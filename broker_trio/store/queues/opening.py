@@ -1,8 +1,8 @@
 """Opens the consume queues at a start, and finds the offset from which to dispatch the log again.
 
-    load      reads the names and lengths of files, and the marks of the last run (`marks.py`)
-    recover   finds each queue's end; returns the physical offset to dispatch the log from
-    settle    after that: a queue without messages in the log continues at its old next offset
+    load       reads the names and lengths of files, and the marks of the last run (`marks.py`)
+    recover    finds each queue's end; returns the physical offset to dispatch the log from
+    fill_ends  after that: a queue without messages in the log continues at its old next offset
 
 After a clean stop the ends come from the marks, and no file is opened. After a crash each queue is
 cut back to the units that were certainly on disk, and the others are written again by dispatching
@@ -250,7 +250,7 @@ class QueueStart:
         """Forget the marks beyond the log's new end: a slave gets those messages again."""
         self._expected = {q: m for q, m in self._expected.items() if m.physical_end <= physical_end}
 
-    def settle(self, unnamed: UnnamedLosses) -> list[ConsumeQueue]:
+    def fill_ends(self, unnamed: UnnamedLosses) -> list[ConsumeQueue]:
         """After the log was dispatched: queues that end too early continue at their next offset.
 
         Returns those that got units, because their last messages are lost.

@@ -408,7 +408,7 @@ class ConsumeQueues:
         self._unnamed.log_min = min_physical
         # Queues that still end before their marks are moved up to them where that is justified,
         # some with units for lost messages. Those units must be written.
-        for queue in self._start.settle(self._unnamed):
+        for queue in self._start.fill_ends(self._unnamed):
             self._buffers.mark_dirty(queue)
         self._buffers.recount()
         # If the log has lost its tail, the marks count records that are gone. Have the next flush

@@ -176,8 +176,8 @@ class DerivedFlush:
                 await self._finish_recovery()
                 queues_ms = await self._flush_queues(pause, closing=closing)
                 if index:
-                    await self._index.flush(settle=True, pause=pause)
-                    self._index_ms = max(queues_ms, self._index.settled_ms)
+                    await self._index.flush(with_slots=True, pause=pause)
+                    self._index_ms = max(queues_ms, self._index.complete_ms)
                 self._indexed_durable = max(self._indexed_durable, self._index.durable_offset)
             except OSError as error:
                 self._dispatcher.stall(error)

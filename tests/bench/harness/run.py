@@ -11,7 +11,7 @@ from typing import TypeVar
 
 import msgspec
 
-from tests.bench.harness import machine, settling
+from tests.bench.harness import machine, steady_cost
 from tests.bench.harness.pages import format_cell
 from tests.bench.harness.servers import Cluster
 from tests.bench.harness.turns import Figures, Rounds, take_turns
@@ -62,25 +62,25 @@ class Run(ExitStack):
                 machine.pin(server.pid, own_core if server is measured else shared_core)
 
     def warm(self, jvms: Sequence[ServerProcess], measure_cost_us: Callable[[], float]) -> None:
-        """Repeat a load until its cost settles. Before `isolate`, the compilers have all cores."""
+        """Repeat a load until its cost is steady. Before `isolate`, compilers have all cores."""
 
         pids = [jvm.pid for jvm in jvms]
 
         def read_cpu_s() -> tuple[float, float]:
             return sum(map(machine.compiler_cpu_s, pids)), sum(map(machine.cpu_s, pids))
 
-        def run_window() -> settling.Window:
+        def run_window() -> steady_cost.Window:
             began = time.monotonic()
             compiler_before, total_before = read_cpu_s()
             cost_us = measure_cost_us()
             compiler, total = read_cpu_s()
             share = (compiler - compiler_before) / (total - total_before)
-            window = settling.Window(time.monotonic() - began, cost_us, share)
+            window = steady_cost.Window(time.monotonic() - began, cost_us, share)
             self.report("warm-up", "Apache", window._asdict())
             return window
 
-        windows = settling.warm_up(run_window, self.choose(WARM_UP_S_MAX, quick=0))
-        self.notes.append(settling.describe(windows))
+        windows = steady_cost.warm_up(run_window, self.choose(WARM_UP_S_MAX, quick=0))
+        self.notes.append(steady_cost.describe(windows))
         say(self.notes[-1])
 
     def take_turns(

@@ -22,7 +22,7 @@ def pushed(consumer, count):
     return consumer.seen()
 
 
-def settled(site, group, *topics):
+def wait_for_acks(site, group, *topics):
     for topic in topics:
         wait_for(lambda topic=topic: not site.unacknowledged(group, topic), f"acks in {topic}")
 

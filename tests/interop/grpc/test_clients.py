@@ -7,7 +7,7 @@ import pytest
 
 from tests.interop.driver import ClientError
 from tests.interop.grpc.clients import LANGUAGES
-from tests.interop.grpc.receiving import attempts, bodies, pushed, settled, take
+from tests.interop.grpc.receiving import attempts, bodies, pushed, take, wait_for_acks
 from tests.waiting import wait_for
 
 BESIDES_THE_PROMISES = pytest.mark.parametrize(
@@ -41,7 +41,7 @@ def test_simple_consumer_filters_changes_and_acknowledges(language, site, start)
     assert expected | {"attempt": 2} == {name: again[name] for name in expected}
     producer.send(topic, "large", repeat=100_000, tag="paid")  # beyond the windows of HTTP/2
     assert bodies(take(consumer, 1)) == ["large" * 100_000]
-    settled(site, group, topic)
+    wait_for_acks(site, group, topic)
 
 
 @BESIDES_THE_PROMISES
@@ -54,7 +54,7 @@ def test_push_consumer_retries_and_makes_dead_letters(language, site, start):
     site.mq.send(topic, compressed)
     consumer = start(language, site, "push", topic, group=group)
     wait_for(lambda: site.stored(f"%DLQ%{group}"), "a dead letter")
-    settled(site, group, topic)
+    wait_for_acks(site, group, topic)
     assert sorted(attempts(consumer.seen())) == [
         ("fine", 1), ("flaky", 1), ("flaky", 2), (compressed, 1), ("poison", 1), ("poison", 2),
     ]  # fmt: skip
@@ -79,7 +79,7 @@ def test_fifo_messages_keep_their_order_through_failures(language, site, start):
         one.ask("ack", message=message["id"])
     assert bodies(held + take(other, 1)) == [*steps, "later"]
     assert {message["fifo"] for message in held} == {"order-17"}
-    settled(site, group, topic)
+    wait_for_acks(site, group, topic)
     assert bodies(push.seen()) == ["first", "flaky", "flaky", "poison", "poison", "last", "later"]
     assert site.stored(f"%DLQ%{group}") == ["poison"]
 
@@ -146,8 +146,8 @@ class Application:
         The FIFO message was sent after the open reservation began, so that reservation is logged by
         then, too.
         """
-        settled(self.site, self.groups[0], self.topics["NORMAL"])
-        settled(self.site, self.groups[1], self.topics["FIFO"])
+        wait_for_acks(self.site, self.groups[0], self.topics["NORMAL"])
+        wait_for_acks(self.site, self.groups[1], self.topics["FIFO"])
 
     def reconnect(self):
         """Until its connections are back, a client fails calls by itself."""
@@ -178,7 +178,7 @@ class Application:
         got = []
         while "after" not in got:
             got += bodies(take(self.simple, 1))
-        settled(self.site, self.groups[1], self.topics["FIFO"])
+        wait_for_acks(self.site, self.groups[1], self.topics["FIFO"])
         assert self.site.stored(self.topics["TRANSACTION"]) == ["commit"]
 
 

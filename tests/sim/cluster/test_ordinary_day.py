@@ -36,7 +36,7 @@ ACTIONS = {
     "retention.deleting_for_space",
 }
 PLANNED_CAUSES = {"master_stops", "slave_stopped", "slave_in_sync"}
-SETTLE_S = 15  # Every watcher has looked by then.
+NOTICED_S = 15  # Every watcher has looked by then.
 
 
 def list_actions(lines):
@@ -70,7 +70,7 @@ async def assert_seek_and_clone_work(cluster, master):
     assert await seek(cluster, 5, "later") == NEW[5:]
     cluster.parts(master).offsets.commit("seeks", TOPIC, 0, 10)
     assert await clone_as_mqadmin(cluster, "seeks", "copy") == 10
-    await trio.sleep(SETTLE_S)
+    await trio.sleep(NOTICED_S)
     for name in filter(cluster.is_serving, cluster.broker_names):
         assert not (await verify(cluster.parts(name).store)).last.left_damage
 
@@ -99,12 +99,12 @@ async def test_watch_notices_each_kind_of_action(world):
     with capture_logs() as lines:
         disk = pair.node("a").disk
         disk.delete_file("config/topics.json")
-        await trio.sleep(SETTLE_S)
+        await trio.sleep(NOTICED_S)
         disk.open("stray", create=True).reserve(0, 20 * disk.used_bytes)
         fill_disk(disk, 0.88)
         await wait_in_sync(pair, "b", "a")
         disk.capacity_bytes *= 10
-        await trio.sleep(SETTLE_S)
+        await trio.sleep(NOTICED_S)
         await pair.end("b")
         await until(lambda: pair.replica("a").is_master, 120)
         await force(pair, "a")
@@ -127,7 +127,7 @@ async def test_restart_of_a_pair_with_an_empty_queue_sets_off_nothing(
         attach_slaves_as_0_9(monkeypatch)
     pair = await start_pair(world)
     await send(pair, KEPT)
-    await expire_all(pair.parts("a").store, wait_s=SETTLE_S)
+    await expire_all(pair.parts("a").store, wait_s=NOTICED_S)
     await drop_as_master_has(pair)
     with expect_no_action():
         await stop_replica(pair, "b", is_upgrade=is_upgrade)
@@ -171,12 +171,12 @@ async def test_space_freed_on_disks_at_78_percent_sets_off_nothing(world):
     store = pair.parts("a").store
     while len(store.log.segments) <= 12:
         await put(store, "filler", 0, bytes(7_000))
-    await trio.sleep(SETTLE_S)
+    await trio.sleep(NOTICED_S)
     disks = [pair.node(name).disk for name in "ab"]
     with expect_no_action():
         for disk in disks:
             fill_disk(disk, 0.78)
-        await trio.sleep(SETTLE_S)
+        await trio.sleep(NOTICED_S)
         await pair.stop("b")
         await pair.stop("a")
         for disk in disks:

@@ -15,7 +15,7 @@ from tests.sim.clients import client
 from tests.sim.failover.balanced_pair import ADDRESS, BalancedPair, header_of
 from tests.sim.servers import TOPIC
 
-SETTLE_S = 10.0  # a health check, and two probes that time out
+NOTICED_S = 10.0  # a health check, and two probes that time out
 
 
 class RelayedPair(BalancedPair):
@@ -31,7 +31,7 @@ class RelayedPair(BalancedPair):
         await super().start()
         self.master = ""
         self.world.node("relay", self._run_balancer).start()
-        await trio.sleep(SETTLE_S)
+        await trio.sleep(NOTICED_S)
 
     async def _run_balancer(self, _node: object) -> None:
         listener = await self.balancer.listen(ADDRESS)

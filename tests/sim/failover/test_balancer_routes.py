@@ -10,7 +10,7 @@ from broker_trio.sim.scenarios.access.secured import ADMIN, FIRST_CA, SecuredClu
 from broker_trio.sim.world import World
 from tests.sim.auto_pair import send_of
 from tests.sim.failover.balanced_pair import ADDRESS, header_of
-from tests.sim.failover.relayed_pair import SETTLE_S, RelayedPair, relayed_pair
+from tests.sim.failover.relayed_pair import NOTICED_S, RelayedPair, relayed_pair
 from tests.simulated import simulated
 
 
@@ -24,7 +24,7 @@ async def test_routes_and_doctor_show_the_balancer_only_while_it_checks(world: W
     pair.is_checking = False
     await trio.sleep(CHECK_VALID_S)
     pair.apps["a"].check_master("10.7.0.1:1")  # not the balancer
-    await trio.sleep(SETTLE_S)
+    await trio.sleep(NOTICED_S)
     findings = await pair.doctor()
     assert not await pair.is_advertised()
     assert findings["balancer"].level == "warn"
@@ -55,7 +55,7 @@ async def test_balancer_whose_connections_fail_is_withheld_until_it_is_fixed(wor
     assert "target port" in finding.advice
     for name in mistake:
         delattr(pair, name)
-    await trio.sleep(SETTLE_S)
+    await trio.sleep(NOTICED_S)
     assert await pair.is_advertised()
 
 
@@ -69,7 +69,7 @@ async def test_old_connections_do_not_hide_that_new_ones_fail(world: World, has_
     pair.sends_header = False
     for _ in range(5):
         await old.ask(send_of(0))
-        await trio.sleep((REACHED_VALID_S + SETTLE_S) / 5)
+        await trio.sleep((REACHED_VALID_S + NOTICED_S) / 5)
     assert not await pair.is_advertised()
 
 
@@ -78,7 +78,7 @@ async def test_old_connections_do_not_hide_that_new_ones_fail(world: World, has_
 async def test_master_that_cannot_reach_itself_keeps_the_address_over_a_switchover(world: World):
     pair = await relayed_pair(world, has_hairpin=False)
     await pair.switch("a", "b")
-    for _ in range(int(REACHED_VALID_S + SETTLE_S)):
+    for _ in range(int(REACHED_VALID_S + NOTICED_S)):
         await trio.sleep(1)
         assert await pair.is_advertised()
 

@@ -96,7 +96,7 @@ async def restart_undoes_no_failover(run: Unattended) -> None:
 
 
 async def lost_proposal_is_no_failover(run: Unattended) -> None:
-    """Events, metrics and the status reported the proposal of a failover that never settled."""
+    """Events, metrics and the status reported a failover's proposal that was never established."""
     await run.idle()
     run.isolate(MASTER)
     await run.proposal(SLAVE)

@@ -33,7 +33,7 @@ from broker_trio.client.produce.incomplete import IncompleteSends
 from broker_trio.sim.checkers.verdict import Violation, WrongFigure
 from broker_trio.sim.scenarios.mixed import group, model, run
 from broker_trio.sim.scenarios.mixed.draw import FEATURES, StepDrawer, draw_plan
-from broker_trio.sim.scenarios.mixed.group import AFTERMATH_S, SETTLE_S
+from broker_trio.sim.scenarios.mixed.group import AFTERMATH_S, SECURE_S
 from broker_trio.sim.scenarios.mixed.shrink import shrink_plan
 from broker_trio.sim.scenarios.mixed.steps import (
     DAMAGES,
@@ -100,15 +100,15 @@ async def test_a_fault_excuses_only_recent_messages_and_only_until_all_is_calm(a
         deliveries.succeed(billing, name)
 
     consume(deliveries.add_message("red", Handling.SUCCEEDS, 0.0).name)
-    await trio.sleep(SETTLE_S + 1)
+    await trio.sleep(SECURE_S + 1)
     consume(deliveries.add_message("red", Handling.SUCCEEDS, 0.0).name)
     billing.interrupt(pause_s=0.0)
-    await trio.sleep(AFTERMATH_S + SETTLE_S)
+    await trio.sleep(AFTERMATH_S + SECURE_S)
     consume("m1")
     consume("m2")
     assert billing.repeated == {"m1"}
     billing.note_caught_up()
-    await trio.sleep(SETTLE_S + 1)
+    await trio.sleep(SECURE_S + 1)
     consume("m2")
     assert billing.repeated == {"m1", "m2"}
 

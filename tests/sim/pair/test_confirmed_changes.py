@@ -242,7 +242,7 @@ async def fail_over_past(pair, *changes):
 
 async def return_old_master(pair):
     await pair.up("a")
-    await until(lambda: pair.replica("a").settled == pair.replica("b").settled)
+    await until(lambda: pair.replica("a").established == pair.replica("b").established)
     await trio.sleep(2)
 
 

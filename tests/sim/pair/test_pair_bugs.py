@@ -185,7 +185,7 @@ def is_the_same_store_with_an_empty_disk(patch: pytest.MonkeyPatch) -> None:
     sound = pairing.open_replica
     note_fsynced = Machine.note_fsynced
 
-    def settle_without_tables(self: Machine, durable_end: int) -> bool:
+    def establish_without_tables(self: Machine, durable_end: int) -> bool:
         # A slave reports an end of -1 while it waits for the tables.
         return note_fsynced(self, max(durable_end, 0))
 
@@ -193,7 +193,7 @@ def is_the_same_store_with_an_empty_disk(patch: pytest.MonkeyPatch) -> None:
         return await sound(config, *others[:-1], random.Random(config.replication.replica_id))
 
     patch.setattr(pairing, "open_replica", open_replica)
-    patch.setattr(Machine, "note_fsynced", settle_without_tables)
+    patch.setattr(Machine, "note_fsynced", establish_without_tables)
 
 
 def counts_anybodys_acks(patch: pytest.MonkeyPatch) -> None:

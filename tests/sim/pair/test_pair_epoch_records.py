@@ -145,7 +145,7 @@ async def storm(world: World, rounds: int, slower: int = 1) -> int:
             await trio.sleep(rng.choice((0.01, 0.2, 1.0, 4.0)))
     world.network.heal_all()
     await rig.pair.start()
-    master, slave = await settled(rig)
+    master, slave = await make_healthy(rig)
     async with sending(rig, master, 3):
         await trio.sleep(0.3)
     await wait_for(lambda: rig.is_healthy(master, slave), 60)
@@ -176,7 +176,7 @@ async def fault(rig: SendersToPair, world: World, what: str, rng) -> None:
             await rig.operator.switch(name, rig.pair.other(name))
 
 
-async def settled(rig: SendersToPair) -> tuple[str, str]:
+async def make_healthy(rig: SendersToPair) -> tuple[str, str]:
     """An operator follows the instruction until the slave is in sync. Gives master and slave."""
     for _ in range(20):
         await trio.sleep(15.0)

@@ -37,7 +37,7 @@ IN_SYNC = (ReplicationLag(replica_id=2, bytes=0, messages=0, ms=0, in_sync=True)
 
 
 def status(number: int, store_id: str, record: EpochRecord, **more: object) -> MemberStatus:
-    """A replica that settled an epoch record."""
+    """A replica that established an epoch record."""
     kept = more.pop("kept", None) or DurableState(
         store_id=store_id, settled=record, promised=record.epoch
     )
@@ -67,7 +67,8 @@ def test_a_replaced_disk_is_named_though_it_follows() -> None:
 
 def test_a_promotion_that_its_slave_took_can_be_finished() -> None:
     """pair_eio, seed 3: a promoted slave died before its epoch record was in force; the old
-    master had settled that record meanwhile. The rerun was refused, because the other "held more".
+    master had established that record meanwhile. The rerun was refused, because the other "held
+    more".
     """
     lone = msgspec.structs.replace(BOTH, min=1)
     mine = EpochRecord(
@@ -155,12 +156,17 @@ async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -
     pair = Pair(world, MODES[3])
     operator = Operator(pair)
     await pair.wait_healthy()
-    settled, other = pair.kept("b0").settled, pair.kept("b1").store_id
+    established, other = pair.kept("b0").settled, pair.kept("b1").store_id
     for name in pair.nameserver_names:
         world.network.cut("b0", name)
-    epoch = Epoch(settled.epoch.counter + 1, other)
+    epoch = Epoch(established.epoch.counter + 1, other)
     record = EpochRecord(
-        epoch=epoch, members=settled.members, min=1, floor=epoch, prev=settled.epoch, start=0
+        epoch=epoch,
+        members=established.members,
+        min=1,
+        floor=epoch,
+        prev=established.epoch,
+        start=0,
     )
     await give_record(world, record, *pair.nameserver_names)
     await operator.send_action("b0", "promote", above=epoch.counter + 1)

@@ -4,14 +4,14 @@
     SimDisk            ─▶ pair.cbor, witness.cbor, as a power loss right now would leave them
 
     what is sent                         from         must be on the sender's disk
-    RECORD, CONFIRM? of an epoch         master       that record, made or settled; promised
-    CONFIRM yes                          member       that epoch, settled
+    RECORD, CONFIRM? of an epoch         master       that record, made or established; promised
+    CONFIRM yes                          member       that epoch, established
     RECORD yes                           member       it, or a higher one, promised
     CONFIRM yes, RECORD yes              nameserver   it, or a higher one, in witness.cbor
-    SEND_OK with an epoch                master       that epoch, settled
-    ATTACH: settled, promised            slave        both
+    SEND_OK with an epoch                master       that epoch, established
+    ATTACH: established, promised            slave        both
     ATTACHED, bytes of the log           master       that epoch, promised
-    ACK that counts                      slave        that epoch, settled
+    ACK that counts                      slave        that epoch, established
 
 The other half, that whatever is read back after a crash at any operation is the old or the new
 state and never less than what was said, stands in test_replica_crash.py, and so does the divergent
@@ -121,7 +121,7 @@ class Tap:
         kept = self._kept(node)
         match message:
             case Attach():
-                self._need(node, "attach settled", Epoch(*message.settled), kept.settled.epoch)
+                self._need(node, "attach established", Epoch(*message.settled), kept.settled.epoch)
                 self._need(node, "attach promised", Epoch(*message.promised), kept.promised)
             case Attached():
                 self._need(node, "attached", Epoch(*message.epoch), kept.promised)
@@ -159,14 +159,14 @@ class Tap:
             else:
                 self._need(node, "member RECORD", epoch, self._kept(node).promised)
         if not command.code and "epoch" in command.ext and node.name.startswith("b"):
-            counter, settled = int(command.ext["epoch"]), self._kept(node).settled.epoch
-            self._need(node, "SEND_OK", Epoch(counter, ""), Epoch(settled.counter, ""))
+            counter, established = int(command.ext["epoch"]), self._kept(node).settled.epoch
+            self._need(node, "SEND_OK", Epoch(counter, ""), Epoch(established.counter, ""))
 
 
 KINDS = {
     "question PAIR_CONFIRM", "question PAIR_RECORD", "promise PAIR_CONFIRM", "promise PAIR_RECORD",
     "nameserver PAIR_CONFIRM", "nameserver PAIR_RECORD", "member CONFIRM", "member RECORD",
-    "SEND_OK", "attach settled", "attach promised", "attached", "bytes", "ack",
+    "SEND_OK", "attach established", "attach promised", "attached", "bytes", "ack",
 }  # fmt: skip
 
 

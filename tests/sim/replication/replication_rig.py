@@ -73,7 +73,7 @@ class Durable:
 
     def __init__(self, store_id: str) -> None:
         self.store_id = store_id
-        self.settled = NOTHING
+        self.established = NOTHING
         self.promised = NO_EPOCH
         self.epochs: tuple[EpochStart, ...] = ()
 
@@ -89,18 +89,20 @@ class ScriptedRole:
         self.confirmed = 0
 
     store_id = property(lambda self: self.durable.store_id)
-    settled = property(lambda self: self.durable.settled.epoch)
+    established = property(lambda self: self.durable.established.epoch)
     epoch = property(lambda self: self.durable.promised)
-    members = property(lambda self: self.durable.settled.members)
-    min_copies = property(lambda self: self.durable.settled.min)
+    members = property(lambda self: self.durable.established.members)
+    min_copies = property(lambda self: self.durable.established.min)
     epochs = property(lambda self: self.durable.epochs)
-    record = property(lambda self: msgspec.json.encode(self.durable.settled))
+    record = property(lambda self: msgspec.json.encode(self.durable.established))
     master_address = ""  # It is unknown, so a slave tries its peers in turn.
 
     @property
     def is_master(self) -> bool:
         durable = self.durable
-        return durable.settled.master == durable.store_id and self.settled == durable.promised
+        return (
+            durable.established.master == durable.store_id and self.established == durable.promised
+        )
 
     leads = is_master
 
@@ -154,11 +156,11 @@ class ScriptedRole:
 
     async def note_fsynced(self, fsynced_end: int) -> None:
         truth = self.following
-        if truth is None or self.settled == truth.epoch or truth.epoch != self.epoch:
+        if truth is None or self.established == truth.epoch or truth.epoch != self.epoch:
             return
         if self.store_id in truth.members and fsynced_end >= truth.start:
             await trio.sleep(0.001)
-            self.durable.settled = truth
+            self.durable.established = truth
             self.changed()
 
     def note_progress(self) -> None:
@@ -168,7 +170,7 @@ class ScriptedRole:
         pass
 
     def may_ack(self, epoch: Epoch) -> bool:
-        return self.settled == epoch == self.epoch
+        return self.established == epoch == self.epoch
 
     async def own(self, replication: Replication, members: tuple[str, ...], least: int) -> None:
         """Become, or go on as, the master: what a command ends in. All is fsynced before."""
@@ -178,7 +180,7 @@ class ScriptedRole:
         assert log.flushed_offset == log.max_offset
         counter = self.durable.promised.counter + 1
         truth = Truth(counter, self.store_id, members, least, log.max_offset)
-        self.durable.settled, self.durable.promised = truth, truth.epoch
+        self.durable.established, self.durable.promised = truth, truth.epoch
         entry = EpochStart(truth.epoch, truth.start)
         self.durable.epochs = with_epoch(self.durable.epochs, entry)
         self.changed()
@@ -321,7 +323,7 @@ class Rig(Senders):
         """`a` is master the empty log."""
         truth = Truth(1, IDS["a"], (IDS["a"], IDS["b"]), least, 0)
         a = self.durable["a"]
-        a.settled, a.promised = truth, truth.epoch
+        a.established, a.promised = truth, truth.epoch
         a.epochs = (EpochStart(truth.epoch, 0),)
 
     async def up(self, name: str) -> RigBroker:

@@ -49,7 +49,7 @@ def send(store: Store, journal: SentJournal, name: str, **changes: object) -> No
     store.write_out()
 
 
-async def settle(store: Store) -> None:
+async def make_durable(store: Store) -> None:
     """Until all is on disk and the marks say so."""
     await store.wait_flushed(store.log.max_offset)
     await trio.sleep(0.3)
@@ -61,7 +61,7 @@ async def power_cut(disk: SimDisk, journal: SentJournal, count: int) -> None:
     async def use(store: Store) -> None:
         for n in range(count):
             send(store, journal, f"m{n:031d}", queue_id=n % 2)
-        await settle(store)
+        await make_durable(store)
         disk.crash(power=True)
         disk.list("")  # the first call on a dead disk ends the life
 
@@ -113,7 +113,7 @@ async def test_row_3_a_damaged_queue_is_rebuilt_in_place(
     async with running(disk, SYNC, stop=True) as store:
         for n in range(60):
             send(store, journal, f"m{n:031d}", queue_id=n % 3)
-        await settle(store)
+        await make_durable(store)
     disk.restart()
     directory = "consumequeue/T/1"
     before = {name: disk.read(f"{directory}/{name}") for name in disk.list(directory)}
@@ -159,7 +159,7 @@ async def test_row_4_truncated_bytes_never_come_back(autojump_clock: object) -> 
     async with running(disk, SYNC) as store:
         assert store.recovered.truncated_to == lost.sent[0].at.physical_offset
         send(store, journal, f"n{0:031d}")
-        await settle(store)
+        await make_durable(store)
     reboot(disk, power=True)
     async with running(disk, SYNC) as store:
         entries = await records_of(store)
@@ -175,10 +175,10 @@ async def test_row_5_min_never_passes_max(autojump_clock: object) -> None:
         for n in range(80):
             send(store, journal, f"m{n:031d}", queue_id=n % 2)
             if n % 16 == 0:
-                await settle(store)
+                await make_durable(store)
                 await store.retention.sweep()
                 check_bounds(store)
-        await settle(store)
+        await make_durable(store)
         await store.retention.sweep()
         check_bounds(store)
         assert store.log.min_offset > 0
@@ -263,7 +263,7 @@ async def test_row_9_offsets_of_a_recreated_topic_go_on(autojump_clock: object) 
     async def use(store: Store) -> None:
         for n in range(5):
             send(store, journal, f"m{n:031d}")
-        await settle(store)
+        await make_durable(store)
         await store.queues.delete_topic("T")
         assert store.queues.next_offset("T", 0) == 5
         disk.crash(power=True)
@@ -287,7 +287,7 @@ async def test_row_10_bad_record_blocks_neither_reads_nor_start(autojump_clock: 
             if one is not victim:
                 assert await store.reader.record_at(one.at.physical_offset) is not None
         send(store, journal, f"n{0:031d}", queue_id=0)
-        await settle(store)
+        await make_durable(store)
         got = await store.reader.get("T", 0, 0, count_max=32, codes=None)
         assert got.next_begin_offset == store.queues.max_offset("T", 0) == 6
     disk.restart()
@@ -331,7 +331,7 @@ async def test_row_13_undispatched_records_are_not_deleted(
     async with running(disk, config) as store:
         for n in range(80):
             send(store, journal, f"m{n:031d}")
-        await settle(store)
+        await make_durable(store)
         disk.faults.fail("create", path="consumequeue", number=errno.ENOSPC, times=None)
         for n in range(80, 160):  # new queues: their files cannot be made, nothing is flushed there
             send(store, journal, f"m{n:031d}", queue_id=n)

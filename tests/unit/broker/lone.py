@@ -14,7 +14,7 @@ class Lone:
     leads = True
     is_master = True
     epoch: Epoch = NO_EPOCH
-    settled: Epoch = NO_EPOCH
+    established: Epoch = NO_EPOCH
     members: tuple[StoreId, ...] = ("",)
     min_copies = 1
     record = b""

@@ -68,7 +68,7 @@ class Alive:
         }
 
 
-def settled(read: Callable[[], object], expected: object) -> object:
+def read_until(read: Callable[[], object], expected: object) -> object:
     """An alert is `unprocessed` until the dispatcher has seen it."""
     wait_for(lambda: read() == expected, lambda: f"{expected} instead of {read()}", STARTS_S)
     return read()

@@ -18,8 +18,8 @@ from tests.unit.grafana.alertmanager import (
     alive,
     amtool,
     config,
+    read_until,
     rendered,
-    settled,
 )
 
 pytestmark = pytest.mark.medium
@@ -101,7 +101,7 @@ def test_dead_host_notifies_once(alive: Alive) -> None:
     def notified() -> set[str]:
         return {key for key, state in alive.states().items() if state != "suppressed"}
 
-    assert settled(notified, expected) == expected
+    assert read_until(notified, expected) == expected
 
 
 TWO_EVENTS = {"no_lease", "undecided", "retention"}
@@ -120,7 +120,7 @@ def test_each_fault_notifies_once(alive: Alive) -> None:
         return Counter(key.partition("@")[2] for key, state in states if state != "suppressed")
 
     expected = {fault: 1 + (fault in TWO_EVENTS) for fault in faults}
-    assert settled(notified, expected) == expected
+    assert read_until(notified, expected) == expected
 
 
 def test_unrelated_alerts_without_a_broker_notify_separately(alive: Alive) -> None:
@@ -131,7 +131,7 @@ def test_unrelated_alerts_without_a_broker_notify_separately(alive: Alive) -> No
         with urllib.request.urlopen(f"{alive.url}/api/v2/alerts/groups", timeout=20) as groups:
             return len(json.load(groups))
 
-    assert settled(count_groups, 3) == 3
+    assert read_until(count_groups, 3) == 3
 
 
 def test_failover_does_not_hide_a_broker_that_stays_down(alive: Alive) -> None:
@@ -142,4 +142,4 @@ def test_failover_does_not_hide_a_broker_that_stays_down(alive: Alive) -> None:
         "BrokerSilent@h": "active",
         "BrokerSlaveDown@h": "suppressed",
     }
-    assert settled(alive.states, expected) == expected
+    assert read_until(alive.states, expected) == expected

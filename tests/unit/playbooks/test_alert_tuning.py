@@ -16,7 +16,7 @@ from grafana.src.promtool import ExpectedSamples, case, cases_file
 from grafana.src.thresholds import THRESHOLDS
 from playbooks.plugins.plugin_utils.rmq_inventory.shipped_yaml import parse_yaml
 from tests.interop.monitored import alertmanager_command, binary, child, wait_until_ready
-from tests.unit.grafana.alertmanager import HOOK, Alive, amtool, rendered, settled
+from tests.unit.grafana.alertmanager import HOOK, Alive, amtool, read_until, rendered
 from tests.unit.playbooks.inventories import SETTINGS, pair_with
 from tests.unit.playbooks.playbooks import ROOT, filters
 from tests.unit.playbooks.rendered import Rendered
@@ -232,7 +232,7 @@ def test_no_ticket_swallows_an_alert_that_was_made_a_page(tmp_path: Path) -> Non
             "PairDegraded@h": "active", "BrokerMasterDown@h": "active",
             "BrokerNotReady@h": "active",
         }  # fmt: skip
-        assert settled(alive.states, expected) == expected
+        assert read_until(alive.states, expected) == expected
 
 
 @pytest.mark.medium

@@ -13,7 +13,12 @@ from typing import Any
 import pytest
 
 from grafana.src.alerts import ALERTS
-from tests.unit.grafana.alertmanager import Alive, alive, config, settled  # noqa: F401 - fixtures
+from tests.unit.grafana.alertmanager import (  # noqa: F401 - fixtures
+    Alive,
+    alive,
+    config,
+    read_until,
+)
 from tests.unit.playbooks.ansible_programs import ansible
 from tests.unit.playbooks.inventories import SETTINGS, cluster, pair
 from tests.unit.playbooks.modules import Played, run
@@ -177,7 +182,7 @@ def test_silences_cover_only_their_host_and_are_removed(alive: Alive) -> None:  
     alive.add("PairDegraded", host="a1", node_id="broker-a")
     quiet = dict.fromkeys(["HostDown@a.0", "PairDegraded@a1"], "suppressed")
     loud = dict.fromkeys(["HostDown@ax0", "BrokerNotReady@ns1", "StoreCorruption@a.0"], "active")
-    assert settled(alive.states, quiet | loud) == quiet | loud
+    assert read_until(alive.states, quiet | loud) == quiet | loud
     silence(alive.url, 0, "a.0")
     assert active(alive) == ["ns1", "ns1"]
 
@@ -189,7 +194,7 @@ def test_removal_waits_until_silenced_alerts_resolve(
 ) -> None:
     silence(alive.url, 600)
     alive.add("HostDown", host="a0")
-    settled(alive.states, {"HostDown@a0": "suppressed"})
+    read_until(alive.states, {"HostDown@a0": "suppressed"})
     seen = []
 
     def resolve(_: float) -> None:
@@ -244,7 +249,7 @@ def test_upgrade_from_0_7_raises_no_ticket_for_its_restarts(
     alive.add("PairWentOnAlone", host="a0")
     alive.add("PairWentOnAlone", host="b0", node_id="b")
     expected = {"PairWentOnAlone@a0": state, "PairWentOnAlone@b0": "active"}
-    assert settled(alive.states, expected) == expected
+    assert read_until(alive.states, expected) == expected
 
 
 def test_broken_alertmanager_is_only_a_warning() -> None:

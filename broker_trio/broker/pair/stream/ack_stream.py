@@ -1,10 +1,10 @@
 """Sends a slave's acks to its master.
 
 An ack says how much of the commit log is written and fsynced. It counts towards SEND_OK only once
-the slave has settled its master's epoch as a member (failover rule 11).
+the slave has established its master's epoch as a member (failover rule 11).
 
 With SYNC_FLUSH the ack is sent after the fsync, and else after the write, without a switch of
-tasks. The task `run` is needed only until the slave has settled, and while the socket is full.
+tasks. The task `run` is needed only until the slave is established, and while the socket is full.
 
 slave.py creates an `AckStream` for each connection. The stream also echoes the master's markers.
 """
@@ -35,7 +35,7 @@ class AckStream:
         *,
         awaits_tables: bool,
     ) -> None:
-        """`is_hurried` says whether sends are waiting for this slave to settle.
+        """`is_hurried` says whether sends are waiting for this slave to be established.
 
         `awaits_tables`: the master sends markers, so its tables count as saved only at the first.
         """
@@ -47,9 +47,9 @@ class AckStream:
         self._awaits_tables = awaits_tables
         self._owed_marker: TableMarker | None = None
         self._has_work = trio.Event()
-        self._is_idle = False  # `run` has sent a settled ack for everything, and waits.
+        self._is_idle = False  # `run` has sent an ack that counts for everything, and waits.
         self._acked_end = -1
-        self._acked_as_settled = False
+        self._acked_as_established = False
         self._owes_heartbeat_ack = False
 
     def send_progress(self) -> None:
@@ -57,7 +57,7 @@ class AckStream:
         if not self._is_idle or not self._role.may_ack(self._epoch):
             self.wake()
         elif self._store.own_end != self._acked_end or self._owes_heartbeat_ack:
-            self._push_ack(settled=True)
+            self._push_ack(established=True)
             self._role.note_progress()
             if self._connection.must_drain:
                 self.wake()
@@ -90,31 +90,32 @@ class AckStream:
                 await self._connection.send(encode(marker))
             self._role.note_progress()
             # Until the master's tables are saved here, -1 reports that nothing is on disk. So a
-            # slave that was out of sync cannot settle yet: even with an equal log, it may lack
-            # confirmed changes of the tables.
+            # slave that was out of sync cannot be established yet: even with an equal log, it may
+            # lack confirmed changes of the tables.
             durable_end = -1 if self._awaits_tables else commit_log.flushed_offset
             await self._role.note_fsynced(durable_end)
-            settled = self._role.may_ack(self._epoch)
+            established = self._role.may_ack(self._epoch)
             has_moved = self._store.own_end != self._acked_end
-            if has_moved or settled != self._acked_as_settled or self._owes_heartbeat_ack:
-                self._push_ack(settled=settled)
+            if has_moved or established != self._acked_as_established or self._owes_heartbeat_ack:
+                self._push_ack(established=established)
                 await self._connection.drain()
             written = commit_log.written_offset
-            if not settled and commit_log.flushed_offset < written and self._is_hurried():
-                # Sends wait until the epoch record settles, which needs the log on disk (rule 11).
+            if not established and commit_log.flushed_offset < written and self._is_hurried():
+                # Sends wait until the epoch record is established, which needs the log on disk
+                # (rule 11).
                 await self._store.wait_flushed(written)
                 continue
-            self._is_idle = settled and not self._has_work.is_set()
+            self._is_idle = established and not self._has_work.is_set()
             try:
                 await self._has_work.wait()
             finally:
                 self._is_idle = False
 
-    def _push_ack(self, *, settled: bool) -> None:
+    def _push_ack(self, *, established: bool) -> None:
         commit_log = self._store.log
         self._owes_heartbeat_ack = False
         self._acked_end = self._store.own_end
-        self._acked_as_settled = settled
+        self._acked_as_established = established
         written = commit_log.written_offset
-        ack = Ack(self._role.store_id, self._epoch, written, commit_log.flushed_offset, settled)
+        ack = Ack(self._role.store_id, self._epoch, written, commit_log.flushed_offset, established)
         self._connection.push(encode_ack(ack))

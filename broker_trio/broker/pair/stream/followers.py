@@ -3,14 +3,15 @@
 master.py applies each ack here. The send path and automatic failover read the results.
 An ack updates the slave's offsets, and is compared with a *mark*:
 
-    ack ─▶ written, fsynced, settled          log end at an earlier ack ─▶ mark
+    ack ─▶ written, fsynced, established          log end at an earlier ack ─▶ mark
                                               ack ≥ mark: it had caught up when the mark was made
 
 Under load a slave never quite reaches the log's end. To tell whether it has *caught up*, it is
-compared with where that end was at an earlier ack. It is *in sync* while it is a settled member in
-this epoch, had caught up within the last `slave_timeout_s`, and lacks less than `gap_bytes_max`.
+compared with where that end was at an earlier ack. It is *in sync* while it is an established
+member in this epoch, had caught up within the last `slave_timeout_s`, and lacks less than
+`gap_bytes_max`.
 
-The acks of a slave count towards SEND_OK only once it is a member and has settled this epoch.
+The acks of a slave count towards SEND_OK only once it is a member and has established this epoch.
 
 This module does no I/O. `now` is the monotonic clock.
 """
@@ -43,7 +44,7 @@ class Follower:
         self.epoch = epoch
         self.written = 0
         self.fsynced = 0
-        self.settled = False
+        self.established = False
         self.attached_at = now
         self.seen_at = now  # the time of its last ack
         self.moved_at = now  # the time of its last ack that showed progress, or the whole log
@@ -76,7 +77,7 @@ class Follower:
         """Apply a valid ack."""
         self.written = ack.written
         self.fsynced = ack.fsynced
-        self.settled = ack.settled
+        self.established = ack.settled
         self.seen_at = now
         self.acks += 1
         if ack.written >= log_end:
@@ -154,7 +155,7 @@ class Followers:
         """Return the slave whose acks count now."""
         for follower in self.table.values():
             if (
-                follower.settled
+                follower.established
                 and follower.epoch == self._role.epoch
                 and self._role.counted(follower.store_id)
             ):
@@ -183,7 +184,7 @@ class Followers:
     def in_sync(self, follower: Follower, log_end: int, now: float) -> bool:
         """Return whether the slave is in sync, as the top of this module defines it."""
         return (
-            follower.settled
+            follower.established
             and follower.epoch == self._role.epoch
             and self._role.counted(follower.store_id)
             and now - follower.caught_up_at <= self._timeout_s

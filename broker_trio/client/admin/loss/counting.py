@@ -1,7 +1,7 @@
 """Counts what deleting whole queues would delete, for a topic or for a broker that is removed.
 
 The counts are shown before the deletion, and decide whether it is refused. A dead letter is
-*settled* once an operator has sent it back or dismissed it, and then does not count as unread.
+*resolved* once an operator has sent it back or dismissed it, and then does not count as unread.
 
 A group reads a topic if it subscribes to it now or has an offset in it on any broker. Without an
 offset in a queue it has read nothing of that queue. Groups in broadcast mode keep their offsets at
@@ -58,7 +58,7 @@ def count_topic(
     topic: str,
     queues: Queues,
     lags: Mapping[str, Lag],
-    settled_letters: int = 0,
+    resolved_letters: int = 0,
     unclaimed: int = 0,
 ) -> DeletionOfTopic:
     """Count queues of one topic. `lags` has the groups that read it.
@@ -73,7 +73,7 @@ def count_topic(
             group: sum(below(lag, queue, at) for queue, at in queues.items())
             for group, lag in lags.items()
         },
-        dead_letters=max(0, messages - settled_letters) if is_dlq(topic) else 0,
+        dead_letters=max(0, messages - resolved_letters) if is_dlq(topic) else 0,
         unclaimed=unclaimed if lags else 0,  # Without a group, all messages count anyway.
     )
 
@@ -102,24 +102,24 @@ class QueueCounter:
             return 0
         return decode_body(response.body, response.serialize, LiteTopicList).unclaimed
 
-    async def count_settled_letters(self, queues: Mapping[MessageQueue, str]) -> Counter[str]:
+    async def count_resolved_letters(self, queues: Mapping[MessageQueue, str]) -> Counter[str]:
         """Count by topic the dead letters that were sent back or dismissed, at these addresses.
 
         Call it before reading the queues' bounds: a letter that is sent back in between is then
         counted twice, and not missed.
         """
-        settled = Counter[str]()
+        resolved = Counter[str]()
         for queue, address in queues.items():
             if is_dlq(queue.topic):
                 dead = await read_dead_queue(self._calls, self._offsets, queue, address)
-                settled[queue.topic] += dead.total - dead.waiting
-        return settled
+                resolved[queue.topic] += dead.total - dead.waiting
+        return resolved
 
     async def count(
         self,
         queues: Queues,
         *,
-        settled_letters: Mapping[str, int],
+        resolved_letters: Mapping[str, int],
         unclaimed: Mapping[str, int],
         pending: Mapping[str, int],
     ) -> Counted:
@@ -151,8 +151,8 @@ class QueueCounter:
                 for group in readers_of(topic, [*known, *listed])
                 if group != CONSUME_GROUP
             }
-            settled = settled_letters.get(topic, 0)
-            topics.append(count_topic(topic, own, readers, settled, unclaimed.get(topic, 0)))
+            resolved = resolved_letters.get(topic, 0)
+            topics.append(count_topic(topic, own, readers, resolved, unclaimed.get(topic, 0)))
         started = {group for group, read in topics_of.items() if not all(map(is_retry, read))}
         started.update(
             group for one in topics if not is_retry(one.topic) for group in one.unread_by

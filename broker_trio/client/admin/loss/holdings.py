@@ -149,7 +149,7 @@ class AllHoldings:
         tables = (await self._topics.tables()).all()
         topics = [name for name in tables.get(broker, {}) if not is_system_topic(name)]
         dead_queues = await self._bounds(address, [topic for topic in topics if is_dlq(topic)])
-        settled = await self._counter.count_settled_letters(dict.fromkeys(dead_queues, address))
+        resolved = await self._counter.count_resolved_letters(dict.fromkeys(dead_queues, address))
         queues = await self._bounds(address, topics)
         unclaimed = {
             topic: await self._counter.count_unclaimed(address, topic)
@@ -157,7 +157,7 @@ class AllHoldings:
             if is_lite_parent(tables[broker][topic])
         }
         deletion, problems = await self._counter.count(
-            queues, settled_letters=settled, unclaimed=unclaimed, pending=pending
+            queues, resolved_letters=resolved, unclaimed=unclaimed, pending=pending
         )
         for problem in problems.values():
             raise problem

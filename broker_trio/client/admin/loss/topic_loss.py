@@ -61,12 +61,12 @@ class TopicLosses:
         """
         wanted = dict.fromkeys(queues) if whole else queues
         waiting = await self._pending.loss(topic, addresses, wanted)
-        settled = Counter[str]()
+        resolved = Counter[str]()
         unclaimed = Counter[str]()
 
         async def one(broker: str) -> Queues:
             own = {MessageQueue(topic, broker, each): addresses[broker] for each in queues[broker]}
-            settled.update(await self._counter.count_settled_letters(own))
+            resolved.update(await self._counter.count_resolved_letters(own))
             if broker in parents:
                 count = await self._counter.count_unclaimed(addresses[broker], topic)
                 unclaimed[topic] += count
@@ -82,7 +82,7 @@ class TopicLosses:
         uncounted = {**waiting.uncounted, **reasons(asked.problems)}
         try:
             deletion, problems = await self._counter.count(
-                bounds, settled_letters=settled, unclaimed=unclaimed, pending=waiting.pending
+                bounds, resolved_letters=resolved, unclaimed=unclaimed, pending=waiting.pending
             )
             uncounted = reasons(problems) | uncounted
         except ClientError as problem:

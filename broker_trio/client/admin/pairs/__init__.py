@@ -15,7 +15,7 @@ master's status, `follower` is the store id of the connected slave. An epoch rec
 the ids of the one or two stores that are in sync, and its `min` is the copies that an acknowledged
 send needs.
 
-`kept_of(status)` is what a replica has on disk. Its *settled* record is the one that is in force
-for it. A *proposed* record is one that it has made, and that is not in force yet. Its *promised*
-epoch is the highest that it has accepted or made; it refuses lower ones.
+`kept_of(status)` is what a replica has on disk. Its *established* record is the one that is in
+force for it. A *proposed* record is one that it has made, and that is not in force yet. Its
+*promised* epoch is the highest that it has accepted or made; it refuses lower ones.
 """

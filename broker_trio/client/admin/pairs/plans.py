@@ -77,7 +77,7 @@ class PairOrder(msgspec.Struct, frozen=True):
     address: str
     order: PairAction
     then: PairState = PairState.NONE
-    members: int = 0  # of the settled epoch record at the end; 0 = any
+    members: int = 0  # of the established epoch record at the end; 0 = any
 
     def is_done(self, status: MemberStatus) -> bool:
         """Return whether the replica with this status has carried out the action."""
@@ -118,10 +118,10 @@ class PairPlan(msgspec.Struct, frozen=True, kw_only=True):
 def plan_promote(view: PairView, target: MemberStatus, *, one_copy: bool = False) -> PairPlan:
     """Plan that `target` replaces a lost master, with the same members and `min`."""
     kept = kept_of(target)
-    settled = kept.settled
+    established = kept.settled
     name = view.broker_name
     checks = promote_checks(view, target)
-    is_master = settled.master == kept.store_id and kept.promised == settled.epoch
+    is_master = established.master == kept.store_id and kept.promised == established.epoch
     # An interrupted command may have left another replica with a higher epoch. That replica follows
     # only after a new record, even if `target` is the master already.
     stuck = any(kept_of(one).promised > kept.promised for one in view.replicas.values())
@@ -132,17 +132,17 @@ def plan_promote(view: PairView, target: MemberStatus, *, one_copy: bool = False
         steps.append(_step(view, target, "promote", text, PairState.MASTER))
     # The pair needs two copies, so the new master alone could acknowledge nothing. With --one-copy
     # a second step makes it run degraded.
-    if one_copy and settled.min == 2:
+    if one_copy and established.min == 2:
         text = f"{label(target)} acknowledges with one copy until a slave is in sync"
         steps.append(_step(view, target, "degrade", text, PairState.MASTER, members=1))
     notes = [*_warn_of_running_master(view), *_describe_pending_work(target)]
-    if settled.min == 2 and not one_copy:
+    if established.min == 2 and not one_copy:
         notes.append(
             "sends are refused until a slave is in sync; with --one-copy they are accepted"
         )
     if one_copy:
         notes.append("while the pair is degraded, no other replica can be promoted")
-    if settled.min == 1 and steps:
+    if established.min == 1 and steps:
         notes.append("the first write comes one lease after a majority of the nameservers agreed")
     return _plan(
         "promote", view, target, checks, steps,
@@ -184,11 +184,11 @@ def _advise_on_refused_promote(view: PairView, target: MemberStatus, name: str) 
 
 def _loss(view: PairView, target: MemberStatus) -> str:
     """Describe what a promotion may lose, for the plan that the operator confirms."""
-    settled = kept_of(target).settled
+    established = kept_of(target).settled
     store_id = kept_of(target).store_id
-    if settled.master == store_id:
+    if established.master == store_id:
         return "nothing"
-    if settled.min == 2:
+    if established.min == 2:
         return "nothing that was acknowledged with two copies"
     higher = _describe_replicas_ahead(view, target)
     if higher:
@@ -252,7 +252,7 @@ def plan_recovery(view: PairView, target: MemberStatus, risk: Risk, *, lost_host
     `EPOCH_LEAP`, and a host that returns can neither take over nor make the survivor truncate its
     log.
     """
-    settled = kept_of(target).settled
+    established = kept_of(target).settled
     checks = [not_fenced(target), _is_only_survivor(view, target), _majority_is_lost(view)]
     action = PairAction(
         broker_name=view.broker_name,
@@ -268,7 +268,7 @@ def plan_recovery(view: PairView, target: MemberStatus, risk: Risk, *, lost_host
         *_describe_pending_work(target),
         f"if {lost_host} and most nameservers are only cut off, two masters write: split brain",
     ]
-    has_leapt = settled.epoch.counter - settled.prev.counter > EPOCH_LEAP
+    has_leapt = established.epoch.counter - established.prev.counter > EPOCH_LEAP
     already = has_leapt and target.state in LEADING
     loss = _describe_survivors_loss(view, target)
     return _plan("promote", view, target, checks, steps, loss=loss, notes=notes, already=already)

@@ -37,8 +37,8 @@ def find_replaced(
     A silent replica is among them only if it is in `empty`, because its host was seen to have no
     store. A degraded master counts on no other store, and no master on a learner's.
     """
-    settled = kept_of(master).settled
-    if len(settled.members) < 2:
+    established = kept_of(master).settled
+    if len(established.members) < 2:
         return []
 
     def is_replaced(name: str) -> bool:
@@ -46,7 +46,9 @@ def find_replaced(
             return False
         replica = view.find(name)
         return (
-            name in empty if replica is None else not is_member(kept_of(replica).store_id, settled)
+            name in empty
+            if replica is None
+            else not is_member(kept_of(replica).store_id, established)
         )
 
     return list(filter(is_replaced, others))

@@ -548,10 +548,14 @@ def _advise_on_missing_master(view: PairView) -> Instruction:
 
 def _advise_on_missing_lease(view: PairView, status: MemberStatus) -> Instruction:
     fact = nameservers_reached(view).fact
-    settled = kept_of(status).settled
+    established = kept_of(status).settled
     for nameserver in view.witnesses.values():
         held = nameserver.record
-        if held is not None and held.epoch > settled.epoch and not meets_floor(held, settled):
+        if (
+            held is not None
+            and held.epoch > established.epoch
+            and not meets_floor(held, established)
+        ):
             text = f"a nameserver keeps epoch {held.epoch.counter}, which cannot be accepted: "
             text += f"let {view.describe(status)} create a higher epoch record"
             return _advise("finish", text, "promote", status)

@@ -70,7 +70,7 @@ class PairView(NamedTuple):
 
     @property
     def records(self) -> list[EpochRecord]:
-        """Return all settled and proposed epoch records of the replicas and nameservers."""
+        """Return all established and proposed epoch records of the replicas and nameservers."""
         found = [status.record for status in self.witnesses.values() if status.record is not None]
         for kept in self._kept:
             found.append(kept.settled)
@@ -89,7 +89,7 @@ class PairView(NamedTuple):
         return max((epoch.counter for epoch in epochs), default=0)
 
     def floor_for(self, store_id: StoreId) -> Epoch:
-        """Return the highest floor of the settled epoch records and those at nameservers.
+        """Return the highest floor of the established epoch records and those at nameservers.
 
         Records that this store made as the master do not count (rule 1), unless an operator forced
         them and so accepted a loss.
@@ -181,7 +181,7 @@ def kept_of(status: MemberStatus) -> DurableState:
 def is_lost(status: MemberStatus) -> bool:
     """Return whether this replica knows that a recovery from lost hosts declared its store lost."""
     kept = kept_of(status)
-    return is_declared_lost(kept.store_id, settled=kept.settled.epoch, newest=kept.promised)
+    return is_declared_lost(kept.store_id, established=kept.settled.epoch, newest=kept.promised)
 
 
 def list_unanswered(view: PairView, replica: MemberStatus) -> set[str]:
@@ -241,26 +241,28 @@ def is_a_member(target: MemberStatus) -> PairSafetyCheck:
 
 def above_the_floor(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     """Require an epoch that is not below the floor, so no acknowledged message is missing."""
-    settled = kept_of(target).settled.epoch
+    established = kept_of(target).settled.epoch
     floor = view.floor_for(kept_of(target).store_id)
-    if settled >= floor:
+    if established >= floor:
         fact = (
-            f"{label(target)} has reached epoch {settled.counter}, and needs epoch {floor.counter}"
+            f"{label(target)} has reached epoch {established.counter}, "
+            f"and needs epoch {floor.counter}"
         )
     else:
         fact = (
             f"{label(target)} may lack acknowledged messages: it stopped at epoch "
-            f"{settled.counter}, and the pair ran without it in epoch {floor.counter}"
+            f"{established.counter}, and the pair ran without it in epoch {floor.counter}"
         )
-    return PairSafetyCheck("nothing acknowledged is missing", settled >= floor, fact)
+    return PairSafetyCheck("nothing acknowledged is missing", established >= floor, fact)
 
 
 def most_advanced(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     """Require that no member which responds holds more than the target.
 
-    A member that settled the target's own proposal follows it already, and so has nothing more. In
-    a synchronous pair, a member that cannot be the master itself is ignored too, because it never
-    acknowledged what the target lacks: one that is unheard, or shut off (`is_master_shut_off`).
+    A member that established the target's own proposal follows it already, and so has nothing more.
+    In a synchronous pair, a member that cannot be the master itself is ignored too, because it
+    never acknowledged what the target lacks: one that is unheard, or shut off
+    (`is_master_shut_off`).
     """
     is_sync = kept_of(target).settled.min == 2
     shut_off = view.last_master if is_sync and is_master_shut_off(view) else None

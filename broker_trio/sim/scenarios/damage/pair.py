@@ -19,9 +19,9 @@ import trio
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.cluster.damage import (
+    CHECKPOINTED_S,
     DERIVED_FILES,
     SCRUB_S,
-    SETTLE_S,
     DamageKind,
     FileDamage,
     draw_damage,
@@ -98,7 +98,7 @@ class PairDamageRun:
         if rng.random() < 0.3 and all(damage.host == host for damage in self._unrepaired):
             await rig.replace_disk(host)
             self._unrepaired.clear()
-        await trio.sleep(SETTLE_S)
+        await trio.sleep(CHECKPOINTED_S)
         await rig.wait_for_repairs()
 
     def _damage_files(self) -> list[FileDamage]:

@@ -32,10 +32,10 @@ from broker_trio.model.route import MessageQueue
 from broker_trio.sim.checkers.verdict import PassedRun
 from broker_trio.sim.cluster.cluster import Plant, sound
 from broker_trio.sim.cluster.damage import (
+    CHECKPOINTED_S,
     LOG_FILES,
     REPAIRED,
     SCRUB_S,
-    SETTLE_S,
     DamageKind,
     FileDamage,
 )
@@ -168,7 +168,7 @@ class DamageRig:
     # ---- clients
 
     async def send(self, count: int) -> None:
-        """Send until `count` more messages are acknowledged, and let the store settle."""
+        """Send until `count` more messages are acknowledged, and wait for a checkpoint."""
         total = len(self.written.records) + count
         deadline = trio.current_time() + PATIENCE_S
         while missing := total - len(self.written.records):
@@ -176,7 +176,7 @@ class DamageRig:
                 raise self.hosts.make_violation(SERVING, "sends are not acknowledged")
             await self._insist(partial(self._send_batch, min(missing, BATCH_MESSAGES)))
         self.written.capture_records(node.disk for node in self.hosts.nodes)
-        await trio.sleep(SETTLE_S)
+        await trio.sleep(CHECKPOINTED_S)
 
     async def _send_batch(self, count: int) -> None:
         messages = [self.written.make_message() for _ in range(count)]

@@ -40,7 +40,7 @@ GROUP = "orderly"
 ROUTE_S: Final = (0.5, 4.0)  # between two requests for the route
 RESPONSE_S: Final = 1.0
 OPEN_COUNT: Final = 30
-SETTLED_S: Final = 20.0
+CONSUMED_S: Final = 20.0
 PULL_FLAGS: Final = 5  # it commits an offset, and carries its subscription
 
 
@@ -216,7 +216,7 @@ def _with_clients(play: Play) -> Play:
                 await trio.sleep(run.rng.uniform(1.0, 2.0))
                 await play.script(run)
                 enough.set()
-            await until(lambda: len(log.bodies) >= len(producer.committed), SETTLED_S)
+            await until(lambda: len(log.bodies) >= len(producer.committed), CONSUMED_S)
             members.cancel_scope.cancel()
         log.check_commits(producer.committed)
 

@@ -50,7 +50,7 @@ MINDS: Final = ((COMMIT,), (COMMIT,), (ROLLBACK,), (COMMIT, ROLLBACK))
 PAUSES_S: Final = (0.0, 0.0, 0.5, 3.0)  # before a decision
 HEARTBEAT: Final = b'{"clientID":"c","producerDataSet":[{"groupName":"shop"}]}'
 QUICK: Final = TransactionsSection(timeout_ms=300, check_interval_ms=700, checks_max=3)
-SETTLED_S: Final = 90.0
+DECIDED_S: Final = 90.0
 
 
 @dataclass
@@ -160,12 +160,12 @@ class FickleProducer:
             one.acked.add(decision)
 
 
-async def _settle(mq: Client, producer: FickleProducer) -> list[str]:
+async def _decide_all(mq: Client, producer: FickleProducer) -> list[str]:
     """Resume what was given up until nothing is undecided, and return the delivered keys."""
     producer.answers_all = True
     problem = ""
     async with mq:
-        with trio.move_on_after(SETTLED_S):
+        with trio.move_on_after(DECIDED_S):
             while True:
                 await producer.beat()
                 is_sending = any(one.is_sending for one in producer.sent.values())
@@ -177,7 +177,7 @@ async def _settle(mq: Client, producer: FickleProducer) -> list[str]:
                             await mq.admin.transactions.resume(one)
                     await trio.sleep(0.5)
                     # If nothing is undecided, and no half message was under way before the list
-                    # was made, all is settled: read what was delivered.
+                    # was made, all is decided: read what was delivered.
                     if not listed.transactions and not is_sending:
                         puller, queue, keys = (
                             mq.pull("g"),
@@ -190,7 +190,7 @@ async def _settle(mq: Client, producer: FickleProducer) -> list[str]:
                 except ClientError as error:
                     problem = str(error)
                     await trio.sleep(0.5)
-    raise Violation("I28", f"not settled {SETTLED_S:g} s after the last fault: {problem}")
+    raise Violation("I28", f"not decided {DECIDED_S:g} s after the last fault: {problem}")
 
 
 async def _workload(cluster: SimCluster, faults: Faults) -> None:
@@ -203,7 +203,7 @@ async def _workload(cluster: SimCluster, faults: Faults) -> None:
         operator = client_on(cluster, RECEIVER)
         async with producer.client:
             await repeat_during(later_faults, producer.step)
-            delivered = await _settle(operator, producer)
+            delivered = await _decide_all(operator, producer)
             tasks.cancel_scope.cancel()
     for key, one in producer.sent.items():
         if flaw := one.flaw(delivered.count(key)):

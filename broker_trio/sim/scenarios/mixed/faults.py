@@ -17,7 +17,7 @@ from typing import Final, final
 import trio
 
 from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.cluster.damage import SETTLE_S
+from broker_trio.sim.cluster.damage import CHECKPOINTED_S
 from broker_trio.sim.disk_faults import Kind
 from broker_trio.sim.scenarios.features.run import RECEIVER, SENDER
 from broker_trio.sim.scenarios.mixed import producer
@@ -185,7 +185,7 @@ class MixedFaults:
         if self._cluster.mode is not BrokerMode.PAIR or step.broker not in self._cluster.in_service:
             return
         await self.wait_for_repairs()
-        await trio.sleep(SETTLE_S)
+        await trio.sleep(CHECKPOINTED_S)
         self.count += 1
         self._begin_fault()
         self._struck_hosts.update(self._cluster.hosts_of(step.broker))

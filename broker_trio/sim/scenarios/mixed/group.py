@@ -3,7 +3,7 @@
 A mixed run keeps a `ModelGroup` for each group, independently of the brokers, and its checks
 compare the two. After its delivery, a message moves between these states:
 
-    delivered ──▶ settled      its commit is saved and replicated: no fault may bring it back
+    delivered ──▶ secured      its commit is saved and replicated: no fault may bring it back
         │            ▲
         │            └──────── the cluster is calm, and the group has caught up
         ▼                          │
@@ -26,7 +26,7 @@ import trio
 
 from broker_trio.sim.scenarios.mixed.steps import EVERY_TAG, ConsumerKind, Handling
 
-SETTLE_S: Final = 12.0  # clients commit every 5 s, and brokers save every 5 s
+SECURE_S: Final = 12.0  # clients commit every 5 s, and brokers save every 5 s
 AFTERMATH_S: Final = 10.0  # after a disturbance, until clients have connected again
 HELD_S: Final = 30.0  # a broker may hold the request of a member that is gone
 ATTEMPTS_MAX: Final = 3  # of a send
@@ -122,12 +122,12 @@ class ModelGroup:
     is_forgotten: bool = False
     """Whether its offsets were deleted, and nothing has happened since that creates new ones."""
     repeated: set[str] = field(default_factory=set)
-    """Messages that were delivered again although they were settled."""
+    """Messages that were delivered again although they were secured."""
     unskipped: set[str] = field(default_factory=set)
     """Messages that were delivered although a reset had skipped them."""
 
     # ---- allowances
-    settles_s: dict[str, float] = field(default_factory=dict)  # when each becomes settled
+    secured_s: dict[str, float] = field(default_factory=dict)  # when each becomes secured
     exposed: set[str] = field(default_factory=set)
     doubtful: set[str] = field(default_factory=set)
     """Messages that were ever exposed. A broker that missed their outcome never learns it."""
@@ -213,12 +213,12 @@ class ModelGroup:
     def note_member(self) -> None:
         self.fetches_until_s = inf
         self.is_forgotten = False
-        self.note_fetch(self.list_unsettled())
+        self.note_fetch(self.list_unsecured())
 
     def note_no_member(self) -> None:
         if self.fetches_until_s < inf:
             return
-        self.note_fetch(self.list_unsettled())
+        self.note_fetch(self.list_unsecured())
         may_be_held = self.kind.uses_proxy or self.is_under_fault
         self.fetches_until_s = trio.current_time() + (HELD_S if may_be_held else 0.0)
 
@@ -226,24 +226,24 @@ class ModelGroup:
         """Record that these messages may be on their way to a member, or being filtered out."""
         commits_s = max(trio.current_time(), self.may_wait_until_s)
         for name in names:
-            self.settles_s[name] = max(commits_s, self.messages[name].due_s) + SETTLE_S
+            self.secured_s[name] = max(commits_s, self.messages[name].due_s) + SECURE_S
             if self.is_disturbed:
                 self.expose([name])
                 self.interrupted.add(name)
 
-    def is_settled(self, name: str) -> bool:
+    def is_secured(self, name: str) -> bool:
         if name in self.exposed or name in self.debts:
             return False
         if name not in self.handled and (self.is_paused or self.selects(self.messages[name])):
             return False
-        return self.settles_s.get(name, inf) < trio.current_time()
+        return self.secured_s.get(name, inf) < trio.current_time()
 
-    def list_unsettled(self) -> list[str]:
-        return [name for name in self.messages if not self.is_settled(name)]
+    def list_unsecured(self) -> list[str]:
+        return [name for name in self.messages if not self.is_secured(name)]
 
     def list_at_risk(self) -> list[str]:
         """List the messages that a disturbance can affect: without members, not the backlog."""
-        return [name for name in self.list_unsettled() if self.may_fetch or name in self.settles_s]
+        return [name for name in self.list_unsecured() if self.may_fetch or name in self.secured_s]
 
     def expose(self, names: Iterable[str]) -> None:
         """Allow these messages to be delivered again."""
@@ -265,7 +265,7 @@ class ModelGroup:
         """Record that the group has committed everything. If undisturbed, that ends exposure."""
         if self.is_disturbed:
             return
-        for name in self.list_unsettled():
+        for name in self.list_unsecured():
             if self.selects(self.messages[name]):
-                self.settles_s[name] = trio.current_time() + SETTLE_S
+                self.secured_s[name] = trio.current_time() + SECURE_S
                 self.exposed.discard(name)

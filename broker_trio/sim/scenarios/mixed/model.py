@@ -14,7 +14,7 @@ A debt counts once its send was acknowledged. The model imports nothing of the p
 reads an offset or a count.
 
 A message is known by its name, which is also its body. To *expose* one allows it to be delivered
-again. It is *settled* once its commit is safe, and must then not come again. A *permitted loss* is
+again. It is *secured* once its commit is safe, and must then not come again. A *permitted loss* is
 one that the brokers' durability mode allows, such as a power loss under ASYNC_FLUSH.
 """
 
@@ -105,7 +105,7 @@ class DeliveryModel:
                 for group in self.groups.values():
                     group.expose([message.name])
         for group in self.groups.values():
-            recent = {name for name, at_s in group.settles_s.items() if at_s >= since_s}
+            recent = {name for name, at_s in group.secured_s.items() if at_s >= since_s}
             group.expose(recent)
             group.interrupted.update(recent)
             for name in recent & group.tried:
@@ -171,7 +171,7 @@ class DeliveryModel:
     def allow_skips(self, group: ModelGroup, *, spared: Collection[str] = ()) -> None:
         """Record that the group's offsets may have been moved to the end of its queues."""
         for name, message in self.messages.items():
-            if name not in spared and not self._is_ahead(message) and not group.is_settled(name):
+            if name not in spared and not self._is_ahead(message) and not group.is_secured(name):
                 group.maybe_skipped.add(name)
                 group.forgive([name])
 
@@ -239,7 +239,7 @@ class DeliveryModel:
 
         The other two are only collected, because checks.py excuses a message that is stored twice.
         `unskipped`: a reset had skipped it before this member started. `repeated`: it was handled
-        and settled, and was not sent back as a dead letter.
+        and secured, and was not sent back as a dead letter.
         """
         name = message.name
         if not {EVERY_TAG, message.tag} & {group.tag, *group.filters_until_s}:
@@ -248,7 +248,7 @@ class DeliveryModel:
             self._note_violation(CONFIRMED, f"{group.name} got {name} while it was paused")
         if group.skipped_s.get(name, inf) < member_since_s and name not in group.tried:
             group.unskipped.add(name)
-        if name in group.handled and name not in group.cured and group.is_settled(name):
+        if name in group.handled and name not in group.cured and group.is_secured(name):
             group.repeated.add(name)
 
     def _note_lite_delivery(self, group: ModelGroup, message: ModelMessage) -> None:

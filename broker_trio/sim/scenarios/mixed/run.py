@@ -286,8 +286,8 @@ class MixedRun:
         if group.tag != step.tag:
             # After a recent disturbance, a broker may still hold a request of an old member. The
             # old filter may then apply for `HELD_S` more.
-            is_settled = group.may_wait_until_s < trio.current_time()
-            group.change_filter(step.tag, 0.0 if is_settled else HELD_S)
+            is_calm = group.may_wait_until_s < trio.current_time()
+            group.change_filter(step.tag, 0.0 if is_calm else HELD_S)
         if group.kind != step.kind:
             group.interrupt(PAUSE_S[group.kind])
             group.kind = step.kind

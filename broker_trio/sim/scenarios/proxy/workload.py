@@ -45,7 +45,7 @@ INVISIBLE_S: Final = 1.0
 CALM_S: Final = 2.0  # before the faults, so that redeliveries are also checked for their time
 STREAM_S: Final = 20.0  # then a producer opens a new Telemetry stream
 SERVES_S: Final = 30.0
-SETTLED_S: Final = 100.0  # the reservations of a proxy that died last for 60 s
+CONSUMED_S: Final = 100.0  # the reservations of a proxy that died last for 60 s
 FAILS: Final = 0.15  # the chance that a consumer fails at a message while it misbehaves
 # An empty stored record, into which `_as_popped` puts a body.
 BLANK: Final = decode_record(
@@ -293,5 +293,5 @@ async def _judge(producer: GrpcProducer, history: GrpcHistory) -> None:
             raise Violation(INVARIANT, f"no send succeeds {SERVES_S:g} s after the last fault")
         await trio.sleep(0.5)
     await trio.sleep(3.0)  # the last sends have their responses
-    if not await until(lambda: not history.missing(), SETTLED_S, 0.5):
-        raise Violation(INVARIANT, f"not consumed after {SETTLED_S:g} s: {history.missing()[:5]}")
+    if not await until(lambda: not history.missing(), CONSUMED_S, 0.5):
+        raise Violation(INVARIANT, f"not consumed after {CONSUMED_S:g} s: {history.missing()[:5]}")

@@ -32,9 +32,9 @@ def test_mark_takes_the_store_time_of_its_record() -> None:
     """Where that cannot be read any more, the mark before it counts."""
     marks = marked((100, 1_000), (200, 2_000), (300, 3_000))
     assert marks.unread(250) == 100
-    marks.settle(400)
+    marks.note_store_time(400)
     assert marks.unread(250) == 200
-    marks.settle(None)
+    marks.note_store_time(None)
     assert marks.unread(250) is None, "300 is not there to be read"
     assert [marks.stored_since(offset) for offset in (150, 200, 299, 300)] == [400, 400, 400, 3_000]
     assert marks.unread(301) == 300
@@ -43,7 +43,7 @@ def test_mark_takes_the_store_time_of_its_record() -> None:
 def test_a_cut_log_forgets_all() -> None:
     """Other records come to the offsets that it gives up."""
     marks = marked((100, 1_000), (200, 2_000))
-    marks.settle(900)
+    marks.note_store_time(900)
     marks.note(150, 3_000)
     assert [marks.stored_since(offset) for offset in (120, 150, 400)] == [None, 3_000, 3_000]
     assert marks.unread(151) == 150
@@ -53,7 +53,7 @@ def test_marks_have_a_limit() -> None:
     """The oldest go; what was read of the others stays read."""
     marks = marked(*((offset, offset) for offset in range(TRIM)))
     for offset in range(TRIM):
-        marks.settle(offset + 7)
+        marks.note_store_time(offset + 7)
     marks.note(TRIM, 1)
     assert marks.begin == TRIM
     assert marks.unread(TRIM) is None

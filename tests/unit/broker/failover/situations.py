@@ -27,10 +27,10 @@ Row = tuple[dict[str, Any], str]
 
 
 def state(
-    store: str, settled: EpochRecord = BOTH, proposed: EpochRecord | None = None
+    store: str, established: EpochRecord = BOTH, proposed: EpochRecord | None = None
 ) -> DurableState:
-    promised = (proposed or settled).epoch
-    return DurableState(store_id=store, settled=settled, proposed=proposed, promised=promised)
+    promised = (proposed or established).epoch
+    return DurableState(store_id=store, settled=established, proposed=proposed, promised=promised)
 
 
 def nameserver(

@@ -57,7 +57,7 @@ class DoesNotWait(Machine):
 
 
 class BuildsOnProposal(Machine):
-    """Names its unsettled proposal as what it goes back to."""
+    """Names its unestablished proposal as what it goes back to."""
 
     def _previous_epoch(self) -> Epoch:
         proposed = self.state.proposed
@@ -102,8 +102,8 @@ class ForgetsLease(Machine):
         return float("inf")
 
 
-class SettlesAnything(Machine):
-    """Settles what it follows, whatever it lacks."""
+class EstablishesAnything(Machine):
+    """Establishes what it follows, whatever it lacks."""
 
     def note_fsynced(self, durable_end: int) -> bool:
         record = self.following
@@ -111,7 +111,7 @@ class SettlesAnything(Machine):
 
 
 class ConfirmsOld(Machine):
-    """Confirms what it settled although it promised something higher."""
+    """Confirms what it established although it promised something higher."""
 
     def confirms(self, epoch: Epoch) -> bool:
         return self.state.settled.epoch == epoch and self.is_member
@@ -178,7 +178,7 @@ BUGS = [
     Bug(
         "store id",
         "sync",
-        [*REPLICATED, "blank disk 1", "1 attaches", "1 settles", *PROMOTED, *ALONE_1],
+        [*REPLICATED, "blank disk 1", "1 attaches", "1 establishes", *PROMOTED, *ALONE_1],
         patch=names_not_stores,
     ),
     Bug(
@@ -228,7 +228,7 @@ BUGS = [
         {"machine": DoesNotWait},
     ),
     Bug(
-        "prev settled only",
+        "prev established only",
         "sync",
         [
             *ALONE_0, "claim 1", "claim 1", *takes("(4, 1)", 0, 1),
@@ -302,15 +302,16 @@ BUGS = [
         {"machine": ForgetsLease},
     ),
     Bug(
-        "settle by what is held",
+        "establish by what is held",
         "sync",
         [
             *ALONE_0, "1 detaches", "1 attaches", "chunk 0->1", "chunk at 1", "restore 0",
-            *takes("(3, 0)", 0, 1), "1 detaches", "1 attaches", "1 settles", "power 1", "restart 1",
+            *takes("(3, 0)", 0, 1), "1 detaches", "1 attaches", "1 establishes", "power 1",
+            "restart 1",
             "claim 1", *takes("(4, 1)", 0, 1), *gives_lease(1, "(4, 1)", 0, 1), "degrade 1",
             *takes("(5, 1)", 0, 1), *gives_lease(1, "(5, 1)", 0, 1), *answers(1),
         ],
-        {"machine": SettlesAnything},
+        {"machine": EstablishesAnything},
     ),
     Bug(
         "nothing higher promised",

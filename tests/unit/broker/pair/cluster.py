@@ -23,7 +23,7 @@ from broker_trio.model.pair import MemberStatus, ReplicationLag
 from broker_trio.namesrv.config import WitnessSection
 from broker_trio.namesrv.pairs.epoch_service import EpochService
 from broker_trio.remoting.client import Unreachable
-from broker_trio.remoting.dispatch import Dispatcher, Request, Response, settle
+from broker_trio.remoting.dispatch import Dispatcher, Request, Response, await_later
 from broker_trio.sim.disk import SimDisk
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command
@@ -81,7 +81,7 @@ class Client:
         request = Request(Session(), command, 0.0, lambda *_: None)  # type: ignore[arg-type]
         response = cluster.dispatchers[address].dispatch(request)
         if callable(response):
-            response = await settle(response)
+            response = await await_later(response)
         assert isinstance(response, Response)
         if (address, self.own) in cluster.cut:
             await trio.sleep_forever()
@@ -234,7 +234,7 @@ class Pair:
         if not role.leads or follows.machine.leads:
             return
         claim = Claim(
-            follows.store_id, follows.settled, follows.epoch,
+            follows.store_id, follows.established, follows.epoch,
             slave.log.max_offset, slave.log.flushed_offset,
         )  # fmt: skip
         following = follows.machine.following
@@ -278,7 +278,7 @@ class Pair:
 
 
 async def healthy_pair(nursery: trio.Nursery, mode: str = "sync") -> Pair:
-    """A pair that is up: A is master, B is a settled slave and in sync."""
+    """A pair that is up: A is master, B is an established slave and in sync."""
     found = Pair(nursery, mode=mode)
     await found.until(found.a, "owner")
     await wait_for(lambda: len(found.a.replica.members) == 2 and found.b.state == "slave")

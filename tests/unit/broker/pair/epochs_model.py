@@ -7,13 +7,14 @@ keep the search small.
 **One epoch at a time.** A server acts only in the highest epoch that it has accepted, and every
 message names its epoch. So any history can be sorted by epoch without any server noticing. A step
 of the search is one epoch: a replica proposes it, and any servers accept it, follow it, copy and
-settle. A crash, a cut, or a late message is a server that takes less part in some epochs.
+establish. A crash, a cut, or a late message is a server that takes less part in some epochs.
 
 **One message.** If a history loses a message, it also does so when all others are left out. So a
 log is either empty or holds that one message.
 
-**Only the order of epochs matters.** The rules compare settled epochs with floors. After each step
-they are renumbered, so that histories which differ only in their counters end in the same state.
+**Only the order of epochs matters.** The rules compare established epochs with floors. After each
+step they are renumbered, so that histories which differ only in their counters end in the same
+state.
 
 Time is left out: leases never expire here, which allows more than the product does. So the check
 covers synchronous replication. world.py covers leases, unsaved states, and nameservers that forget.
@@ -45,7 +46,7 @@ from broker_trio.namesrv.pairs.epoch_table import EpochTable, Known
 
 A, B, C, EMPTIED = (letter * STORE_ID_CHARS for letter in "abce")
 NAME = "pair"
-TOP = 4  # After renumbering, the three settled epochs are at most 1, 2 and 3.
+TOP = 4  # After renumbering, the three established epochs are at most 1, 2 and 3.
 RISK = Risk("model", "", 0)
 LATER_S = 100.0  # by then a new master has waited out the lease of the last
 
@@ -89,14 +90,14 @@ class Held(NamedTuple):
 
 
 class Renaming(NamedTuple):
-    """Renumbers epochs by the settled ones, and renames a store whose disk was emptied."""
+    """Renumbers epochs by the established ones, and renames a store whose disk was emptied."""
 
-    settled: tuple[int, ...]
+    established: tuple[int, ...]
     emptied: StoreId = ""
 
     def counter(self, counter: int) -> int:
-        """Return the new number of the first settled epoch that is not below this one."""
-        return 1 + sum(one < counter for one in self.settled)
+        """Return the new number of the first established epoch that is not below this one."""
+        return 1 + sum(one < counter for one in self.established)
 
     def store(self, store_id: StoreId) -> StoreId:
         return EMPTIED if store_id == self.emptied else store_id
@@ -311,11 +312,11 @@ class Search:
             found.setdefault(attached, Slave(attached, f"{name} {verb}"))
             machine = self._start(accepted.state)
             machine.following = record
-            settles = machine.note_fsynced(int(holds))
+            establishes = machine.note_fsynced(int(holds))
             save(machine)
             found[Replica(machine.state, holds)] = Slave(
                 Replica(machine.state, holds),
-                f"{name} {verb} and settles" if settles else f"{name} {verb}",
+                f"{name} {verb} and establishes" if establishes else f"{name} {verb}",
                 confirms=machine.confirms(record.epoch),
                 has_copy=holds and machine.may_ack(record.epoch),
             )
@@ -429,16 +430,17 @@ def rename_nameservers(nameservers: Nameservers, renaming: Renaming) -> Nameserv
 
 
 def rename_floor(counter: int, renaming: Renaming) -> int:
-    """Return the new counter of the first settled epoch that meets this floor, if any does."""
-    settled = min((one for one in renaming.settled if one >= counter), default=counter)
-    return settled // EPOCH_LEAP * EPOCH_LEAP + renaming.counter(counter)
+    """Return the new counter of the first established epoch that meets this floor, if any does."""
+    established = min((one for one in renaming.established if one >= counter), default=counter)
+    return established // EPOCH_LEAP * EPOCH_LEAP + renaming.counter(counter)
 
 
 @cache
 def rename_state(state: DurableState, renaming: Renaming) -> DurableState:
     """Rename a state, and forget what no later decision reads: `prev`, `start` and the epoch list.
 
-    A promise that the replica has not settled is above all settled epochs, and below all to come.
+    A promise that the replica has not established is above all established epochs, and below all to
+    come.
     """
 
     def rename_record(record: EpochRecord, counter: int) -> EpochRecord:
@@ -449,15 +451,15 @@ def rename_state(state: DurableState, renaming: Renaming) -> DurableState:
             min=record.min,
         )
 
-    settled = state.settled
-    if settled.epoch != NO_EPOCH:
-        floor = Epoch(rename_floor(settled.floor.counter, renaming), "")
-        counter = rename_floor(settled.epoch.counter, renaming)
-        settled = replace(rename_record(settled, counter), floor=floor)
+    established = state.settled
+    if established.epoch != NO_EPOCH:
+        floor = Epoch(rename_floor(established.floor.counter, renaming), "")
+        counter = rename_floor(established.epoch.counter, renaming)
+        established = replace(rename_record(established, counter), floor=floor)
     top = state.promised.counter // EPOCH_LEAP * EPOCH_LEAP + TOP
     proposed = None if state.proposed is None else rename_record(state.proposed, top)
     leads = state.promised.master == state.store_id
-    promised = (proposed or settled).epoch if leads else Epoch(top, "")
+    promised = (proposed or established).epoch if leads else Epoch(top, "")
     return DurableState(
-        store_id=state.store_id, settled=settled, proposed=proposed, promised=promised
+        store_id=state.store_id, settled=established, proposed=proposed, promised=promised
     )

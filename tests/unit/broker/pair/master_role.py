@@ -10,7 +10,7 @@ from tests.unit.broker.lone import Lone
 
 
 class MasterRole(Lone):
-    epoch = settled = Epoch(7, "master")
+    epoch = established = Epoch(7, "master")
     has_lease = True
 
     def __init__(self, min_copies=2):

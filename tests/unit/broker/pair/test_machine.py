@@ -25,13 +25,13 @@ PAIR = EpochRecord(epoch=E1, members=(A, B), min=2, floor=E1, prev=NO_EPOCH, sta
 ALONE = EpochRecord(epoch=Epoch(2, A), members=(A,), min=1, floor=Epoch(2, A), prev=E1, start=10)
 
 
-def machine(store: str, settled: EpochRecord = PAIR, **kept: object) -> Machine:
-    kept.setdefault("promised", settled.epoch)
-    return Machine(DurableState(store_id=store, settled=settled, **kept), Timing(), NAMESERVERS)
+def machine(store: str, established: EpochRecord = PAIR, **kept: object) -> Machine:
+    kept.setdefault("promised", established.epoch)
+    return Machine(DurableState(store_id=store, settled=established, **kept), Timing(), NAMESERVERS)
 
 
-def master(settled: EpochRecord = PAIR, now: float = 0.0) -> Machine:
-    found = machine(A, settled)
+def master(established: EpochRecord = PAIR, now: float = 0.0) -> Machine:
+    found = machine(A, established)
     found.must_renew = False
     lease(found, now)
     return found
@@ -59,8 +59,8 @@ class Row:
     acks: bool = False
 
 
-def following(record: EpochRecord, settled: EpochRecord, *, store: str = B) -> Machine:
-    found = machine(store, settled)
+def following(record: EpochRecord, established: EpochRecord, *, store: str = B) -> Machine:
+    found = machine(store, established)
     assert found.follow(record, log_end=0) == ""
     save(found)
     return found
@@ -155,13 +155,13 @@ def test_only_durable_state_gives_rights():
     assert found.may_announce()
     lease(found, 0.0)
     assert found.state.settled.epoch == Epoch(2, B)
-    assert found.may_write(0.1) is not None  # settled in memory only
+    assert found.may_write(0.1) is not None  # established in memory only
     save(found, 0.1)
     assert found.may_write(0.1) is None
 
 
 @pytest.mark.parametrize(
-    ("want", "settled", "members", "least", "wait", "own_floor"),
+    ("want", "established", "members", "least", "wait", "own_floor"),
     [
         ("promote", PAIR, (A, B), 2, False, False),
         ("promote", ALONE, (A,), 1, False, True),
@@ -170,15 +170,15 @@ def test_only_durable_state_gives_rights():
         ("force", PAIR, (A,), 1, True, True),
     ],
 )
-def test_record_fields_follow_from_the_command(want, settled, members, least, wait, own_floor):
-    """Members, copies, floor and wait follow from the command and the settled epoch record."""
-    found = master(settled)
+def test_record_fields_follow_from_the_command(want, established, members, least, wait, own_floor):
+    """Members, copies, floor and wait follow from the command and the established epoch record."""
+    found = master(established)
     wish = EpochRequest(want, above=8, follower=B, risk=Risk("me", "why", 0))
     record = found.propose(wish, log_end=77)
     assert (record.members, record.min, record.wait) == (members, least, wait)
     assert record.epoch == Epoch(9, A)
-    assert record.floor == (record.epoch if own_floor else settled.floor)
-    assert (record.prev, record.start) == (settled.epoch, 77)
+    assert record.floor == (record.epoch if own_floor else established.floor)
+    assert (record.prev, record.start) == (established.epoch, 77)
 
 
 def test_a_pair_is_never_changed_to_another_in_one_record():
@@ -190,7 +190,7 @@ def test_a_pair_is_never_changed_to_another_in_one_record():
 ASYNC_PAIR = EpochRecord(epoch=E1, members=(A, B), min=1, floor=E1, prev=NO_EPOCH, start=0)
 
 
-def test_slave_of_a_pair_that_becomes_synchronous_settles_only_with_the_whole_log():
+def test_slave_of_a_pair_that_becomes_synchronous_establishes_only_with_the_whole_log():
     leader, slave = master(ASYNC_PAIR), machine(B, ASYNC_PAIR)
     record = leader.propose(EpochRequest("restore", follower=B, min=2), log_end=77)
     assert (record.members, record.min, record.floor) == ((A, B), 2, record.epoch)
@@ -200,10 +200,14 @@ def test_slave_of_a_pair_that_becomes_synchronous_settles_only_with_the_whole_lo
     assert slave.note_fsynced(77)
 
 
-@pytest.mark.parametrize(("settled", "follower", "copies"), [(ASYNC_PAIR, C, 2), (PAIR, B, 1)])
-def test_change_of_mode_neither_replaces_a_member_nor_lowers_the_copies(settled, follower, copies):
+@pytest.mark.parametrize(("established", "follower", "copies"), [(ASYNC_PAIR, C, 2), (PAIR, B, 1)])
+def test_change_of_mode_neither_replaces_a_member_nor_lowers_the_copies(
+    established, follower, copies
+):
     with pytest.raises(Refused, match="degrade first"):
-        master(settled).propose(EpochRequest("restore", follower=follower, min=copies), log_end=1)
+        master(established).propose(
+            EpochRequest("restore", follower=follower, min=copies), log_end=1
+        )
 
 
 def test_a_rerun_finishes_the_same_record():

@@ -54,7 +54,7 @@ class Master:
         ({"min_copies": 1}, "", "confirmed", 0),
         ({"min_copies": 1, "has_lease": False}, "", "refused", 4),
         ({"is_master": False}, "", "refused", 2),
-        ({"settled": NO_EPOCH}, "", "one copy", 4),
+        ({"established": NO_EPOCH}, "", "one copy", 4),
         ({}, "expects_degrade", "one copy", 4),
         ({}, "may_be_replaced", "refused", 2),
     ],

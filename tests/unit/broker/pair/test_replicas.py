@@ -20,7 +20,7 @@ async def test_a_new_pair_comes_up_and_counts_both_copies(autojump_clock, found)
     a, b = found.a.replica, found.b.replica
     assert a.is_master
     assert a.members == b.members == (a.store_id, b.store_id)
-    assert (a.min_copies, a.settled) == (2, b.settled)
+    assert (a.min_copies, a.established) == (2, b.established)
     assert a.may_write(trio.current_time()) is None
     assert a.counted(b.store_id)
     assert not a.counted("f" * 32)
@@ -89,7 +89,7 @@ async def test_promote_after_the_master_died_needs_no_wait(autojump_clock, found
     found.b.append()
     found.a.start(found.nursery)
     await found.until(found.a, "slave")
-    assert found.a.replica.settled == found.b.replica.settled
+    assert found.a.replica.established == found.b.replica.established
     assert not found.a.replica.leads
 
 
@@ -101,11 +101,11 @@ async def test_one_copy_after_degrade_and_two_again_by_itself(autojump_clock, fo
     await found.send_action(found.a, "degrade")
     await found.until(found.a, "owner")
     assert found.a.replica.may_ack_with_one_copy(trio.current_time())
-    degraded = found.a.replica.settled
+    degraded = found.a.replica.established
     found.b.start(found.nursery)
     await wait_for(lambda: len(found.a.replica.members) == 2 and found.b.state == "slave")
     assert found.a.replica.min_copies == 2
-    assert found.b.replica.settled > degraded
+    assert found.b.replica.established > degraded
 
 
 async def test_a_silent_slave_is_not_restored(autojump_clock, found):
@@ -203,13 +203,13 @@ async def test_a_switchover_that_the_master_outran_changes_nothing(nursery, auto
 
 async def test_restarted_master_takes_a_new_epoch(autojump_clock, found):
     """This is rule 8; the slave follows it into that epoch."""
-    before = found.a.replica.settled
+    before = found.a.replica.established
     found.a.kill()
     await trio.sleep(1)
     found.a.start(found.nursery)
     await found.until(found.a, "owner")
-    assert found.a.replica.settled > before
-    assert found.a.replica.settled.master == before.master
+    assert found.a.replica.established > before
+    assert found.a.replica.established.master == before.master
     await found.until(found.b, "slave")
 
 
@@ -227,7 +227,7 @@ async def test_an_unfinished_promote_is_not_resumed_by_a_restart(autojump_clock,
     epoch = found.b.replica.epoch
     await found.send_action(found.b, "promote", above=epoch.counter)
     await found.until(found.b, "owner")
-    assert found.b.replica.settled == epoch
+    assert found.b.replica.established == epoch
 
 
 async def test_a_replaced_disk_is_a_learner_until_restored(autojump_clock, found):

@@ -7,7 +7,7 @@ from msgspec.structs import replace as replace_fields
 
 from broker_trio.broker.pair.machine import EpochMembers, EpochRequest, Machine
 from broker_trio.model import pair
-from tests.unit.broker.pair.bugs import AnyNameserver, BuildsOnProposal, SettlesAnything
+from tests.unit.broker.pair.bugs import AnyNameserver, BuildsOnProposal, EstablishesAnything
 from tests.unit.broker.pair.epochs_model import LOST, ONE_COPY, STUCK, Rules, search
 
 SETTINGS = {
@@ -94,7 +94,7 @@ WEAKENED = {
     "3: no record builds on a proposal": (Rules(BuildsOnProposal), LOST),
     "4: a lease needs a majority": (Rules(AnyNameserver), LOST),
     "6: a learner's copy does not count": (Rules(CountsLearner), LOST),
-    "11: a new member needs the log": (Rules(SettlesAnything), LOST),
+    "11: a new member needs the log": (Rules(EstablishesAnything), LOST),
     "17: two records": (Rules(SwapsMembers), LOST),
     "17: nothing is acknowledged between": (Rules(DropsToOneCopy, may_degrade=False), ONE_COPY),
     "17: the first raises the floor": (replace(ROLLBACK, machine=DropKeepsFloor), LOST),
@@ -134,7 +134,7 @@ def test_a_master_that_may_not_outbid_its_own_proposal_gets_stuck(monkeypatch):
 def test_one_record_for_a_replacement_loses_a_message_in_the_dangerous_cut():
     """The master has the learner on its side, and the slave has most nameservers."""
     assert search(Rules(SwapsMembers), epochs_max=2).history == (
-        "a: restore c; c copies and settles; in force; SEND_OK; 0 nameservers accept",
+        "a: restore c; c copies and establishes; in force; SEND_OK; 0 nameservers accept",
         "b: promote; in force; 2 nameservers accept",
     )
 

@@ -138,7 +138,7 @@ class World:
 
     # -- after every step --------------------------------------------------------------------------
 
-    def settle_down(self) -> None:
+    def run_by_itself(self) -> None:
         """What happens by itself: time acts, states reach the disk, epoch records are reported."""
         for replica in self.replicas:
             if not replica.up:
@@ -335,7 +335,7 @@ class World:
         held = len(r.log) if self.mode == "mem" else r.synced
         i, machine = r.index, r.machine
         if copy.copy(machine).note_fsynced(held):
-            label = f"{i} settles in {show(record.epoch)}"
+            label = f"{i} establishes in {show(record.epoch)}"
             found.append((label, lambda: void(machine.note_fsynced(held))))
         if machine.may_ack(record.epoch) and len(self.net) < 3 and held > q.match[2]:
             ack = ("ack", q.index, record.epoch, machine.store_id, held)
@@ -544,7 +544,7 @@ def walk(world: World, rng: random.Random, steps: int) -> list[str]:
     trail: list[str] = []
     try:
         for _ in range(steps):
-            world.settle_down()
+            world.run_by_itself()
             world.check()
             found = world.actions()
             if not found:
@@ -567,7 +567,7 @@ def play(world: World, script: list[str]) -> str:
     for line in script:
         word, _, times = line.partition("*")
         for _ in range(int(times or 1)):
-            world.settle_down()
+            world.run_by_itself()
             world.check()
             found = [
                 act
@@ -577,6 +577,6 @@ def play(world: World, script: list[str]) -> str:
             if not found:
                 return f"blocked at {line!r}"
             found[0]()
-    world.settle_down()
+    world.run_by_itself()
     world.check()
     return "done"

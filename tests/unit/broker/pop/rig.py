@@ -6,7 +6,7 @@ import trio
 
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.topic import TopicConfig
-from broker_trio.remoting.dispatch import Request, Response, settle
+from broker_trio.remoting.dispatch import Request, Response, await_later
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.headers.base import from_ext, to_ext
@@ -46,7 +46,7 @@ class Popper:
         command = Command(code, ext=ext or {}, body=body, serialize=serialize)
         result = self.broker.dispatcher.dispatch(Request(self.session, command, 0.0, respond))
         if callable(result):
-            result = await settle(result)
+            result = await await_later(result)
         if isinstance(result, Response):
             return result
         await done.wait()

@@ -162,9 +162,9 @@ async def test_deliveries_belong_to_the_second_in_which_they_were_due(
     assert (delivering.delivered, meter.messages) == (4, 2)
     assert meter.due.milliseconds()["max"] == pytest.approx(2_500, rel=0.01)
     assert meter.service.milliseconds()["max"] == pytest.approx(2_400, rel=0.01)
-    await delivering.settle(4)
+    await delivering.wait_for_deliveries(4)
     before = trio.current_time()
-    await delivering.settle(5)
+    await delivering.wait_for_deliveries(5)
     assert trio.current_time() - before == pytest.approx(5.0)
 
 

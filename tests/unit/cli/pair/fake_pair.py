@@ -31,7 +31,7 @@ NAME = "broker-a"
 
 
 class FakePair:
-    """Two machines and three nameservers whose world is fast: what may settle has settled.
+    """Two machines and three nameservers whose world is fast: what may be established is.
 
     `down`: addresses that refuse; `slow`: nothing comes into force.
     """
@@ -56,9 +56,9 @@ class FakePair:
         self.slow = False
         self.slaves = (ReplicationLag(replica_id=2, bytes=640, messages=4, ms=300, in_sync=True),)
         self.orders: list[str] = []
-        self.settle(A)
+        self.establish(A)
 
-    def settle(self, store: str) -> None:
+    def establish(self, store: str) -> None:
         machine = self.machines[store]
         for _ in range(2):
             if machine.unsaved is not None:
@@ -138,7 +138,7 @@ class FakePair:
         except Refused as refusal:
             return no(refusal.code, refusal.remark)
         if not self.slow and machine.leads:
-            self.settle(store)
+            self.establish(store)
         return yes(bodies.encode(self.status(address)))
 
 
@@ -170,7 +170,7 @@ def degraded(pair: FakePair) -> None:
     """The pair is degraded, and the slave is back."""
     machine = pair.machines[A]
     machine.propose(EpochRequest("degrade"), log_end=100)
-    pair.settle(A)
+    pair.establish(A)
 
 
 def slave_fenced(pair: FakePair) -> None:

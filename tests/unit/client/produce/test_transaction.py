@@ -1,4 +1,4 @@
-"""`mq.transaction` delivers its message if the block succeeds, and checks settle the rest."""
+"""`mq.transaction` delivers its message if the block succeeds, and checks decide the rest."""
 
 import asyncio
 

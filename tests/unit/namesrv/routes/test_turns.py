@@ -6,7 +6,7 @@ import trio
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.errors import Refused
 from broker_trio.namesrv.routes.intake import SLICE
-from broker_trio.remoting.dispatch import Response, settle
+from broker_trio.remoting.dispatch import Response, await_later
 from broker_trio.runtime.slices import at_once
 from broker_trio.wire.bodies.register import PART
 from tests.unit.namesrv.fakes import MASTER, Nameserver, register_body, register_ext
@@ -34,7 +34,7 @@ async def test_others_are_served_while_a_long_registration_is_read(
             await trio.lowlevel.checkpoint()
 
     nursery.start_soon(ask_for_routes)
-    assert (await settle(later)).code == 0
+    assert (await await_later(later)).code == 0
     assert seen.count((17, 17)) >= len(TOPICS) // SLICE
     assert set(seen) <= {(17, 17), (0, 0)}
     assert route_of(server, TOPICS[0]) == 0
@@ -47,7 +47,7 @@ async def test_unregister_after_a_long_registration_wins(server: Nameserver) -> 
     async with trio.open_nursery() as nursery:
         for later in (leaving, registering):
             assert not isinstance(later, Response)
-            nursery.start_soon(settle, later)
+            nursery.start_soon(await_later, later)
             await trio.lowlevel.checkpoint()
     assert server.app.table.brokers == {}
     assert server.register().code == 0  # and at once again
@@ -58,7 +58,7 @@ async def test_a_connection_that_ends_meanwhile_registers_nothing(server: Namese
     later = server.start(REGISTER, register_ext(), register_body(*TOPICS))
     assert not isinstance(later, Response)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(settle, later)
+        nursery.start_soon(await_later, later)
         await trio.lowlevel.checkpoint()
         nursery.cancel_scope.cancel()
     server.app.turns.closed(1)
@@ -79,7 +79,7 @@ async def test_each_part_has_its_own_slices(nursery: trio.Nursery) -> None:
 
     nursery.start_soon(count)
     assert not isinstance(later, Response)
-    await settle(later)
+    await await_later(later)
     assert steps >= 2 * len(TOPICS) // PART
 
 

@@ -54,7 +54,7 @@ async def scratch(entries: list[Entry]) -> dict[str, bytes]:
     disk = SimDisk(random.Random(0))
     index = Index(disk, TINY)
     index.put_all(entries)
-    await index.flush(settle=True)
+    await index.flush(with_slots=True)
     return files(disk)
 
 
@@ -65,7 +65,7 @@ async def restarted(disk: SimDisk, entries: list[Entry], *, clean: bool = False)
     begin = await index.recover(0, clean=clean)
     index.put_all([one for one in entries if one.physical_offset >= begin])
     index.truncate(SIZE * len(entries))
-    await index.flush(settle=True)
+    await index.flush(with_slots=True)
     return index
 
 
@@ -222,7 +222,7 @@ async def test_full_disk_loses_no_key() -> None:
     with pytest.raises(OSError, match="No space"):
         await index.flush()
     disk.capacity_bytes = 1 << 20
-    await index.flush(settle=True)
+    await index.flush(with_slots=True)
     assert files(disk) == await scratch(entries)
 
 
@@ -241,7 +241,7 @@ async def test_full_disk_during_an_early_flush_does_not_stop_indexing(
     index.put_all(entries[20:])
     await trio.sleep(10)
     assert index.changed_count == 0
-    await index.flush(settle=True)
+    await index.flush(with_slots=True)
     assert files(disk) == await scratch(entries)
 
 
@@ -304,7 +304,7 @@ async def test_cancelled_flush_is_made_up_for(index: Index, disk: SimDisk) -> No
         index.put_all(entries[3 * step : 3 * step + 3])
         with trio.move_on_after(step * 0.000_7):
             await index.flush()
-    await index.flush(settle=True)
+    await index.flush(with_slots=True)
     assert files(disk) == await scratch(entries)
 
 
@@ -318,7 +318,7 @@ async def test_truncate_is_the_inverse_of_put(index: Index, disk: SimDisk, keep:
     await index.flush()
     other = [one._replace(properties=properties("other")) for one in log_of(70)[keep:]]
     index.put_all(other)
-    await index.flush(settle=True)
+    await index.flush(with_slots=True)
     assert files(disk) == await scratch(entries[:keep] + other)
 
 
@@ -331,7 +331,7 @@ async def test_records_come_while_a_cut_is_not_durable(index: Index, disk: SimDi
     index.truncate(0)
     index.put_all(entries[:20])
     index.catch_up()
-    await index.flush(settle=True)
+    await index.flush(with_slots=True)
     again = Index(disk, TINY)
     again.load()
     assert await again.recover(0) == 20 * SIZE
@@ -344,7 +344,7 @@ async def test_foreign_files(index: Index, disk: SimDisk, clean: bool) -> None:
     """Apache's files are taken as they are after a clean stop, else the newest is built again."""
     entries = log_of(60)
     index.put_all(entries[:50])
-    await index.flush(settle=True)
+    await index.flush(with_slots=True)
     disk.unlink(INDEX_JOURNAL_PATH)
     again = Index(disk, TINY)
     again.load()
@@ -352,7 +352,7 @@ async def test_foreign_files(index: Index, disk: SimDisk, clean: bool) -> None:
     begin = await again.recover(0, clean=clean)
     assert begin == newest.end_physical + 1 if clean else 0 < begin <= newest.begin_physical
     again.put_all([one for one in entries if one.physical_offset >= begin])
-    await again.flush(settle=True)
+    await again.flush(with_slots=True)
     assert files(disk) == await scratch(entries)
 
 
@@ -360,7 +360,7 @@ async def test_foreign_write_voids_the_journal(index: Index, disk: SimDisk) -> N
     """A file with more items than the journal knows voids the journal."""
     entries = log_of(10)
     index.put_all(entries)
-    await index.flush(settle=True)
+    await index.flush(with_slots=True)
     (name,) = disk.list("index")
     known = IndexHeader._make(HEADER.unpack_from(disk.read(f"index/{name}")))
     ahead = known._replace(item_count=known.item_count + 1)
@@ -376,7 +376,7 @@ async def test_deleted_files_come_back(index: Index, disk: SimDisk, loss: str) -
     """Index files and journal may be deleted: the log brings back the same names and bytes."""
     entries = log_of(60)
     index.put_all(entries)
-    await index.flush(settle=True)
+    await index.flush(with_slots=True)
     if loss != "journal":
         for name in disk.list("index"):
             disk.unlink(f"index/{name}")

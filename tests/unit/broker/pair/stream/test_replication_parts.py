@@ -60,8 +60,8 @@ class Pair(Lone):  # type: ignore[misc]
         return self.alone
 
 
-def ack(written, fsynced=None, *, settled=True, epoch=ONE, store_id=B):
-    return Ack(store_id, epoch, written, written if fsynced is None else fsynced, settled)
+def ack(written, fsynced=None, *, established=True, epoch=ONE, store_id=B):
+    return Ack(store_id, epoch, written, written if fsynced is None else fsynced, established)
 
 
 def followers(role=None, **settings):
@@ -135,13 +135,13 @@ def test_async_flush_ack_counts_written_bytes():
     assert table.held_by(follower) == 150
 
 
-def test_only_the_settled_member_in_this_epoch_counts():
+def test_only_the_established_member_in_this_epoch_counts():
     """Not a learner, not a report, not a connection of another epoch."""
     table = followers()
     attached(table, store_id="0c" * 16, replica_id=3).acked(ack(100), 100, 1.0)
     assert table.held() == -1
     member = attached(table)
-    member.acked(ack(100, settled=False), 100, 1.0)
+    member.acked(ack(100, established=False), 100, 1.0)
     assert table.held() == -1
     member.acked(ack(100, 60), 100, 1.0)
     assert table.held() == 60

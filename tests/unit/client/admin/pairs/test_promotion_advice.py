@@ -12,8 +12,8 @@ class AsynchronousPair(FakePair):
         status = super().status(address, table=table)
         if status.kept is None:
             return status
-        settled = msgspec.structs.replace(status.kept.settled, min=1)
-        kept = msgspec.structs.replace(status.kept, settled=settled)
+        established = msgspec.structs.replace(status.kept.settled, min=1)
+        kept = msgspec.structs.replace(status.kept, settled=established)
         return msgspec.structs.replace(status, kept=kept, mode="async")
 
 

@@ -49,7 +49,7 @@ ALONE: Final = record(4, A)
 def replica(
     number: int,
     state: PairState,
-    settled: EpochRecord = BOTH,
+    established: EpochRecord = BOTH,
     *,
     store: str = "",
     proposed: EpochRecord | None = None,
@@ -58,8 +58,8 @@ def replica(
 ) -> MemberStatus:
     kept = DurableState(
         store_id=store or (A if number == 1 else B),
-        settled=settled,
-        promised=settled.epoch,
+        settled=established,
+        promised=established.epoch,
         proposed=proposed,
         fenced=state == PairState.FENCED,
     )
@@ -77,11 +77,15 @@ def replica(
     )
 
 
-def followed_master(number: int = 1, settled: EpochRecord = BOTH, **fields: Any) -> MemberStatus:
+def followed_master(
+    number: int = 1, established: EpochRecord = BOTH, **fields: Any
+) -> MemberStatus:
     """A master whose slave is in sync."""
     lag = ReplicationLag(replica_id=3 - number, bytes=0, messages=0, ms=0, in_sync=True)
     follower = B if number == 1 else A
-    return replica(number, PairState.MASTER, settled, follower=follower, slaves=(lag,), **fields)
+    return replica(
+        number, PairState.MASTER, established, follower=follower, slaves=(lag,), **fields
+    )
 
 
 def emptied(number: int) -> MemberStatus:

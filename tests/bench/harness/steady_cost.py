@@ -21,7 +21,7 @@ class Window(NamedTuple):
     compiler_share: float  # of the JVMs' CPU time
 
 
-def has_settled(windows: Sequence[Window]) -> bool:
+def is_steady(windows: Sequence[Window]) -> bool:
     if len(windows) < 2 * SPAN:
         return False
     earlier, latest = windows[-2 * SPAN : -SPAN], windows[-SPAN:]
@@ -31,16 +31,19 @@ def has_settled(windows: Sequence[Window]) -> bool:
 
 
 def warm_up(run_window: Callable[[], Window], seconds_max: float) -> list[Window]:
-    """Run windows until the cost has settled or the time is over, and at least one."""
+    """Run windows until the cost has levelled off or the time is over, and at least one."""
     windows = [run_window()]
-    while not has_settled(windows) and sum(one.seconds for one in windows) < seconds_max:
+    while not is_steady(windows) and sum(one.seconds for one in windows) < seconds_max:
         windows.append(run_window())
     return windows
 
 
 def describe(windows: Sequence[Window]) -> str:
     seconds = sum(one.seconds for one in windows)
-    if not has_settled(windows):
-        return f"**Apache's cost had not settled after {seconds:.0f} s, which may favour us.**"
+    if not is_steady(windows):
+        return f"**Apache's cost had not levelled off after {seconds:.0f} s, which may favour us.**"
     factor = windows[0].cost_us / median(one.cost_us for one in windows[-SPAN:])
-    return f"Apache's cost settled after {seconds:.0f} s of load, from {factor:.1f} times as much."
+    return (
+        f"Apache's cost levelled off after {seconds:.0f} s of load, "
+        f"from {factor:.1f} times as much."
+    )
