@@ -21,13 +21,16 @@
     - name: Look for retentions that an older release ignored
       ansible.builtin.import_tasks: tasks/old_retentions.yml
 
-    - name: Fail if no pair fits a topic
+    - name: Fail if no pair fits a topic, or an attribute is wrong
       ansible.builtin.assert:
         that: topics_problems | length == 0
         fail_msg: "{{ topics_problems | join('\n') }}"
         quiet: true
       vars:
-        topics_problems: "{{ hostvars | broker_trio.cluster.placement_problems(groups, ignored_retentions) }}"
+        topics_problems: >-
+          {{ hostvars | broker_trio.cluster.placement_problems(groups, ignored_retentions)
+             + {'topics': topics | default([]), 'groups_of_consumers': groups_of_consumers | default([])}
+               | broker_trio.cluster.attribute_problems }}
       run_once: true
 
     - name: Show the plan
@@ -56,6 +59,7 @@
         excluded: "{{ hostvars | broker_trio.cluster.excluded_brokers(groups, topic if has_retention else {}) }}"
         lite: "{{ topic.lite | default(false) }}"
         lite_expiration_minutes: "{{ topic.lite_expiration_minutes | default(-1) }}"
+        attributes: "{{ topic.attributes | default({}) }}"
         even_with_messages: "{{ topic.even_with_messages | default(false) }}"
         max_unread: "{{ topic.max_unread | default(omit) }}"
         guard: "{{ hostvars | broker_trio.cluster.is_deletion_guarded(groups) and not must_compare_all | default(false) }}"
@@ -79,6 +83,7 @@
         filter_wait_s: "{{ consumers.filter_wait | default(omit) }}"
         lite_parent: "{{ consumers.lite_parent | default(omit) }}"
         lite_mode: "{{ consumers.lite_mode | default('shared') | lower }}"
+        attributes: "{{ consumers.attributes | default({}) }}"
         even_with_messages: "{{ consumers.even_with_messages | default(false) }}"
         state: "{{ consumers.state | default('present') | lower }}"
       loop: "{{ declared_groups }}"

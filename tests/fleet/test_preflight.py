@@ -6,6 +6,7 @@ import pytest
 
 from broker_trio.ops.lab.faults import Faults
 from tests.fleet.plays import Fleet
+from tests.unit.playbooks.attributes import declare_all_attributes
 from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
@@ -130,3 +131,13 @@ def test_unknown_key_is_named_and_the_command_lines_spelling_applied(
     topics = [{"name": "chats", "lite": True, "lite_expiration_minutes": 720}]
     groups = [{"name": "bots", "lite_parent": "chats", "lite_mode": "wildcard"}]
     assert not small.play("topics", topics=topics, groups_of_consumers=groups).changed_tasks
+
+
+def test_every_attribute_is_applied_once_and_a_wrong_one_changes_nothing(small: Fleet) -> None:
+    declared = declare_all_attributes("tagged", "taggers")
+    wrong = [{"name": "tagged", "attributes": {"message.typ": "FIFO"}}]
+    refused = small.play("site", good=False, topics=wrong)
+    assert "attribute message.typ cannot be set for a topic" in refused.failures
+    assert refused.changed_tasks == set()
+    assert small.play("topics", **declared).changed_tasks
+    assert not small.play("topics", **declared).changed_tasks

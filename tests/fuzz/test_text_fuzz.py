@@ -4,7 +4,6 @@ from base64 import urlsafe_b64encode
 
 import pytest
 
-from broker_trio.broker.admin.attributes import parse_attributes
 from broker_trio.broker.admin.runtime import parse_properties_text
 from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.parse.addresses import read_cluster_url
@@ -15,6 +14,7 @@ from broker_trio.model.parse.text_files import decode_text
 from broker_trio.model.parse.times import read_duration, read_time
 from broker_trio.model.parse.toml import read_toml
 from broker_trio.model.settings.apache import read_levels
+from broker_trio.model.settings.attribute_values import parse_attributes
 from broker_trio.model.settings.placement import RESERVE_TIME, read_retention, retention_hours_of
 from broker_trio.model.sql.compiler import compile_sql
 from broker_trio.proxy.calls.tokens import read_handle, read_transaction_id

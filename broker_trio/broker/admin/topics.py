@@ -10,7 +10,7 @@ from typing import Any, Final, final
 
 import msgspec
 
-from broker_trio.broker.admin.attributes import OF_TOPICS, merged_attributes, parse_attributes
+from broker_trio.broker.admin.attributes import OF_TOPICS, merged_attributes
 from broker_trio.broker.admin.changes import (
     DELETIONS_MAX,
     names_to_delete,
@@ -30,6 +30,7 @@ from broker_trio.model import names
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.route import MessageQueue
+from broker_trio.model.settings.attribute_values import parse_attributes
 from broker_trio.model.settings.placement import RESERVE_TIME
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.dispatch import Later, Request, Response, Route

@@ -15,6 +15,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.guard import Loss, LossRefused, must_count, refuse
 from broker_trio.model.group import FILTER_WAIT, FILTER_WAIT_MAX_S
 from broker_trio.model.parse.quantities import Quantity
+from broker_trio.ops.actions.attributes import compare_attributes, read_wanted
 from broker_trio.ops.actions.consent import Consent
 from broker_trio.ops.connection.run import ClusterTarget, run, wait_for_local_cluster
 from broker_trio.ops.text import one_line
@@ -139,6 +140,12 @@ def binding_lines(rows: list[dict[str, Any]]) -> list[str]:
 @click.option("--broadcast/--no-broadcast", default=None, help="Allow broadcast consumption.")
 @lite_mode_option
 @filter_wait_option
+@click.option(
+    "--attributes",
+    default="",
+    help="Attributes to set and remove: +priority.factor=50,-other, or a JSON object in which null "
+    "removes.",
+)
 @deleting_command
 def change(
     *,
@@ -149,6 +156,7 @@ def change(
     broadcast: bool | None,
     lite_mode: "LiteMode | None",
     filter_wait: int | None,
+    attributes: str,
     confirmation: Confirmation,
 ) -> None:
     """Change the given settings of a group.
@@ -162,24 +170,43 @@ def change(
         "consume_broadcast_enable": broadcast,
     }
     changes = {member: value for member, value in wanted.items() if value is not None}
-    if not changes and lite_mode is None and filter_wait is None:
+    if not changes and lite_mode is None and filter_wait is None and not attributes:
         raise click.UsageError(
             "nothing to change: --retries, --disable, --ordered, --broadcast, --lite-mode, "
-            "--filter-wait"
+            "--filter-wait, --attributes"
         )
+    signed: dict[str, str] = {}
+    compared: dict[str, Any] = {}
+    if attributes:
+        signed, compared = plan_attributes(confirmation.target, name, attributes)
 
     async def work(admin: "Admin", consent: Consent) -> "dict[str, SubscriptionGroupConfig]":
-        attributes = plan_filter_wait(filter_wait)
+        planned = signed | plan_filter_wait(filter_wait)
         if lite_mode is not None:
-            attributes |= await admin.lite.plan_mode(name, lite_mode)
-        return await admin.groups.change(name, changes, attributes=attributes, **consent)
+            planned |= await admin.lite.plan_mode(name, lite_mode)
+        return await admin.groups.change(name, changes, attributes=planned, **consent)
 
     found, loss = confirmation.carry_out(work, {"group": name})
     print_result(
-        confirmation.tree(configs_to_json(name, found), loss),
+        confirmation.tree(configs_to_json(name, found) | compared, loss),
         lambda: print_configs(f"dry run: {name}" if confirmation.dry_run else name, found),
         as_json=confirmation.as_json,
     )
+
+
+def plan_attributes(
+    target: ClusterTarget, name: str, text: str
+) -> tuple[dict[str, str], dict[str, Any]]:
+    """Read `--attributes`. Returns them with their signs, and what they change as JSON."""
+    try:
+        wanted = read_wanted("group", text)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="--attributes") from None
+    present = run(target, lambda known: known.admin.groups.configs(name))
+    signed = {
+        f"-{key}" if value is None else f"+{key}": value or "" for key, value in wanted.items()
+    }
+    return signed, {"attribute_changes": compare_attributes(present, wanted)}
 
 
 def print_configs(title: str, found: "Mapping[str, SubscriptionGroupConfig]") -> None:

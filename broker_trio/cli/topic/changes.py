@@ -3,6 +3,7 @@
 import shlex
 from functools import partial
 from pathlib import Path
+from typing import Any, Final
 
 import click
 
@@ -15,16 +16,19 @@ from broker_trio.cli.topic.replay import check_backups
 from broker_trio.model.message import pending_text
 from broker_trio.model.parse.times import describe_ambiguity
 from broker_trio.model.settings.placement import read_retention
+from broker_trio.ops.actions.attributes import (
+    compare_topic,
+    is_json_object,
+    read_wanted,
+)
 from broker_trio.ops.actions.topics import PERMS, config_lines, create_topic, describe_ignored
 from broker_trio.ops.connection.advice import next_command
-from broker_trio.ops.connection.run import run, wait_for_local_cluster
+from broker_trio.ops.connection.run import ClusterTarget, run, wait_for_local_cluster
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.views.topics import config_to_json
 
 queues_type = click.IntRange(1, 65_536)
-attributes_option = click.option(
-    "--attributes", default="", help="Attributes to set and remove: +message.type=FIFO,-other"
-)
+ATTRIBUTES_HELP: Final = "Attributes to set and remove: +message.type=FIFO,-other"
 
 
 def check_retention(text: str) -> str:
@@ -53,7 +57,7 @@ def check_retention(text: str) -> str:
 @click.option("--cluster", default="", help="Only brokers of this cluster.")
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
 @click.option("--order", is_flag=True, help="Keep queue numbers fixed for ordered messages.")
-@attributes_option
+@click.option("--attributes", default="", help=ATTRIBUTES_HELP)
 @click.option(
     "--retention",
     type=check_retention,
@@ -123,7 +127,9 @@ def create(
     "--perm", type=click.Choice(sorted(PERMS)), help="Whether clients may read (r) and write (w)."
 )
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
-@attributes_option
+@click.option(
+    "--attributes", default="", help=f"{ATTRIBUTES_HELP}, or a JSON object in which null removes."
+)
 @deleting_command
 def change(
     *,
@@ -154,6 +160,9 @@ def change(
         raise click.UsageError(
             "nothing to change: --queues, --read-queues, --write-queues, --perm, --attributes"
         )
+    compared: dict[str, Any] = {}
+    if is_json_object(attributes):
+        attributes, compared = plan_attributes(confirmation.target, name, attributes)
     found, loss = confirmation.carry_out(
         lambda admin, consent: admin.topics.change(
             name, changes, broker, attributes=attributes, **consent
@@ -169,8 +178,19 @@ def change(
     notes = []
     if attributes and not confirmation.dry_run:
         notes = run(confirmation.target, lambda known: describe_ignored(known.admin, name))
-    tree = {"topic": name, "brokers": rows, **({"notes": notes} if notes else {})}
+    tree = {"topic": name, "brokers": rows, **compared, **({"notes": notes} if notes else {})}
     confirmation.print_result(tree, loss, *config_lines(name, rows), *notes)
+
+
+def plan_attributes(target: ClusterTarget, name: str, text: str) -> tuple[str, dict[str, Any]]:
+    """Read attributes in JSON. Returns them as `+a=b,-c`, and what they change as JSON."""
+    try:
+        wanted = read_wanted("topic", text)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="--attributes") from None
+    changes = run(target, lambda known: compare_topic(known.admin, name, wanted))
+    pieces = (f"-{key}" if value is None else f"+{key}={value}" for key, value in wanted.items())
+    return ",".join(pieces), {"attribute_changes": changes}
 
 
 @click.command()

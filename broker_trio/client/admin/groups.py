@@ -109,6 +109,12 @@ def _change_attributes(
     return msgspec.structs.replace(config, attributes=attributes)
 
 
+def _drop_markers(config: SubscriptionGroupConfig) -> SubscriptionGroupConfig:
+    """Return the configuration as a broker stores it, without the markers of removed attributes."""
+    kept = {key: value for key, value in config.attributes.items() if key[:1] != "-"}
+    return msgspec.structs.replace(config, attributes=kept)
+
+
 def _attribute_changes(present: Mapping[str, str], wanted: Mapping[str, str]) -> dict[str, str]:
     """Return the attributes that differ, each with the `+` or `-` that Apache's broker needs."""
     return {
@@ -314,8 +320,9 @@ class Groups:
                 "allowed to read",
                 confirmed=accept_loss,
             )
+        stored = {name: _drop_markers(config) for name, config in after.items()}
         if dry_run:
-            return Asked(dict(after), before.problems).some()
+            return Asked(stored, before.problems).some()
 
         async def one(name: str) -> SubscriptionGroupConfig:
             config = after[name]
@@ -328,8 +335,7 @@ class Groups:
                 RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP,
                 body=lambda serialize: encode_body(sent, serialize),
             )
-            kept = {key: value for key, value in config.attributes.items() if key[:1] != "-"}
-            return msgspec.structs.replace(config, attributes=kept)
+            return stored[name]
 
         asked = await ask_each({name: name for name in after}, one)
         return Asked(asked.answers, {**before.problems, **asked.problems}).done()

@@ -10,15 +10,20 @@ its own copy of a topic's or group's settings, so `Declared.bring_about` compare
 The *lite options* concern lite topics. They make a topic their parent, or bind a group to one.
 """
 
+import json
+
 from . import rmq_cli
 
 OPTIONS = {
     **rmq_cli.OPTIONS,
     "name": {"type": "str", "required": True},
     "even_with_messages": {"type": "bool", "default": False},
+    "attributes": {"type": "dict", "default": {}},
     "coming": {"type": "list", "elements": "str", "default": []},
     "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
 }
+NOT_APPLIED = "%s %s: this release does not apply the inventory's attributes; 0.13.0 does"
+NOT_COMPARED = "%s %s: its attributes on %s were not checked; see broker-trio cluster list"
 
 
 class Declared:
@@ -104,7 +109,38 @@ class Declared:
             # One command creates it if it is new and belongs on all brokers; else one per broker.
             self.create(missing if exists or brokers != everybody else [])
         after = dict.fromkeys(sorted(brokers), want)
-        self.end(bool(missing or differs), before, after, plan)
+        changes = {}
+        if attributes := self.params["attributes"]:
+            after.update({broker: {**want, "attributes": attributes} for broker in missing})
+            if exists or not check:
+                changes = self.apply_attributes(before)
+        for broker in before.keys() & changes.keys():
+            for side, settings in (("before", before), ("after", after)):
+                values = {name: change[side] for name, change in changes[broker].items()}
+                settings[broker] = {**settings[broker], "attributes": values}
+        self.end(bool(missing or differs or changes), before, after, plan)
+
+    def apply_attributes(self, before):
+        """Have the command check and compare the attributes, and set them if any differs.
+
+        Returns the differences by broker, each as `{name: {before, after}}`.
+        """
+        name = self.params["name"]
+        option = ["--attributes", json.dumps(self.params["attributes"])]
+        words = [self.kind, "change", name, *option, "--dry-run"]
+        result = self.cli.ask(*words)
+        output = {} if result.lacks_option else self.cli.checked(result, words)
+        if "attribute_changes" not in output:
+            self.module.warn(NOT_APPLIED % (self.kind, name))
+            return {}
+        compared = output["attribute_changes"]
+        silent = sorted(set(before) - set(compared))
+        if silent:
+            self.module.warn(NOT_COMPARED % (self.kind, name, ", ".join(silent)))
+        changes = {broker: differences for broker, differences in compared.items() if differences}
+        if changes and not self.module.check_mode:
+            self.change("change", *option)
+        return changes
 
     def create(self, brokers):
         """Create it on these brokers, or on all where none is named."""

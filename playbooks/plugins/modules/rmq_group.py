@@ -50,6 +50,12 @@ options:
     choices: [shared, exclusive, wildcard]
     default: shared
   even_with_messages: {description: Delete or disable it in spite of unread messages., type: bool, default: false}
+  attributes:
+    description:
+      - Attributes by name, such as C(priority.factor). Null removes one, and those not named stay as they are.
+      - The command checks and compares them, and refuses those that the lite options set. Needs release 0.13.0 on the hosts.
+    type: dict
+    default: {}
   state:
     description: C(present) creates the group or changes its settings. C(absent) deletes it.
     type: str

@@ -66,6 +66,12 @@ options:
     description: Fail, and not only warn, if lite topics would expire sooner while the topic has unread messages.
     type: bool
     default: false
+  attributes:
+    description:
+      - Attributes by name, such as C(message.type). Null removes one, and those not named stay as they are.
+      - The command checks and compares them, and refuses those that I(retention_hours) and the lite options set. Needs release 0.13.0 on the hosts.
+    type: dict
+    default: {}
   state:
     description: C(present) creates the topic or changes its settings. C(absent) deletes it with its messages.
     type: str

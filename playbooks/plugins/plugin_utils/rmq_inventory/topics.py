@@ -18,6 +18,8 @@ from jinja2.exceptions import UndefinedError
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.parse.times import describe_ambiguity, read_expiration, refuse_ambiguity
 from broker_trio.model.parse.words import read_boolean
+from broker_trio.model.settings.attribute_values import Kind
+from broker_trio.model.settings.declared import read_declared
 from broker_trio.model.settings.placement import read_retention
 
 from .variables import Variables, read_trees
@@ -34,7 +36,8 @@ def _negate(value: object) -> bool:
     return not read_boolean(value)
 
 
-COMMON = ("name", "state", "even_with_messages")
+COMMON = ("name", "state", "even_with_messages", "attributes")
+KINDS: dict[str, Kind] = {"topics": "topic", "groups_of_consumers": "group"}
 # The keys that an entry may have, by variable. Those with `lite` are for RocketMQ's lite topics.
 KEYS = {
     "topics": (
@@ -71,10 +74,14 @@ ALIASES = {
 
 
 class ReadEntry(NamedTuple):
-    """An entry with one spelling for each key, and a line for each key that was left out."""
+    """An entry with one spelling for each key, and a line for each key that was left out.
+
+    `problem` says why its attributes are refused. The entry then lacks them.
+    """
 
     normalized: dict[str, Any]
     warnings: list[str]
+    problem: str = ""
 
 
 def normalized_entries(value: Any, variable: str) -> list[dict[str, Any]]:
@@ -132,14 +139,44 @@ def _read_entry(entry: Mapping[str, Any], variable: str) -> ReadEntry:
             # Only a warning: before 0.11 the key had no meaning, so it may hold an operator's note.
             del normalized["retention"]
             warnings.append(f"{variable}: retention of {entry['name']!r} is ignored: {error}")
-    return ReadEntry(normalized, warnings)
+    return _read_attributes(normalized, warnings, variable)
+
+
+def _read_attributes(entry: dict[str, Any], warnings: list[str], variable: str) -> ReadEntry:
+    """Have the package read an entry's `attributes`. No file of the playbooks knows any of them."""
+    keys = {key: value for key, value in entry.items() if key != "attributes"}
+    attributes = entry.get("attributes")
+    if not attributes:
+        return ReadEntry(keys, warnings)
+    if not isinstance(attributes, Mapping):
+        # Only a warning: before 0.13 the key had no meaning, so it may hold an operator's note.
+        warning = (
+            f"{variable}: attributes of {entry['name']!r} is ignored: {attributes!r} is not a "
+            "dictionary; write a line NAME: VALUE for each below it"
+        )
+        return ReadEntry(keys, [*warnings, warning])
+    try:
+        return ReadEntry(read_declared(KINDS[variable], entry), warnings)
+    except ValueError as error:
+        return ReadEntry(keys, warnings, f"{variable}: {entry['name']!r}: {error}")
+
+
+def attribute_problems(variables: Variables) -> list[str]:
+    """A line for each entry whose attributes are refused. They stop the plays that apply them."""
+    problems = []
+    for variable in KEYS:
+        with suppress(ValueError, UndefinedError):  # `topic_warnings` reports an unreadable list.
+            problems += [
+                entry.problem for entry in _read_entries(variables.get(variable), variable)
+            ]
+    return list(filter(None, problems))
 
 
 def unknown_key_warnings(value: Any, variable: str) -> list[str]:
     """A line for each key that is ignored, with the nearest one. Raises `ValueError`."""
     known = KEYS[variable]
     warnings = []
-    for entry, left_out in _read_entries(value, variable):
+    for entry, left_out, _ in _read_entries(value, variable):
         warnings += left_out
         for key in sorted(entry.keys() - set(known)):
             near = difflib.get_close_matches(key.lower(), [*known, *ALIASES[variable]], 1)
@@ -153,6 +190,7 @@ def topic_warnings(variables: Variables) -> Iterator[str]:
 
     They are not errors, because a mistake in a topic must not prevent a restart or a repair.
     """
+    yield from attribute_problems(variables)
     for variable in KEYS:
         try:
             yield from unknown_key_warnings(variables.get(variable), variable)

@@ -5,14 +5,10 @@ import json
 import msgspec
 import pytest
 
-from broker_trio.broker.admin.attributes import (
-    OF_GROUPS,
-    OF_TOPICS,
-    merged_attributes,
-    parse_attributes,
-)
+from broker_trio.broker.admin.attributes import OF_GROUPS, OF_TOPICS, merged_attributes
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SimpleSubscription, SubscriptionGroupConfig
+from broker_trio.model.settings.attribute_values import parse_attributes
 from broker_trio.model.settings.attributes import (
     GROUP_EFFECTS,
     STATIC,

@@ -1,0 +1,95 @@
+"""Reads the option `--attributes` of a change, and compares it with what the brokers have.
+
+The playbooks pass an inventory's `attributes:` on as a JSON object. They learn from the comparison
+whether anything differs, so they need not know any attribute.
+"""
+
+import json
+import shlex
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Final
+
+from broker_trio.client.errors import InvalidArgument
+from broker_trio.model.errors import Refused
+from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.model.lite import LITE_TYPE, is_lite_parent
+from broker_trio.model.settings.attribute_values import (
+    MESSAGE_TYPE,
+    Kind,
+    parse_attributes,
+    read_attribute,
+)
+from broker_trio.model.settings.declared import find_key
+from broker_trio.model.topic import TopicConfig
+
+if TYPE_CHECKING:
+    from broker_trio.client.admin.admin import Admin
+
+Wanted = Mapping[str, str | None]
+"""Attributes by name; None for one that is to be removed."""
+
+COMMANDS_OF_KEYS: Final = {
+    "retention": "topic create NAME --retention DURATION",
+    "lite": "topic create NAME --lite",
+    "lite_expiration_minutes": "topic create NAME --lite --lite-expiration DURATION",
+    "lite_parent": "group create NAME --lite-parent TOPIC",
+    "lite_mode": "group change NAME --lite-mode MODE",
+}
+
+
+def is_json_object(text: str) -> bool:
+    return text.lstrip().startswith("{")
+
+
+def read_wanted(kind: Kind, text: str) -> Wanted:
+    """Read a JSON object, or `+a=b,-c`. Raises `ValueError`.
+
+    An attribute that has an option of its own is refused, because only that option is checked for
+    the messages that it could lose.
+    """
+    wanted = {}
+    for name, written in _parse_text(text).items():
+        wanted[name] = read_attribute(kind, name, written)
+        same = find_key(name, wanted[name])
+        if same is not None and same.is_replaced:
+            raise ValueError(f"attribute {name} is set by broker-trio {COMMANDS_OF_KEYS[same.key]}")
+    return wanted
+
+
+def _parse_text(text: str) -> dict[str, object]:
+    try:
+        if is_json_object(text):
+            return dict(json.loads(text))
+        changes = parse_attributes(text)
+    except (json.JSONDecodeError, RecursionError) as error:
+        raise ValueError(f"the attributes are not valid JSON: {error}") from None
+    except Refused as refusal:
+        raise ValueError(refusal.remark) from None
+    return {name[1:]: value if name[0] == "+" else None for name, value in changes.items()}
+
+
+async def compare_topic(admin: "Admin", topic: str, wanted: Wanted) -> dict[str, Any]:
+    """`compare_attributes` for a topic. Raises `InvalidArgument` if that hides lite topics."""
+    present = await admin.topics.configs(topic)
+    new_type = wanted.get(MESSAGE_TYPE, LITE_TYPE)
+    if new_type != LITE_TYPE and any(map(is_lite_parent, present.values())):
+        raise InvalidArgument(
+            f"topic {topic} is a parent of lite topics, which nobody could read with another "
+            f"{MESSAGE_TYPE}. To give them up: broker-trio topic change {shlex.quote(topic)} "
+            f"--attributes +{MESSAGE_TYPE}={new_type or 'NORMAL'}"
+        )
+    return compare_attributes(present, wanted)
+
+
+def compare_attributes(
+    present: Mapping[str, TopicConfig | SubscriptionGroupConfig], wanted: Wanted
+) -> dict[str, Any]:
+    """For each broker, the attributes that differ there: `{name: {before, after}}`, as JSON."""
+    return {
+        broker: {
+            name: {"before": config.attributes.get(name), "after": value}
+            for name, value in wanted.items()
+            if config.attributes.get(name) != value
+        }
+        for broker, config in present.items()
+    }

@@ -1,0 +1,208 @@
+"""An inventory's `attributes:` reach real brokers through topics.yml's tasks and their modules."""
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from broker_trio.broker.admin.attributes import OF_GROUPS, OF_TOPICS
+from broker_trio.model.group import DIFFERING_FILTERS, PAUSED_SINCE
+from broker_trio.model.settings.attribute_values import GROUP_VALUES
+from tests.unit.cli.live import Live, live
+from tests.unit.playbooks.attributes import declare_all_attributes
+from tests.unit.playbooks.modules import OnCluster, Played, run
+from tests.unit.playbooks.playbooks import PLAYBOOKS, filters
+from tests.unit.playbooks.tasks import find_task, load
+
+pytestmark = pytest.mark.medium
+f = filters()
+GROUPS = "groups_of_consumers"
+TASKS = {
+    "topics": ("Apply topics", "rmq_topic", "topic"),
+    GROUPS: ("Apply consumer groups", "rmq_group", "consumers"),
+}
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Live]:
+    with live(brokers=2) as running:
+        yield running
+
+
+def apply(
+    cluster: Live, variable: str, entry: dict[str, Any], *, check_mode: bool = False, **more: Any
+) -> dict[str, Any]:
+    """Run the task of topics.yml for one entry of the inventory."""
+    task, module, item = TASKS[variable]
+    assert f.attribute_problems({variable: [entry]}) == []
+    (normalized,) = f.normalized_entries([entry], variable)
+    field = f"broker_trio.cluster.{module}"
+    given = {item: normalized, "ignored_retentions": []}
+    params = find_task("topics.yml", task, field).evaluate(field, given)
+    del params["program"]
+    params.pop("excluded", None)  # The example inventory has other brokers.
+    return run(module, OnCluster(cluster, check_mode=check_mode, **params | more))
+
+
+def read_stored(cluster: Live, variable: str, name: str) -> list[dict[str, str]]:
+    """The attributes on each broker."""
+    subject = "topics" if variable == "topics" else "groups"
+    configs = cluster.do(lambda it: getattr(it.admin, subject).configs(name))
+    return [config.attributes for config in configs.values()]
+
+
+@pytest.mark.parametrize("exists", [False, True])
+def test_every_attribute_reaches_every_broker_once(cluster: Live, exists: bool) -> None:
+    declared = declare_all_attributes(f"all-{exists:d}", f"readers-{exists:d}")
+    for variable, known in (("topics", OF_TOPICS), (GROUPS, GROUP_VALUES)):
+        (entry,) = declared[variable]
+        if exists:
+            apply(cluster, variable, {"name": entry["name"]})
+        modes = (True, False, True, False)
+        results = [apply(cluster, variable, entry, check_mode=check) for check in modes]
+        assert [one.get("msg") for one in results] == [None] * 4
+        assert [one["changed"] for one in results] == [True, True, False, False]
+        wanted = {name: str(entry["attributes"][name]).replace("True", "true") for name in known}
+        assert read_stored(cluster, variable, entry["name"]) == [wanted] * 2
+
+
+def test_only_the_brokers_own_attributes_cannot_be_declared() -> None:
+    assert OF_GROUPS.keys() - GROUP_VALUES.keys() == {PAUSED_SINCE, DIFFERING_FILTERS}
+
+
+@pytest.mark.parametrize(
+    ("variable", "name", "first", "then"),
+    [("topics", "message.type", "FIFO", "DELAY"), (GROUPS, "priority.factor", "5", "70")],
+)
+def test_attribute_is_shown_changed_left_alone_and_removed(
+    cluster: Live, variable: str, name: str, first: str, then: str
+) -> None:
+    def declare(value: object, **more: Any) -> dict[str, Any]:
+        return apply(cluster, variable, {"name": "one", "attributes": {name: value}}, **more)
+
+    def read_values() -> set[str | None]:
+        return {each.get(name) for each in read_stored(cluster, variable, "one")}
+
+    declare(first.lower())
+    diff = declare(then, check_mode=True)["diff"]
+    shown = [diff[side]["broker-b"]["attributes"] for side in ("before", "after")]
+    assert (shown, read_values()) == ([{name: first}, {name: then}], {first})
+    assert not apply(cluster, variable, {"name": "one"})["changed"]
+    assert (declare(then)["changed"], read_values()) == (True, {then})
+    assert [declare(None)["changed"] for _ in range(2)] == [True, False]
+    assert read_values() == {None}
+
+
+@pytest.mark.parametrize(
+    ("variable", "keys", "attributes", "cause"),
+    [
+        ("topics", {}, {"message.typ": "FIFO"}, "message.typ cannot be set for a topic, is it mes"),
+        ("topics", {}, {"message.type": "FIFO,+reserve.time=1"}, "reserve.time=1' is none of"),
+        ("topics", {}, {"reserve.time": "30d"}, "reserve.time: '30d' is not a number"),
+        ("topics", {}, {"reserve.time": True}, "reserve.time: 'True' is not a number"),
+        ("topics", {}, {"reserve.time": 10**9}, "is too long"),
+        ("topics", {"retention": "30d"}, {"reserve.time": 1}, "1 contradicts retention: 30d"),
+        ("topics", {"lite": "yes"}, {"message.type": "FIFO"}, "FIFO contradicts lite: yes"),
+        ("topics", {"lite": False}, {"message.type": "LITE"}, "LITE contradicts lite: False"),
+        ("topics", {}, {"lite.topic.expiration": -1}, "lite.topic.expiration needs lite: true"),
+        (
+            "topics",
+            {"lite": True, "lite_expiration": "12h"},
+            {"lite.topic.expiration": 60},
+            "60 contradicts lite_expiration_minutes: 720",
+        ),
+        (GROUPS, {}, {PAUSED_SINCE: 1}, "paused.since cannot be set for a group"),
+        (GROUPS, {}, {"priority.factor": 101}, "'101' is not a number from 0 to 100"),
+        (GROUPS, {"filter_wait": "10m"}, {"filter.wait.seconds": None}, "null contradicts filter"),
+        (GROUPS, {"lite_parent": "a"}, {"lite.bind.topic": "b"}, "b contradicts lite_parent: a"),
+        (GROUPS, {}, {"lite.bind.topic": None}, "lite.bind.topic cannot be removed"),
+        (GROUPS, {}, {"lite.sub.model": "Shared"}, "need lite_parent"),
+        (
+            GROUPS,
+            {"lite_parent": "a"},
+            {"lite.sub.model": "Exclusive", "lite.sub.wildcard": True},
+            "lite.sub.wildcard: true contradicts attribute lite.sub.model: Exclusive",
+        ),
+    ],
+)
+def test_wrong_attribute_is_refused_by_name(
+    variable: str, keys: dict[str, Any], attributes: dict[str, Any], cause: str
+) -> None:
+    (problem,) = f.attribute_problems({variable: [{"name": "a", **keys, "attributes": attributes}]})
+    assert problem.startswith(f"{variable}: 'a': ")
+    assert cause in problem
+
+
+@pytest.mark.parametrize("book", ["site.yml", "scale_out.yml", "topics.yml"])
+def test_playbooks_that_apply_attributes_check_them_first(book: str) -> None:
+    given: dict[str, Any] = {"topics": [{"name": "a", "attributes": {"colour": "red"}}]}
+    if book == "topics.yml":
+        task = find_task(book, "Fail if no pair fits", "topics_problems")
+        problems = task.evaluate("topics_problems", given | {"ignored_retentions": []})
+    else:
+        task = find_task("preflight.yml", "Collect all problems", "preflight_all")
+        task = task._replace(entry=load(PLAYBOOKS / book)[0])
+        given = {"hostvars": {"ns": given}, "groups": {"nameservers": ["ns"], "brokers": []}}
+        problems = task.evaluate("preflight_more", given | {"preflight_ignored_retentions": []})
+    assert "attribute colour cannot be set" in problems[-1]
+
+
+def test_key_and_attribute_may_agree_in_any_spelling() -> None:
+    entry = {"name": "a", "retention": "30d", "attributes": {"reserve.time": 720}}
+    assert f.normalized_entries([entry], "topics") == [entry | {"attributes": {}}]
+
+
+def test_note_under_the_key_attributes_is_ignored_as_in_0_12() -> None:
+    topics = [{"name": "a", "attributes": "ask the shop's team"}]
+    assert f.attribute_problems({"topics": topics}) == []
+    assert "is not a dictionary" in f.unknown_key_warnings(topics, "topics")[0]
+
+
+def test_retention_as_an_attribute_needs_a_broker_that_keeps_it(cluster: Live) -> None:
+    refused = apply(cluster, "topics", {"name": "long", "attributes": {"reserve.time": 9000}})
+    assert "no broker keeps messages for more than 3d" in refused["msg"]
+
+
+def test_no_attribute_gets_round_the_checks_of_unread_lite_topics(cluster: Live) -> None:
+    def declare(attributes: dict[str, Any], **keys: Any) -> dict[str, Any]:
+        entry = {"name": "chats", "attributes": attributes, **keys}
+        return apply(cluster, "topics", entry, guard=True)
+
+    declare({"message.type": "LITE"})
+    cluster.run("message", "send", "chats", "hello", "--lite-topic", "chat-1")
+    before = read_stored(cluster, "topics", "chats")
+    shorter = {"lite.topic.expiration": 60}
+    assert "give the topic max_unread: 1" in declare(shorter, lite=True)["msg"]
+    assert "is a parent of lite topics" in declare({"message.type": "NORMAL"})["msg"]
+    for attributes in (shorter, {"reserve.time": 1}):
+        own_play = OnCluster(cluster, name="chats", attributes=attributes)
+        assert "is set by broker-trio topic create" in run("rmq_topic", own_play)["msg"]
+    assert read_stored(cluster, "topics", "chats") == before
+
+
+@pytest.mark.parametrize(
+    ("kind", "response"),
+    [("topic", (0, '{"done": false}', "")), ("group", (2, "", "No such option '--attributes'."))],
+)
+def test_older_release_gets_no_attributes_and_a_warning(
+    kind: str, response: tuple[int, str, str]
+) -> None:
+    attributes = {"any": 1}
+    dry_run = f"{kind} change a --attributes {json.dumps(attributes)} --dry-run"
+    played = Played({dry_run: response}, name="a", attributes=attributes)
+    assert "failed" not in run(f"rmq_{kind}", played)
+    assert played.asked[-1] == dry_run
+    assert "this release does not apply" in played.warned[0]
+
+
+def test_group_takes_attributes_with_signs(cluster: Live) -> None:
+    cluster.run("group", "create", "signed")
+    cluster.run("group", "change", "signed", "--attributes", "+priority.factor=50")
+    assert read_stored(cluster, GROUPS, "signed") == [{"priority.factor": "50"}] * 2
+    dry_run = cluster.json(
+        "group", "change", "signed", "--attributes=-priority.factor", "--dry-run"
+    )
+    assert "no_effect" not in dry_run
+    for text in ("priority.factor=5", "{", '{"a": ' * 100_000):
+        cluster.run("group", "change", "signed", "--attributes", text, code=2)
