@@ -14,7 +14,8 @@ whether it was found:
 A message that was read back at two offsets is duplicated, and one whose bytes changed is damaged.
 A message is out of order if its queue has it behind one that was sent only after it was
 acknowledged. Two messages at one offset, by receipts or readings, are a conflict: two brokers
-assigned the same offset.
+assigned the same offset. The exception is a loss that `Demands.lost_max` allows, because a new
+master assigns the offsets of the messages that it lacks again.
 
 A loss is claimed only where it is proved. A missing message is not judged if its queue was not read
 to its end, if it is older than the queue's first, or if it was acknowledged after the reading
@@ -54,7 +55,7 @@ class _Case:
         )
         self._queues: dict[Queue, tuple[QueueRead, ReadingRun]] = {}
         self._positions: dict[Name, list[StoredPosition]] = {}  # where each message was found
-        self._lost_at: list[int] = []  # when each lost message was acknowledged
+        self._lost_at: dict[Name, int] = {}  # when each lost message was acknowledged
         self._why_open: Counter[str] = Counter()  # messages that cannot be judged, by reason
 
     def judged(self) -> Report:
@@ -193,7 +194,7 @@ class _Case:
             return
         reported_as = f" as {outcome.durability}" if outcome.durability else ""
         self.report.lost.add(f"{name}, acknowledged{reported_as} at {position}")
-        self._lost_at.append(writer.wall_ms(outcome.t))
+        self._lost_at[name] = writer.wall_ms(outcome.t)
 
     def _explain_unjudged(self, outcome: SendOutcome, position: StoredPosition) -> str:
         """Why a missing message proves no loss; empty where the reading must have found it."""
@@ -298,8 +299,25 @@ class _Case:
         names: dict[StoredPosition, Name] = {}
         for position, name in self._list_reported_positions():
             known = names.setdefault(position, name)
-            if known != name:
+            if known == name or self._is_replaced(name, by=known):
+                continue
+            if self._is_replaced(known, by=name):
+                names[position] = name
+            else:
                 self.report.conflicts.add(f"{position} is {known} and {name}")
+
+    def _is_replaced(self, name: Name, *, by: Name) -> bool:
+        """Whether a message is a loss that is allowed, and the other one may have come after it.
+
+        If the other one was acknowledged first, two masters were writing at the same time.
+        """
+        if name not in self._lost_at or len(self._lost_at) > self._demands.lost_max:
+            return False
+        writer = self._writers.get(by.writer)
+        outcome = None if writer is None else writer.outcomes.get(by.n)
+        if writer is None or outcome is None or outcome.how != "ok":
+            return True
+        return self._lost_at[name] < writer.wall_ms(outcome.t)
 
     def _list_reported_positions(self) -> Iterator[tuple[StoredPosition, Name]]:
         for writer in self._sort_writers():
@@ -318,7 +336,7 @@ class _Case:
         demands = self._demands
         report.rpo_messages = report.lost.count
         if self._lost_at:
-            report.rpo_s = (max(self._lost_at) - min(self._lost_at)) / 1_000
+            report.rpo_s = (max(self._lost_at.values()) - min(self._lost_at.values())) / 1_000
         report.gaps.sort(key=lambda gap: (-gap.seconds, gap.writer))
         del report.gaps[GAPS_MAX:]
         broken = self._list_violations()

@@ -211,6 +211,33 @@ def test_two_receipts_for_one_offset_are_a_conflict() -> None:
     )  # fmt: skip
 
 
+def lose_and_reuse(losses: int) -> Drill:
+    """Each new master lacks the last message, and gives its offset to the next one."""
+    drill = sound()
+    for n in range(9, 9 + losses):
+        drill.attempt(n)
+        drill.ends(n, "ok", 0, 4)
+    drill.stored(9 + losses, 0, 4)
+    drill.read_queue(0, 5)
+    return drill
+
+
+@pytest.mark.parametrize("losses", [1, 2])
+def test_offset_of_an_allowed_loss_may_be_assigned_again(losses: int) -> None:
+    report = lose_and_reuse(losses).report(Demands(lost_max=losses))
+    assert (report.verdict, broken(report)) == ("pass", {"lost": losses})
+    report = lose_and_reuse(losses).report(Demands(lost_max=losses - 1))
+    assert (report.verdict, report.conflicts.count) == ("fail", losses)
+
+
+def test_allowed_loss_does_not_excuse_a_replaced_master_that_still_acknowledges() -> None:
+    drill = sound()
+    drill.attempt(9)
+    drill.ends(9, "ok", 0, 0)
+    report = drill.report(Demands(lost_max=1))
+    assert (report.verdict, report.reasons) == ("fail", ["1 two messages at one offset"])
+
+
 def test_two_readings_that_differ_are_a_conflict() -> None:
     """The same offset is the same message for every reader for ever."""
     drill = sound()
