@@ -166,8 +166,8 @@ class TopicScan:
         whose size then shows how many fit into `READ_BYTES`. Brokers read only forwards, so a scan
         from the newest reads the last offsets of the range that is left.
 
-        If the wanted messages have been deleted, the list is empty and the range shrinks. A scan
-        from the oldest goes on at the queue's new start, and one from the newest has ended.
+        If the wanted offsets have no messages, the list is empty and the range shrinks to the
+        offsets that may still have some.
         """
         count = self._counts.get(queue, 1)
         left = self.ranges[queue]
@@ -186,6 +186,25 @@ class TopicScan:
                 self._counts[queue] = min(max(READ_BYTES // one.size, 1), PAGE)
             # A read that does not advance has met the queue's end.
             at = page.next_offset if page.next_offset > at else left.stop
+        if self._sign > 0:
+            if not found:
+                self.ranges[queue] = range(at, left.stop)
+            return found[::-1]
         if not found:
-            self.ranges[queue] = range(0) if self._sign < 0 else range(at, left.stop)
-        return found if self._sign < 0 else found[::-1]
+            self.ranges[queue] = await self._drop_deleted(queue, range(left.start, wanted.start))
+            self._counts[queue] = min(2 * count, PAGE)  # so that a long gap takes few reads
+        return found
+
+    async def _drop_deleted(self, queue: MessageQueue, offsets: range) -> range:
+        """Return those of the offsets that the queue still stores, after a read without messages.
+
+        That read may have met the queue's start, or only a gap with older messages before it.
+        """
+        if not offsets:
+            return offsets
+        address = self._addresses[queue.broker_name]
+        page = await self._messages.read(queue, address, offsets.start, 1)
+        if page.messages:
+            return offsets
+        has_advanced = page.next_offset > offsets.start  # or the queue ends before the offsets
+        return range(page.next_offset, offsets.stop) if has_advanced else range(0)
