@@ -21,7 +21,7 @@ from typing import Any, Final, TypeVar, Unpack, final
 
 import trio
 
-from broker_trio.client.connect import Client, connect
+from broker_trio.client.connect import Client
 from broker_trio.client.consume.received import Received
 from broker_trio.client.options import OptionNames
 from broker_trio.testing.embedded import open_embedded
@@ -174,11 +174,11 @@ class ThreadedRocketMQ:
         return self._rocketmq.proxy
 
     def connect(self, **options: Unpack[OptionNames]) -> Client:
-        """A client for the test's own event loop: `broker_trio.connect(rocketmq.url, …)`.
+        """A client for the test's own event loop, whose clock follows `jump`.
 
         A test without a loop uses `broker_trio.client.blocking.connect(rocketmq.url)`.
         """
-        return connect(self.nameservers, **self.options.with_secret(options))
+        return self._rocketmq.connect(**options)
 
     def messages(self, topic: str, *, broker: str | None = None) -> list[Received]:
         return self._loop.call(lambda: self._rocketmq.messages(topic, broker=broker))

@@ -31,6 +31,20 @@ def test_a_client_on_asyncio_sends_and_reads(rocketmq_threaded: ThreadedRocketMQ
     assert bodies(rocketmq, "orders") == [b"one", b"two"]
 
 
+def test_client_follows_a_jump(rocketmq_threaded: ThreadedRocketMQ) -> None:
+    rocketmq = rocketmq_threaded
+
+    async def main() -> None:
+        async with rocketmq.connect() as mq:
+            rocketmq.jump("3d")
+            before = rocketmq.now()
+            await mq.send("orders", b"later")
+        (message,) = rocketmq.messages("orders")
+        assert before <= message.born_at <= rocketmq.now()
+
+    asyncio.run(main())
+
+
 @pytest.mark.rocketmq(brokers=2)
 def test_every_fault_is_a_plain_call(rocketmq_threaded: ThreadedRocketMQ) -> None:
     """Each returns when it is done, also while an asyncio loop runs in the test's thread."""
