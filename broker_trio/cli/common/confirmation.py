@@ -240,14 +240,20 @@ class FormatsValues(Protocol):
 
 
 def typed_again(*more: str) -> str:
-    """This command as it was typed, with `more` at its end, quoted for a shell."""
+    """This command as it was typed, with the options `more`, quoted for a shell."""
     context = click.get_current_context()
-    words = ["broker-trio", *context.command_path.split()[1:]]
+    command = ["broker-trio", *context.command_path.split()[1:]]
+    arguments: list[str] = []
+    options: list[str] = []
     for param in context.command.params:
         name = param.name or ""
         if name not in NOT_REPEATED and was_typed(name):
+            words = options if isinstance(param, click.Option) else arguments
             words += _words(param, context.params[name])
-    return shlex.join([*words, *more])
+    # An argument such as the topic -orders would be read as an option, unless it follows `--`.
+    if any(word.startswith("-") and word != "-" for word in arguments):
+        return shlex.join([*command, *options, *more, "--", *arguments])
+    return shlex.join([*command, *arguments, *options, *more])
 
 
 def _words(param: click.Parameter, value: Any) -> list[str]:

@@ -53,8 +53,12 @@ ADVICE: Final = {
     206: "broker-trio client list",
 }
 """What to look at after a refusal with this code: no topic, no group, no consumer online."""
-LEADING_COMMAND: Final = re.compile(r"""broker-trio (?:'[^']*'|"[^"]*"|(?![,;] ).)*""", re.DOTALL)
-"""A command ends where a sentence goes on: at a comma or semicolon outside quotes."""
+LEADING_COMMAND: Final = re.compile(
+    r"""broker-trio (?:'[^']*'|"[^"]*"|(?![,;] | -- ).)*""", re.DOTALL
+)
+"""A command's options end at `--`, or where a sentence goes on: at a comma or semicolon outside
+quotes.
+"""
 SIMILAR: Final = 0.75  # how alike two names must be, for difflib
 
 

@@ -1,6 +1,7 @@
 """Commands that would take messages out of reach: what they show, ask, and exit with."""
 
 import re
+import shlex
 import time
 from collections.abc import Iterator
 from datetime import datetime
@@ -14,6 +15,7 @@ from broker_trio.client.errors import NoAnswer, Unreachable
 from broker_trio.ops.connection.advice import failure_of
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure, OutcomeUnknown
+from tests.unit.cli.commands import invoke
 from tests.unit.cli.filled_topics import consumed, filled, name
 from tests.unit.cli.live import Live, live
 
@@ -167,3 +169,14 @@ def test_a_change_that_some_brokers_took_is_no_failure_without_a_trace() -> None
         found = failure_of(error, ClusterTarget(("ns:1",), 1.0), changes=True)
         assert type(found) is kind
         assert "done on broker-a, and not on broker-b (b:1: " in str(found)
+
+
+def test_advice_can_be_typed_for_a_name_that_looks_like_an_option(cluster: Live) -> None:
+    cluster.do(lambda running: running.topic("-orders"))
+    cluster.do(lambda running: running.send("-orders", b"unread"))
+    refused = invoke("topic", "delete", "-n", cluster.nameservers, "--", "-orders", code=3)
+    _, *advised = shlex.split(refused.stderr.rpartition("next: ")[2])
+    assert advised[-2:] == ["--", "-orders"]
+    assert cluster.nameservers in advised
+    invoke(*advised)
+    assert "-orders" not in cluster.run("topic", "list").stdout
