@@ -62,7 +62,9 @@ def test_retention_changes_without_a_restart_and_never_deletes_unasked(fleet: Sm
     assert "-store.retention_hours = 720" in drift.output
 
     refused = fleet.play("brokers", good=False)
-    assert f"of {KEPT}, not consumed yet by {GROUP} (" in refused.output, refused.output[-3000:]
+    assert f"of {KEPT}, of which {GROUP} has not consumed " in refused.output, refused.output[
+        -3000:
+    ]
     assert refused.code != 0
     assert in_force(fleet, "fileReservedTime") == ["720", "720"]
     fleet.play("brokers", broker_delete_unread=True)
@@ -75,7 +77,9 @@ def test_guard_stops_a_shorter_retention_until_its_count_is_confirmed(fleet: Sma
     fleet.variables |= {"broker_deletion_guard": "refuse", "broker_disk_full": "refuse"}
     fleet.variables["broker_settings"]["store"]["retention_hours"] = "2d"
     refused = fleet.play("site", good=False)
-    assert f"of {KEPT}, not consumed yet by {GROUP} (" in refused.output, refused.output[-3000:]
+    assert f"of {KEPT}, of which {GROUP} has not consumed " in refused.output, refused.output[
+        -3000:
+    ]
     assert "may want the stored messages: newcomer" in refused.output
     unread = max(map(int, re.findall(r"-e broker_max_unread=(\d+)", refused.output)))
     too_few = fleet.play("brokers", good=False, broker_max_unread=unread - 1)

@@ -71,7 +71,7 @@ def test_client_with_the_longer_list_uses_the_new_nameserver(small: Small) -> No
 def test_decommission_only_drains_a_pair_with_unread_messages(small: Small) -> None:
     small.read(GROUP, 1)
     early = small.play("decommission", good=False, decommission_timeout=1, **DECOMMISSION)
-    assert f"not consumed yet by {GROUP} ({len(SENT) - 1})" in early.failures
+    assert f"of which {GROUP} has not consumed {len(SENT) - 1}" in early.failures
     assert "It stays drained" in early.failures
     assert set(small.holdings("broker-a")["writable"].values()) == {False}
     for host, instance in FIRST_PAIR.items():

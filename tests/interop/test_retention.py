@@ -148,10 +148,10 @@ def test_cluster_config_asks_reaches_both_replicas_and_survives_restarts(filled:
         "deleteWhen=4",
     )
     refusal = type_command(pair, *shorter, code=3)
-    assert "2 messages of orders, not consumed yet by billing (2)" in refusal
+    assert "2 messages of orders, of which billing has not consumed 2" in refusal
     assert f"next: broker-trio {' '.join(shorter)} --yes" in refusal
     reload = documented("broker-trio cluster config broker-a --reload")
-    assert "not consumed yet" in type_command(pair, *reload, code=3)
+    assert "billing has not consumed" in type_command(pair, *reload, code=3)
     assert shown(pair, "fileReservedTime") == ["168", "168"]
     assert "store.retention_hours: 168 → 72" in type_command(pair, *reload, "--yes")
     assert shown(pair, "fileReservedTime") == ["72", "72"]

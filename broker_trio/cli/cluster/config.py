@@ -283,8 +283,9 @@ def count_unread(previews: Previews) -> int:
 
 
 def describe_deletions(previews: Previews, label: Label) -> dict[str, str]:
+    """The counts are upper bounds: groups may consume the messages before they are deleted."""
     return {
-        address: f"{label(address)} would delete {'; '.join(describe_deletion(deletion))}"
+        address: f"{label(address)} would delete up to {'; '.join(describe_deletion(deletion))}"
         for address, deletion in read_deletions(previews).items()
         if deletion.topics
     }

@@ -70,9 +70,9 @@ def test_all_commands_count_alike_and_name_a_group_that_never_committed(cluster:
     (preview,) = cluster.json(*SHORTEN, code=3)["replicas"].values()
     assert preview["deletes"]["deletion"] == expect(2, 1)
     for words, text in (
-        (DELETE, "4 messages of orders, not consumed yet by billing (3)"),
-        (HOLDINGS, "4 messages of orders, not consumed yet by billing (3)"),
-        (SHORTEN, "2 messages of orders, not consumed yet by billing (1)"),
+        (DELETE, "4 messages of orders, of which billing has not consumed 3"),
+        (HOLDINGS, "4 messages of orders, of which billing has not consumed 3"),
+        (SHORTEN, "up to 2 messages of orders, of which billing has not consumed 1"),
     ):
         output = cluster.run(*words, code=None).output
         assert (text in output, NEWCOMER in output) == (True, True), output
@@ -139,7 +139,7 @@ def test_count_of_a_broker_of_0_11_is_worded_alike() -> None:
     loss = DeletionLoss(unread=5, by_group=[UnreadCount("billing", "orders", 3)], dead_letters=1)
     assert read_deletion(loss).unread == 6
     assert describe_deletion(read_deletion(loss)) == [
-        "3 messages of orders, not consumed yet by billing (3)",
+        "3 messages of orders, of which billing has not consumed 3",
         "1 dead letter of group * (%DLQ%*)",
     ]
 

@@ -36,8 +36,11 @@ def describe_new_groups(deletion: Deletion) -> list[str]:
 def describe_topic(one: DeletionOfTopic) -> str:
     messages = f"{_count(one.messages, 'message')} of {one.topic}"
     unclaimed = f"{one.unclaimed} messages of {one.topic} wait for a lite subscriber"
-    if waiting := [f"{group} ({count})" for group, count in one.unread_by.items() if count]:
-        text = f"{messages}, not consumed yet by {listed(waiting)}"
+    waiting = [
+        f"{group} has not consumed {count}" for group, count in one.unread_by.items() if count
+    ]
+    if waiting:
+        text = f"{messages}, of which {listed(waiting)}"
         return f"{text}, and {unclaimed}" if one.unclaimed else text
     if one.unclaimed:
         return unclaimed

@@ -40,7 +40,7 @@ def test_fewer_queues_are_refused_while_messages_are_in_them(cluster: Live, name
     words = ("topic", "change", name, "--queues", "2")
     refused = cluster.run(*words, code=3)
     assert f"6 messages in 6 queues of topic {name} could not be read any more" in refused.stderr
-    assert f"not consumed yet by {name} (" in refused.stderr
+    assert f"of which {name} has not consumed " in refused.stderr
     assert "lowering only the write queues loses nothing" in refused.stderr
     assert f" next: broker-trio topic change {name} --queues 2 --yes" in refused.stderr
     plan = cluster.json(*words, code=3)

@@ -58,4 +58,4 @@ def test_pair_is_not_empty_if_anything_came_after_the_plan(cluster: Live) -> Non
         ["1 message of audit, which no group reads"],
     )
     cluster.do(add_segment)
-    assert check()["reasons"] == ["6 messages of orders, not consumed yet by billing (2)"]
+    assert check()["reasons"] == ["6 messages of orders, of which billing has not consumed 2"]

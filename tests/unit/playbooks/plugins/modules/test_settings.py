@@ -13,7 +13,7 @@ ADDRESS = "10.0.0.5:10911"
 COMPARE = f"cluster config {ADDRESS} --compare -"
 PATH = "/etc/broker-trio/broker-a-1.toml"
 SHORTER = {"key": "store.retention_hours", "before": "72", "after": "24"}
-LOSS = f"{ADDRESS} would delete 5 messages of t, not consumed yet by g (5)"
+LOSS = f"{ADDRESS} would delete up to 5 messages of t, of which g has not consumed 5"
 RELOAD = f"cluster config {ADDRESS} --reload"
 
 
