@@ -35,7 +35,7 @@ from broker_trio.client.admin.brokers import find_headless
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.dead_letters import By, DeadGroup, cause_of, origin_topic
 from broker_trio.client.admin.loss.wording import describe_uncounted
-from broker_trio.client.admin.problems import reasons
+from broker_trio.client.admin.problems import NoSuchBroker, reasons
 from broker_trio.model.message import PROPERTY_LITE_TOPIC, MessageExt
 from broker_trio.ops.actions.dead_letters import (
     LetterFilter,
@@ -119,10 +119,10 @@ async def fetch_dead_groups(cluster: Cluster) -> DeadGroups:
     missing from the list.
     """
     groups = await cluster.admin.dead_letters.groups()
-    if not groups:
-        # This raises if no broker has a master, because an empty list then proves nothing.
-        await cluster.admin.brokers.masters()
-    headless = find_headless(await cluster.admin.brokers.replicas())
+    replicas = await cluster.admin.brokers.replicas()
+    headless = find_headless(replicas)
+    if not groups and all(one.broker_name in headless for one in replicas):
+        raise NoSuchBroker("no master is registered", headless)  # An empty list proves nothing.
     problems = dict.fromkeys(headless, "it has no master now, so its dead letters are not listed")
     return DeadGroups(groups, problems)
 

@@ -4,6 +4,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.codes import RequestCode
 from tests.interop import raw
 from tests.unit.cli.filled_topics import dead
@@ -77,3 +78,23 @@ def test_group_without_dead_letters_is_not_said_to_have_none_anywhere(cluster, c
 
 def test_pending_work_of_a_broker_without_a_master_is_not_taken_for_none(cluster):
     assert list(cluster.json("cluster", "pending")["problems"]) == ["broker-b"]
+
+
+def test_dead_letters_are_not_listed_as_none_without_any_master(cluster):
+    cluster.rocketmq.stop_broker()
+    error = cluster.run("dlq", "list", code=1).stderr
+    assert "no master is registered; brokers known: broker-b" in error
+
+
+def test_list_of_dead_letters_asks_for_the_brokers_once(monkeypatch):
+    asked = []
+    ask = Nameservers.cluster_info
+
+    async def count(nameservers):
+        asked.append(nameservers)
+        return await ask(nameservers)
+
+    with live() as healthy:
+        monkeypatch.setattr(Nameservers, "cluster_info", count)
+        healthy.run("dlq", "list")
+    assert len(asked) == 1
