@@ -24,6 +24,7 @@ from broker_trio.cli.common.text_arguments import named_values
 from broker_trio.cli.common.times import When
 from broker_trio.cli.consume.lite_topics import open_lite_topic, report_damaged
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.messages import LATEST_MS
 from broker_trio.client.admin.problems import ForeignMessageId
 from broker_trio.client.options import Options
 from broker_trio.model.message import MessageExt
@@ -33,7 +34,7 @@ from broker_trio.ops.actions.send import receipt_text, receipt_to_json, send_mes
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import escape_controls, time_text
-from broker_trio.ops.views.messages import LATEST_MS, lite_to_json, message_to_json, preview
+from broker_trio.ops.views.messages import lite_to_json, message_to_json, preview
 from broker_trio.ops.views.tracking import VERDICTS, by_any_id, explain_absence, way_of
 
 WIDE: Final = 110  # columns of a terminal that has room for two ids and a body

@@ -16,6 +16,7 @@ from starlette.responses import HTMLResponse
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.messages import LATEST_MS
 from broker_trio.client.admin.problems import reasons
 from broker_trio.client.errors import ClientError, NotSignedIn, RemoteProtocolError
 from broker_trio.client.routes.calls import Calls
@@ -30,7 +31,6 @@ from broker_trio.ops.connection.identity import CommandIdentity
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import describe_future, now_ms, time_text
-from broker_trio.ops.views.messages import LATEST_MS
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import ByteStream, Connect, RemotingClient
 from broker_trio.runtime.network import RealNetwork

@@ -5,6 +5,8 @@ from typing import Final
 from broker_trio.metrics.families import PROXY, counter, gauge, histogram, table
 from broker_trio.runtime.histogram import PUT_SECONDS
 
+WORKER_CPU: Final = "brokertrio_proxy_worker_cpu_seconds_total"
+
 # fmt: off
 PROXY_FAMILIES: Final = table(
     counter("brokertrio_proxy_calls_total",
@@ -28,7 +30,7 @@ PROXY_FAMILIES: Final = table(
         "Bytes in use, limited by grpc.buffered_bytes_max and grpc.working_bytes_max.",
         "kind", "buffered working"),
     gauge("brokertrio_proxy_workers", "Running worker processes."),
-    counter("brokertrio_proxy_worker_cpu_seconds_total",
+    counter(WORKER_CPU,
         "CPU time of each worker, numbered from 1. A worker can use one core.", "worker"),
     counter("brokertrio_proxy_worker_restarts_total", "Restarts of worker processes."),
     roles=PROXY,

@@ -23,6 +23,7 @@ import trio
 from broker_trio.metrics.catalogue import CATALOGUE
 from broker_trio.metrics.collector import Sample, sample
 from broker_trio.metrics.families import MetricKind
+from broker_trio.metrics.families_proxy import WORKER_CPU
 from broker_trio.proxy.app import ProxyApp
 from broker_trio.proxy.stats import summed
 from broker_trio.runtime.children import start_server
@@ -31,7 +32,6 @@ from broker_trio.runtime.host import process_use
 REPORT_S: Final = 0.5
 SILENT_S: Final = 10.0
 AGAIN_S: Final = 1.0
-WORKER_CPU: Final = "brokertrio_proxy_worker_cpu_seconds_total"
 OF_SYSTEMD: Final = ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID")  # for the first worker only
 
 log = structlog.get_logger("proxy")

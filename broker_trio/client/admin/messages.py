@@ -30,7 +30,7 @@ from broker_trio.wire.headers.send import ConsumerSendMsgBackRequestHeader
 from broker_trio.wire.records.record import decode_record, decode_records
 from broker_trio.wire.records.traces import TraceStep, decode_steps, in_order
 
-LATEST_MS: Final = (1 << 63) - 1
+LATEST_MS: Final = (1 << 63) - 1  # the end of a time range that has no upper limit
 PORT_MAX: Final = 65_535
 RETRIES_UNLIMITED: Final = (1 << 31) - 1
 PAGE: Final = 32

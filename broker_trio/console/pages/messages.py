@@ -12,6 +12,7 @@ from typing import Final
 from starlette.responses import RedirectResponse, Response
 
 from broker_trio.client.admin.lite.messages import LiteTopicReader
+from broker_trio.client.admin.messages import LATEST_MS
 from broker_trio.client.admin.problems import ForeignMessageId
 from broker_trio.client.consume.sql_filter import sql
 from broker_trio.client.errors import BrokerRefused
@@ -32,7 +33,6 @@ from broker_trio.model.lite import check_lite_topic
 from broker_trio.model.message import PROPERTY_LITE_TOPIC, MessageExt
 from broker_trio.model.sql.compiler import compile_sql
 from broker_trio.ops.errors import Failure
-from broker_trio.ops.views.messages import LATEST_MS
 from broker_trio.ops.views.tracking import VERDICTS, by_any_id, explain_absence, way_of
 from broker_trio.wire.records.properties import format_properties
 

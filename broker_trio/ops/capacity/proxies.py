@@ -12,10 +12,11 @@ from dataclasses import dataclass
 
 from broker_trio.client.access.credentials import Credentials
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.metrics.families_proxy import WORKER_CPU
 from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.model.addresses import is_loopback
 from broker_trio.ops.capacity.load import NAME
-from broker_trio.ops.capacity.readings import WORKER_CPU, MetricsReading
+from broker_trio.ops.capacity.readings import MetricsReading
 from broker_trio.ops.capacity.safety import read_metrics
 from broker_trio.ops.connection.identity import CommandIdentity
 from broker_trio.ops.connection.target import ClusterTarget

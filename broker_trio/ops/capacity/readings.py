@@ -13,11 +13,11 @@ from typing import Final, NamedTuple
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from broker_trio.metrics.families_proxy import WORKER_CPU
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.ops.capacity.steps import ProxyFigures, ReplicaFigures
 
 CPU: Final = "process_cpu_seconds_total"
-WORKER_CPU: Final = "brokertrio_proxy_worker_cpu_seconds_total"
 LOOP_LAG: Final = "brokertrio_event_loop_lag_seconds_bucket"
 FLUSH: Final = "brokertrio_store_flush_duration_seconds_bucket"
 REPLICATION_WAIT: Final = "brokertrio_replication_wait_seconds_bucket"

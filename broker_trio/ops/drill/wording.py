@@ -8,6 +8,7 @@ of `broker-trio up`.
 
 from typing import Final
 
+from broker_trio.model.names import replica_on_host
 from broker_trio.ops.drill.catalogue import CANARY_ALERT, Do, Step
 from broker_trio.ops.drill.records import DrillRun, whom
 
@@ -66,10 +67,7 @@ def since_fault_text(at_ms: int, fault_ms: int) -> str:
 
 def replica_text(who: str, run: DrillRun) -> str:
     """Return a replica's name with its host, as in `broker-a/1 on mq-2`. Other names stay."""
-    if who not in run.replicas:
-        return who
-    # conductor/archive.py packs this module for hosts, but not model/names.py (`replica_on_host`).
-    return f"{who} on {run.replicas[who].rpartition(':')[0]}"
+    return replica_on_host(who, run.replicas[who]) if who in run.replicas else who
 
 
 def step_text(step: Step, run: DrillRun) -> str:

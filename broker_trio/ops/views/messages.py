@@ -10,7 +10,6 @@ from broker_trio.ops.text import text_or_base64
 if TYPE_CHECKING:
     from broker_trio.model.message import MessageExt
 
-LATEST_MS: Final = (1 << 63) - 1  # the end of a time range that has no upper limit
 PREVIEW_CHARS: Final = 120
 
 

@@ -28,6 +28,9 @@ MODULES: Final = (
     "broker_trio.ops.drill.records",
     "broker_trio.ops.drill.wording",
     "broker_trio.ops.errors",
+    "broker_trio.model.names",
+    "broker_trio.model.addresses",
+    "broker_trio.model.parse.addresses",
     "broker_trio.runtime.ambient",
 )
 """The main module, and all of ours that it imports."""

@@ -5,11 +5,12 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
+from broker_trio.metrics.families_proxy import WORKER_CPU
 from broker_trio.ops.capacity.load import NAME
 from broker_trio.ops.capacity.proxies import LoadedProxy, ProxyFailure, inspect_proxy, open_account
 from broker_trio.ops.capacity.proxy_load import ProxyLoad
 from broker_trio.ops.capacity.proxy_report import describe_proxy, evaluate_proxy, proxy_to_json
-from broker_trio.ops.capacity.readings import WORKER_CPU, compare_proxy_readings, read_page
+from broker_trio.ops.capacity.readings import compare_proxy_readings, read_page
 from broker_trio.ops.capacity.run import PairMeasurement, ProxyMeasurement
 from broker_trio.ops.capacity.safety import LoadedPair, LoadedReplica
 from broker_trio.ops.capacity.steps import ProxyFigures
