@@ -13,7 +13,7 @@ import pytest
 
 from broker_trio.ops.lab import needs
 from broker_trio.ops.lab.base_cache import base_directory
-from broker_trio.ops.lab.faults import Faults
+from broker_trio.ops.lab.faults import Faults, free_bytes
 from broker_trio.ops.lab.machines import GROUP, Lab, labs_directory
 from broker_trio.ops.lab.plan import (
     CONTROLLER,
@@ -257,6 +257,21 @@ def test_a_stalled_unit_stands_still_and_the_host_does_not(lab: Lab, faults: Fau
         lab.execute("broker-a0", "systemctl", "stop", "clockwork.service")
 
 
+def test_heal_resumes_stalled_units_although_one_is_gone(lab: Lab, faults: Faults) -> None:
+    for unit in ("sleeper", "gone"):
+        lab.execute("broker-a0", "systemd-run", "--collect", f"--unit={unit}", "sleep", "600")
+        faults.stall("broker-a0", f"{unit}.service")
+    state = ("sh", "-c", "ps -o stat= -p $(systemctl show --value -p MainPID sleeper)")
+    try:
+        lab.execute("broker-a0", "systemctl", "stop", "gone.service")
+        assert lab.execute("broker-a0", *state).stdout.startswith("T")
+        faults.heal()
+        wait_until(lambda: lab.execute("broker-a0", *state).stdout.startswith("S"), "the unit", 60)
+        assert lab.execute("broker-a0", "systemctl", "service-watchdogs").stdout == "yes\n"
+    finally:
+        lab.execute("broker-a0", "systemctl", "stop", "sleeper.service")
+
+
 def ssh_hangs(lab: Lab, name: str) -> bool:
     """The kernel answers pings of a stalled host; its programs answer nothing."""
     try:
@@ -319,6 +334,15 @@ def test_fill_leaves_the_requested_free_space(lab: Lab, faults: Faults) -> None:
     assert lab.ssh("broker-a0", "head -c 2000000 /dev/zero > /root/more").returncode == 0
     faults.heal("broker-a0")
     assert lab.ssh("broker-a0", write).returncode == 0
+
+
+def test_second_fill_takes_what_it_reports(lab: Lab, faults: Faults) -> None:
+    volume = lab.volume_path(lab.plan.host("broker-a0"), DATA_PATH)
+    faults.fill("broker-a0", DATA_PATH, leave=8 << 20)
+    before = free_bytes(volume)
+    taken = faults.fill("broker-a0", DATA_PATH, leave=1 << 20)
+    assert before - free_bytes(volume) == pytest.approx(taken, abs=64 << 10)
+    assert taken > 6 << 20
 
 
 def test_clock_shift_applies_to_new_processes_until_healed(lab: Lab, faults: Faults) -> None:

@@ -70,7 +70,7 @@ def limit(*, host: str, rate: str, lab_name: str) -> None:
 def stall(*, host: str, unit: str, lab_name: str) -> None:
     """Freeze the processes of HOST.
 
-    `resume` lets it continue, and so does `heal` unless only a unit was frozen.
+    `resume` or `heal` lets it continue.
     """
     Faults(Lab(lab_name)).stall(host, unit)
 

@@ -30,6 +30,7 @@ from broker_trio.ops.lab.plan import Host, LabError, size_as_option
 from broker_trio.ops.lab.processes import run, wait_until
 
 FILL_FILE: Final = ".lab-fill"
+STALLED_FILE: Final = "/run/lab-stalled"  # in a host: its stalled units, one a line
 SET_CLOCK: Final = """
 units=/run/systemd/system
 mkdir -p $units/service.d $units/ssh.service.d
@@ -136,6 +137,7 @@ class Faults:
         if unit:
             self._watch(name, on=False)  # or systemd's watchdog would kill it
             self._signal(name, unit, "STOP")
+            self._note_stalled_units(name, {*self._list_stalled_units(name), unit})
             return
         self._freeze(self._require_running_host(name), frozen=True)
 
@@ -143,7 +145,7 @@ class Faults:
         """Resume a stalled host, or one of its units."""
         if unit:
             self._signal(name, unit, "CONT")
-            self._watch(name, on=True)
+            self._note_stalled_units(name, self._list_stalled_units(name) - {unit})
             return
         self._freeze(self._require_running_host(name), frozen=False)
 
@@ -151,9 +153,18 @@ class Faults:
         """Send SIGKILL to all processes of a unit; systemd then does what the unit's file says."""
         self._signal(name, unit, "KILL")
 
-    def _signal(self, name: str, unit: str, number: str) -> None:
+    def _signal(self, name: str, unit: str, number: str, *, check: bool = True) -> None:
         whom = ("--kill-whom=all", f"--signal={number}")
-        self.lab.execute(name, "systemctl", "kill", *whom, "--", unit)
+        self.lab.execute(name, "systemctl", "kill", *whom, "--", unit, check=check)
+
+    def _list_stalled_units(self, name: str) -> set[str]:
+        # The file is missing until a unit is stalled.
+        return set(self.lab.execute(name, "cat", STALLED_FILE, check=False).stdout.splitlines())
+
+    def _note_stalled_units(self, name: str, units: set[str]) -> None:
+        """Record which units are stalled now. The watchdogs run again when none is left."""
+        self.lab.execute(name, "tee", STALLED_FILE, text="".join(f"{unit}\n" for unit in units))
+        self._watch(name, on=not units)
 
     def _watch(self, name: str, *, on: bool) -> None:
         """Switch the watchdogs of the host's systemd services on or off."""
@@ -184,7 +195,9 @@ class Faults:
         taken = free_bytes(path) - leave
         if taken <= 0:
             raise LabError(f"{volume} of {name} has only {size_as_option(taken + leave)} left")
-        run(["fallocate", f"--length={taken}", str(path / FILL_FILE)])
+        file = path / FILL_FILE
+        earlier = file.stat().st_size if file.exists() else 0
+        run(["fallocate", f"--offset={earlier}", f"--length={taken}", str(file)])
         return taken
 
     def clock(self, name: str, shift: str) -> None:
@@ -218,6 +231,12 @@ class Faults:
     def _heal_host(self, host: Host) -> None:
         if self.is_stalled(host):
             self._freeze(host, frozen=False)
+        if units := self._list_stalled_units(host.name):
+            for unit in units:
+                self._signal(
+                    host.name, unit, "CONT", check=False
+                )  # It may have been stopped since.
+            self._note_stalled_units(host.name, set())
         self.limit(host.name, "none")
         for filled in self._fill_files(host):
             filled.unlink()
