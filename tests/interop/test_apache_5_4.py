@@ -31,7 +31,7 @@ def run_tool(migration: Migration, *words: str) -> str:
 
 
 def run_load(migration: Migration, kind: str, count: int) -> dict[str, object]:
-    options = [f"namesrv={migration.nameserver.address}", "topic=Orders", "threads=2", "warmup=0"]
+    options = [f"namesrv={migration.nameserver.address}", "topic=Orders"]
     return json.loads(run_tool(migration, "load", kind, *options, f"count={count}"))
 
 
