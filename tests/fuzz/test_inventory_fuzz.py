@@ -10,11 +10,15 @@ from tests.unit.playbooks.inventories import SETTINGS, cluster
 from tests.unit.playbooks.playbooks import filters
 
 f = filters()
+OF_TOPIC = {"message.type": "LITE", "lite.topic.expiration": 720, "reserve.time": 720}
+OF_GROUP = {"lite.bind.topic": "chats", "lite.sub.model": "Shared", "filter.wait.seconds": 60}
 VARIABLES = {
     "third replica": {"broker_name": "broker-a", "broker_id": 2, "broker_takeover": "auto"},
     "instances": {"broker_instances": [{"broker_name": "broker-a", "broker_id": 2}]},
     "groups": {"groups_of_consumers": [{"name": "billing", "filter_wait": "10m", "retries": 5}]},
     "topics": {"topics": [{"name": "chats", "lite": True, "lite_expiration_minutes": "12h"}]},
+    "topic attributes": {"topics": [{"name": "chats", "retention": "30d", "attributes": OF_TOPIC}]},
+    "group attributes": {"groups_of_consumers": [{"name": "bots", "attributes": OF_GROUP}]},
     "thresholds": {"prometheus_alerts": {"EventLoopLag": {"threshold": "200ms"}}},
 }
 
