@@ -29,11 +29,11 @@ Wanted = Mapping[str, str | None]
 """Attributes by name; None for one that is to be removed."""
 
 COMMANDS_OF_KEYS: Final = {
-    "retention": "topic create NAME --retention DURATION",
-    "lite": "topic create NAME --lite",
-    "lite_expiration_minutes": "topic create NAME --lite --lite-expiration DURATION",
-    "lite_parent": "group create NAME --lite-parent TOPIC",
-    "lite_mode": "group change NAME --lite-mode MODE",
+    "retention": "broker-trio topic create NAME --retention DURATION",
+    "lite": "broker-trio topic create NAME --lite",
+    "lite_expiration_minutes": "broker-trio topic create NAME --lite --lite-expiration DURATION",
+    "lite_parent": "broker-trio group create NAME --lite-parent TOPIC",
+    "lite_mode": "broker-trio group change NAME --lite-mode MODE",
 }
 
 
@@ -52,7 +52,7 @@ def read_wanted(kind: Kind, text: str) -> Wanted:
         wanted[name] = read_attribute(kind, name, written)
         same = find_key(name, wanted[name])
         if same is not None and same.is_replaced:
-            raise ValueError(f"attribute {name} is set by broker-trio {COMMANDS_OF_KEYS[same.key]}")
+            raise ValueError(f"attribute {name} is set by {COMMANDS_OF_KEYS[same.key]}")
     return wanted
 
 
@@ -73,10 +73,11 @@ async def compare_topic(admin: "Admin", topic: str, wanted: Wanted) -> dict[str,
     present = await admin.topics.configs(topic)
     new_type = wanted.get(MESSAGE_TYPE, LITE_TYPE)
     if new_type != LITE_TYPE and any(map(is_lite_parent, present.values())):
+        change = f"+{MESSAGE_TYPE}={new_type or 'NORMAL'}"
         raise InvalidArgument(
             f"topic {topic} is a parent of lite topics, which nobody could read with another "
             f"{MESSAGE_TYPE}. To give them up: broker-trio topic change {shlex.quote(topic)} "
-            f"--attributes +{MESSAGE_TYPE}={new_type or 'NORMAL'}"
+            f"--attributes {shlex.quote(change)}"
         )
     return compare_attributes(present, wanted)
 
