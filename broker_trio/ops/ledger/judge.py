@@ -297,13 +297,15 @@ class _Case:
     def _judge_positions(self) -> None:
         """Find offsets with two messages: by receipts, and by all readings."""
         names: dict[StoredPosition, Name] = {}
+        counted: set[tuple[StoredPosition, Name]] = set()  # A reading repeats what a receipt says.
         for position, name in self._list_reported_positions():
             known = names.setdefault(position, name)
             if known == name or self._is_replaced(name, by=known):
                 continue
             if self._is_replaced(known, by=name):
                 names[position] = name
-            else:
+            elif (position, name) not in counted:
+                counted.add((position, name))
                 self.report.conflicts.add(f"{position} is {known} and {name}")
 
     def _is_replaced(self, name: Name, *, by: Name) -> bool:
