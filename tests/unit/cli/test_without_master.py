@@ -81,7 +81,7 @@ def test_pending_work_of_a_broker_without_a_master_is_not_taken_for_none(cluster
 
 
 def test_dead_letters_are_not_listed_as_none_without_any_master(cluster):
-    cluster.rocketmq.stop_broker()
+    cluster.do(lambda running: running.rocketmq.stop_broker())
     error = cluster.run("dlq", "list", code=1).stderr
     assert "no master is registered; brokers known: broker-b" in error
 
