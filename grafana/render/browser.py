@@ -36,6 +36,15 @@ PAGE: Final = """<!doctype html><meta charset="utf-8"><link rel="stylesheet" hre
 <script>window.grafanaBootData = {settings: {}, user: {theme: "dark"}, navTree: []}</script>
 <script src="app.js"></script>
 """
+CUT_OFF: Final = """() => [...document.querySelectorAll('[role=cell], td, td *')]
+  .filter((one) => {
+    const text = document.createRange();
+    text.selectNodeContents(one);
+    const [inner, outer] = [text.getBoundingClientRect(), one.getBoundingClientRect()];
+    return one.innerText && (inner.left < outer.left - 1 || inner.right > outer.right + 1);
+  })
+  .map((one) => one.innerText)"""
+"""Finds the cells of tables and legends whose text is wider than they are."""
 
 
 class View(NamedTuple):
@@ -116,7 +125,8 @@ class Grafana:
         """What each panel displays. A picture's caption says how it was drawn, and adds `note`."""
         caption = (
             f"Drawn from a real Prometheus with the libraries of Grafana {read_version(self._release)}, "
-            f"without its server. The look of timelines and heatmaps is ours. {note}"
+            "without its server. The look of timelines and heatmaps is ours. "
+            f"All hosts are one machine. {note}"
         )
         start, end = (datetime.fromtimestamp(at, UTC) for at in (view.start, view.end))
         span = {"from": start.isoformat(), "to": end.isoformat()}
@@ -134,6 +144,10 @@ class Grafana:
         assert not self._crashes, self._crashes
         by_id = {panel["id"]: panel for panel in board["panels"]}
         return [_to_panel(by_id[one["id"]], one) for one in found]
+
+    def list_cut_off(self) -> list[str]:
+        """The texts that do not fit their cells, on the dashboard that was read last."""
+        return list(self._page.evaluate(CUT_OFF))
 
 
 def _to_panel(definition: dict[str, Any], found: dict[str, Any]) -> Panel:

@@ -52,6 +52,7 @@ trio.run(main)
 READY_S: Final = 60.0
 SPAN_S: Final = 15
 HISTORY_S: Final = 45.0
+MONITOR: Final = "monitor1"
 
 
 PACKAGES: Final = {"promtool": "prometheus", "amtool": "prometheus-alertmanager"}
@@ -200,9 +201,10 @@ def idle_proxy(directory: Path, nameservers: list[str]) -> Iterator[str]:
 @contextmanager
 def canary(directory: Path, nameservers: list[str]) -> Iterator[str]:
     """Runs a canary and yields its HTTP address."""
-    address = f"127.0.0.1:{take_port()}"
-    command = [*COMMAND, "canary", "-n", ";".join(nameservers), "--listen", address]
-    with child(command, directory / "canary.log"):
+    file, address = directory / "canary.toml", f"127.0.0.1:{take_port()}"
+    settings = {"name": MONITOR, "listen": address, "nameservers": nameservers}
+    file.write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
+    with child([*COMMAND, "canary", "--config", str(file)], directory / "canary.log"):
         wait_until_ready(f"http://{address}/readyz")
         yield address
 
@@ -230,12 +232,23 @@ def target(address: str, node_type: str, node_id: str) -> dict[str, Any]:
     return {"targets": [address], "labels": labels}
 
 
+def target_on(host: str, address: str, node_type: str, node_id: str) -> dict[str, Any]:
+    """A target on loopback, labelled as if it were on a host of an inventory."""
+    found = target(address, node_type, node_id)
+    found["labels"] |= {"host": host, "instance": f"{host}:{address.rpartition(':')[2]}"}
+    return found
+
+
 def targets(reported: dict[str, Any]) -> list[dict[str, Any]]:
-    """As the playbooks write them for a fleet."""
-    found = [target(one["http"], "broker", one["name"]) for one in reported["brokers"]]
-    for address in reported["nameservers"]:
-        host, _, port = address.rpartition(":")
-        found.append(target(f"{host}:{int(port) + 2}", "nameserver", address))
+    """As the playbooks write them for a fleet, whose hosts have the names that `init` gives."""
+    found = [
+        target_on(f"{one['name']}{number}", one["http"], "broker", one["name"])
+        for number, one in enumerate(reported["brokers"])
+    ]
+    for number, address in enumerate(reported["nameservers"], 1):
+        ip, _, port = address.rpartition(":")
+        host = f"ns{number}"
+        found.append(target_on(host, f"{ip}:{int(port) + 2}", "nameserver", host))
     return found
 
 
@@ -277,7 +290,7 @@ def prometheus_command(
     rules(directory, tested.shorter, tested.smaller)
     address = f"127.0.0.1:{take_port()}"
     if tested.itself:
-        jobs = {**jobs, "monitors": [target(address, "", "")]}
+        jobs = {**jobs, "monitors": [target_on(MONITOR, address, "", "")]}
     for name, found in jobs.items():
         (directory / f"{name}.json").write_text(json.dumps(found))
     scrapes = [
@@ -354,16 +367,16 @@ def monitored(
         assert process.stdout is not None
         reported = json.loads(process.stdout.readline())
         node = stack.enter_context(node_exporter(directory, *exporter_options))
-        jobs = {"broker-trio": targets(reported), "node": [target(node, "", "")]}
+        jobs = {"broker-trio": targets(reported), "node": [target_on("broker-a1", node, "", "")]}
         if stand_in:
             http = stack.enter_context(idle_proxy(directory, reported["nameservers"]))
-            jobs["broker-trio"].append(target(http, "proxy", "proxy"))
+            jobs["broker-trio"].append(target_on("proxy1", http, "proxy", "proxy1"))
             http = stack.enter_context(canary(directory, reported["nameservers"]))
-            jobs["broker-trio"].append(target(http, "canary", "canary"))
+            jobs["broker-trio"].append(target_on(MONITOR, http, "canary", MONITOR))
             drills = stack.enter_context(closing(MetricsPage(drill_figures)))
-            jobs["drills"] = [target(drills.address, "drill", "drill")]
+            jobs["drills"] = [target_on(MONITOR, drills.address, "drill", "drill")]
             backups = stack.enter_context(closing(MetricsPage(backup_figures)))
-            jobs["backups"] = [target(backups.address, "", "")]
+            jobs["backups"] = [target_on("broker-a1", backups.address, "", "")]
         tested = replace(tested or Tested(), itself=True)
         address = stack.enter_context(prometheus(directory / "prometheus", jobs, tested))
         running = Monitored(reported, address)

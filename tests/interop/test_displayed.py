@@ -111,6 +111,18 @@ def test_a_dead_master_is_red_on_its_path_and_no_longer_a_master(read: Read) -> 
     assert "master" not in [value.text for value in roles["Roles over time"].values]
 
 
+def test_no_cell_of_the_overview_is_cut_off_in_an_outage(grafana: Grafana, views: Views) -> None:
+    board = load_board("bt-overview")
+    grafana.read(board, views.master_down)
+    assert grafana.list_cut_off() == []
+
+    (alerts,) = (panel for panel in board["panels"] if panel["title"] == "Firing alerts")
+    del alerts["fieldConfig"]["overrides"][1:]  # The widths of columns are among them.
+    alerts["gridPos"]["w"] = 6
+    grafana.read(board, views.master_down)
+    assert "BrokerMasterDown" in grafana.list_cut_off()
+
+
 def test_no_figure_of_a_dead_pair_stays_green(read: Read) -> None:
     panels = list(read("bt-broker", "pair_down").values())
     stats = [value for one in panels if one.json["type"] == "stat" for value in one.values]

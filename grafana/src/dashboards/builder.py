@@ -21,7 +21,7 @@ Json = dict[str, Any]
 SCHEMA: Final = 39
 WIDTH: Final = 24
 COLUMN_MIN_PX: Final = 80  # With Grafana's 150, the last columns of a table are out of sight.
-WIDE_COLUMNS_PX: Final = {"Alert": 220, "Since": 140, "Instance": 150, "Nameserver": 150}
+WIDE_COLUMNS_PX: Final = {"Alert": 220, "Since": 160, "Instance": 150, "Nameserver": 150}
 DATASOURCE: Final = {"type": "prometheus", "uid": "${datasource}"}
 CLUSTER: Final = 'cluster="$cluster"'
 NODE: Final = 'cluster="$cluster",node_id=~"$node"'

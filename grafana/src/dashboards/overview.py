@@ -156,7 +156,7 @@ def _disks(board: Dashboard) -> None:
         "Free share of each store's disk, and a 6-hour forecast from the last 30 minutes.",
         q(f"{avail} / {size}", "{{instance}}"),
         q(f"clamp(predict_linear({avail}[30m], {limits.DISK_FORECAST_S}) / {size}, 0, 1)", "{{instance}} in 6 h"),
-        unit="percentunit", thresholds=steps(RED, (limits.DISK_FREE_RATIO, GREEN)),
+        unit="percentunit", thresholds=steps(RED, (limits.DISK_FREE_RATIO, GREEN)), height=10,
     )  # fmt: skip
     board.table(
         "Brokers",
@@ -167,7 +167,7 @@ def _disks(board: Dashboard) -> None:
         q("sum by (instance) (brokertrio_nameserver_registered{[c]})"),
         q(f'max by (instance) (brokertrio_ready{{[c],node_type="broker"}}) or max by (instance) (0 * {BROKERS})'),
         q("max by (instance) (process_resident_memory_bytes{[c],node_type=\"broker\"})"),
-        width=16, join="instance", sort=("Broker", "Role"),
+        width=16, height=10, join="instance", sort=("Broker", "Role"),
         names={"node_id": "Broker", "instance": "Instance", "role": "Role", "Value #E": "Ready", "Value #C": "Started", "Value #B": "Epoch", "Value #D": "Nameservers", "Value #F": "Memory"},
         words={"Ready": states(no=(0, RED), yes=(1, GREEN)), "Role": words(master=GREEN, slave=BLUE, joining=AMBER, unreachable=RED)},
         hide=("Value #A",), units={"Started": "dateTimeFromNow", "Memory": "bytes"},
