@@ -23,6 +23,7 @@ from tests.unit.playbooks.rendered import Rendered
 
 f = filters()
 RULES = sorted((ROOT / "grafana/rules").glob("*.yml"))
+EMPTY_HOST = {"facts": {"witness": False, "stores": []}}
 OWN = """\
 groups:
   - name: brokers # as one of ours
@@ -118,16 +119,44 @@ def test_a_threshold_is_read_as_people_write_it(name: str, written: Any, part: s
         ({"PairDegraded": {"threshold": 1}}, "threshold: this alert has none"),
         ({"MemoryNearLimit": {"threshold": 95}}, "not a ratio; write one like its default, 80%"),
         ({"ConsumerLagHuge": {"threshold": "1 or up"}}, "'1 or up' is not a number"),
-        ({"EventLoopLag": {"threshold": "5s"}}, "can never fire; write one below 5s"),
-        ({"PutLatencyHigh": {"threshold": "1m"}}, "can never fire; write one below 10s"),
-        ({"MemoryNearLimit": {"threshold": "100%"}}, "can never fire; write one below 100%"),
-        ({"HostInodesLow": {"threshold": "0%"}}, "can never fire; write one above 0%"),
         ({"ConsumerLagHuge": {"threshold": "nan"}}, "'nan' is not a number"),
         (["PairDegraded"], "prometheus_alerts: ['PairDegraded'] is not a dictionary"),
     ],
 )  # fmt: skip
 def test_preflight_names_a_mistake_in_an_alert(alerts: Any, problem: str) -> None:
     assert problem in list_problems(prometheus_alerts=alerts)
+    hostvars, groups = pair_with(prometheus_alerts=alerts, host_now=EMPTY_HOST)
+    # The task that collects the problems asks for the cautions too.
+    assert f.blocking_problems(hostvars, groups) or not f.first_deployment_problems(
+        hostvars, groups
+    )
+
+
+@pytest.mark.parametrize(
+    ("alerts", "caution"),
+    [
+        ({"EventLoopLag": {"threshold": "5s"}}, "can never fire; write one below 5s"),
+        ({"PutLatencyHigh": {"threshold": "1m"}}, "can never fire; write one below 10s"),
+        ({"MemoryNearLimit": {"threshold": "100%"}}, "can never fire; write one below 100%"),
+        ({"HostInodesLow": {"threshold": "0%"}}, "can never fire; write one above 0%"),
+    ],
+)
+def test_an_alert_that_cannot_fire_stops_only_a_first_deployment(alerts: Any, caution: str) -> None:
+    hostvars, groups = pair_with(prometheus_alerts=alerts, host_now=EMPTY_HOST)
+    assert list_problems(prometheus_alerts=alerts) == list_problems()
+    assert caution in "".join(f.first_deployment_problems(hostvars, groups))
+
+    hostvars["a0"]["host_now"] = {"facts": {"witness": False, "stores": ["/var/lib/a"]}}
+    assert f.first_deployment_problems(hostvars, groups) == []
+    assert caution in "".join(f.preflight_notes(hostvars, groups, is_upgrade=True))
+
+
+def test_no_caution_names_a_threshold_in_reach_or_a_disabled_alert() -> None:
+    alerts = {
+        "EventLoopLag": {"threshold": "4s"},
+        "HostInodesLow": {"threshold": "0%", "enabled": False},
+    }
+    assert "never fire" not in "".join(f.preflight_notes(*pair_with(prometheus_alerts=alerts)))
 
 
 @pytest.mark.parametrize(

@@ -31,6 +31,7 @@ from broker_trio.model.parse.words import read_boolean
 
 from .amounts import write_prometheus_duration
 from .controller import operator_path, shipped_path
+from .instances import Groups
 from .variables import Variables, option, read_choice
 
 SEVERITIES = ["page", "ticket", "info"]
@@ -40,7 +41,8 @@ OTHER_WORDS = {"duration": "for", "wait": "for", "disabled": "enabled", "limit":
 ALERT = re.compile(r"^ {6}- alert: (\w+)\n(?: {8}.*\n)+", re.MULTILINE)
 """One alert in a file of grafana/rules."""
 OWN_PREFIX = "own-"
-# One alert's changes: the YAML text for a rule's keys `expr`, `for` and `labels`, and `enabled`.
+# One alert's changes: the YAML text for a rule's keys `expr`, `for` and `labels`, and the values of
+# `threshold` and `enabled`.
 Changes = dict[str, Any]
 
 
@@ -82,8 +84,8 @@ def _read_threshold(kind: str, value: Any) -> float:
     return {"size": read_size, "ratio": read_ratio, "number": _read_number}[kind](value)
 
 
-def _write_expression(name: str, value: Any) -> str:
-    """The alert's expression with this threshold. Only a number gets into it."""
+def _change_threshold(name: str, value: Any) -> Changes:
+    """The threshold as a number, and the alert's expression, into which only that number gets."""
     if name not in _load_thresholds():
         raise ValueError("this alert has none; change for or severity, or write a rule of your own")
     threshold = _load_thresholds()[name]
@@ -92,12 +94,8 @@ def _write_expression(name: str, value: Any) -> str:
     except ValueError:
         advice = f"write one like its default, {threshold['default']}"
         raise ValueError(f"{value!r} is not a {threshold['kind']}; {advice}") from None
-    for side, is_within in (("below", operator.lt), ("above", operator.gt)):
-        if side in threshold and not is_within(number, bound := threshold[side]):
-            limit = percent_text(bound) if threshold["kind"] == "ratio" else f"{bound:g}s"
-            advice = f"write one {side} {limit}, or enabled: false"
-            raise ValueError(f"with {value!r} the alert can never fire; {advice}")
-    return str(threshold["expr"]).replace("THRESHOLD", f"{number:.12g}")
+    expression = threshold["expr"].replace("THRESHOLD", f"{number:.12g}")
+    return {"threshold": number, "expr": json.dumps(expression)}
 
 
 def _read_changes(name: str, written: Any) -> Changes:
@@ -125,7 +123,7 @@ def _read_changes(name: str, written: Any) -> Changes:
 
 def _read_change(name: str, key: str, value: Any) -> Changes:
     if key == "threshold":
-        return {"expr": json.dumps(_write_expression(name, value))}
+        return _change_threshold(name, value)
     if key == "for":
         return {"for": write_prometheus_duration(value)}
     if key == "severity":
@@ -257,3 +255,29 @@ def list_alert_problems(variables: Variables) -> Iterator[str]:
         own_rule_files(variables)
     except ValueError as error:
         yield f"prometheus_rule_files: {error}"
+
+
+def list_alert_cautions(variables: Variables) -> Iterator[str]:
+    """Yield each threshold with which an enabled alert can never fire.
+
+    0.12.0 accepted these, so they must not stop the playbooks in a running cluster.
+    """
+    if any(list_alert_problems(variables)):
+        return  # The changes may be unreadable, and preflight stops for that.
+    for name, changes in _read_tuning(variables).items():
+        if "threshold" not in changes or not changes.get("enabled", True):
+            continue
+        threshold = _load_thresholds()[name]
+        for side, is_within in (("below", operator.lt), ("above", operator.gt)):
+            if side in threshold and not is_within(changes["threshold"], bound := threshold[side]):
+                limit = percent_text(bound) if threshold["kind"] == "ratio" else f"{bound:g}s"
+                written = option(variables, "prometheus_alerts")[name]["threshold"]
+                yield (
+                    f"prometheus_alerts: {name}: with the threshold {written!r} the alert can "
+                    f"never fire; write one {side} {limit}, or enabled: false"
+                )
+
+
+def list_tuned_hosts(groups: Groups) -> list[str]:
+    """The hosts whose variables tune alerts: the monitors, and the one that an export reads."""
+    return [*groups.get("monitors", []), *groups.get("nameservers", [])[:1]]

@@ -26,7 +26,13 @@ import yaml
 from broker_trio.model.names import CANARY_TOPIC
 from broker_trio.model.parse.addresses import join_address
 
-from .alerts import list_alert_problems, tuned_routing, tuned_rules, with_own_groups
+from .alerts import (
+    list_alert_problems,
+    list_tuned_hosts,
+    tuned_routing,
+    tuned_rules,
+    with_own_groups,
+)
 from .controller import ROOT, operator_path, shipped_path
 from .hosts_down import play_pattern
 from .instances import SERVER_GROUPS, Groups, HostVars, address_of, canary_hosts, hosts_of
@@ -221,9 +227,8 @@ def monitoring_problems(hostvars: HostVars, groups: Groups) -> list[str]:
     ]
     for variables in [hostvars[host] for host in hosts_of(groups, SERVER_GROUPS)[:1]]:
         problems += _export_problems(variables, groups)
-    tuned = [*groups.get("monitors", []), *groups.get("nameservers", [])[:1]]
     problems += dict.fromkeys(
-        text for host in tuned for text in list_alert_problems(hostvars[host])
+        text for host in list_tuned_hosts(groups) for text in list_alert_problems(hostvars[host])
     )
     return problems
 

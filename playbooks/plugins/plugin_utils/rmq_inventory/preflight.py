@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from ...module_utils.rmq_bundles import manifest_in, served
+from .alerts import list_alert_cautions, list_tuned_hosts
 from .bucket import backup_warnings
 from .cluster import misspelt
 from .failover import learner_warnings, survival_notes
@@ -117,6 +118,8 @@ def cautions(hostvars: HostVars, groups: Groups) -> list[str]:
         if host in groups["brokers"]:
             texts += unread_keys(variables)
             texts += [PUBLIC_KEY] if variables.get("broker_pair_key") == EXAMPLE_KEY else []
+        if host in list_tuned_hosts(groups):
+            texts += list_alert_cautions(variables)
         found += [(host, text) for text in texts]
     # Of only two replicas, one with a broker_id above 1 copies the master but is never in sync.
     instances = all_instances(hostvars, groups["brokers"])
