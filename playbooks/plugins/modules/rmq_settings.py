@@ -143,7 +143,7 @@ def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
         return report_uncounted(params, result.problem)
     preview = result.data["replicas"][address]
     if preview["refusal"]:
-        cli.fail("%s refuses these settings: %s" % (address, preview["refusal"]))
+        cli.fail("%s refuses these settings: %s" % (address, preview["refusal"]), rc=REFUSED)
     compared = {"changes": preview["changes"], "is_live": not preview["needs_restart"]}
     losses = result.data["losses"]
     # Release 0.12.0 counts the messages of topics without a group, but lists no loss for them.
@@ -153,7 +153,7 @@ def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
         text = "with %s, %s" % (describe_changes(preview["changes"]), "; ".join(losses))
         refusal = find_refusal(module, cli, preview["changes"], result.data.get("unread"))
         if refusal:
-            cli.fail("%s: %s" % (text, refusal))
+            cli.fail("%s: %s" % (text, refusal), rc=REFUSED)
         module.warn(text)
     if is_limited(params):
         compared["allowed_unread"] = params["max_unread"] if losses else 0
@@ -245,7 +245,7 @@ def reload_file(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
             words += ["--yes", "--max-unread", str(limit)]
         result = cli.ask(*words)
         if result.code == REFUSED:
-            cli.fail(GROWN % result.problem)
+            cli.fail(GROWN % result.problem, rc=REFUSED)
         changes = cli.checked(result, words)["replicas"][address]["changes"]
     diff = {
         "before_header": "in force on %s" % address,

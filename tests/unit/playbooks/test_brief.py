@@ -1,5 +1,6 @@
 """Every playbook of ours prints a line for each stage, and still all that an operator must read."""
 
+import json
 import re
 import shutil
 import sys
@@ -201,3 +202,25 @@ def test_a_refusal_is_printed_as_lines_with_the_changes_before_it(
         "to finish it: fix the cause, and run it again",
         "to undo it: broker-trio undegrade a/1",
     ]
+
+
+@pytest.mark.slow
+def test_refusal_to_delete_unread_messages_is_printed_once(installed: Path, tmp_path: Path) -> None:
+    change = {"key": "store.retention_hours", "before": "72", "after": "1"}
+    preview = {"refusal": "", "changes": [change], "needs_restart": False}
+    losses = ["a/1 would delete 7 messages"]
+    compared = {"replicas": {"10.0.0.2:10911": preview}, "losses": losses, "unread": 7}
+    for name, output in (("broker-trio", json.dumps(compared)), ("systemctl", "active")):
+        (tmp_path / name).write_text(f"#!/bin/sh\necho '{output}'\n")
+        (tmp_path / name).chmod(0o755)
+    options = {"nameservers": ["127.0.0.1:1"], "program": str(tmp_path / "broker-trio")}
+    options |= {"address": "10.0.0.2:10911", "state": "compared", "max_unread": "1"}
+    task = {"name": "Count", "broker_trio.cluster.rmq_settings": options, "loop": ["a/1"]}
+    local = {"ansible_connection": "local", "ansible_python_interpreter": sys.executable}
+    book = {"hosts": "ns1", "gather_facts": False, "vars": local, "tasks": [task]}
+    book["environment"] = {"PATH": f"{tmp_path}:/usr/bin:/bin"}
+    (ours,) = installed.rglob("failover.yml")
+    ours.with_name("deleting.yml").write_text(yaml.safe_dump([book]))
+    done = play(installed, installed / "mine/hosts.yml", "broker_trio.cluster.deleting", *NO_SSH)
+    assert done.stdout.count("would delete 7 messages") == 1, done.stdout
+    assert "{" not in done.stdout
