@@ -180,7 +180,9 @@
     - name: Pause automatic failover while both replicas stop
       ansible.builtin.import_tasks: tasks/pause_pairs.yml
       vars: {pause_pair: "{{ pair }}", pause_seconds: 120}
-      when: not decommission_give_back | bool
+      when:
+        - not decommission_give_back | bool
+        - host_now | broker_trio.cluster.can_query_cluster # false once an earlier run has removed its replicas
 
     - name: Stop the replicas for good
       ansible.builtin.import_tasks: tasks/remove_replicas.yml

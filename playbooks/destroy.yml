@@ -163,6 +163,7 @@
     - name: Pause automatic failover while both replicas stop
       ansible.builtin.import_tasks: tasks/pause_pairs.yml
       vars: {pause_seconds: 120}
+      when: host_read | broker_trio.cluster.can_query_cluster # a decommissioned host runs no replica, and cannot sign in
 
     - name: Remove hooks and backup schedules
       ansible.builtin.import_role: {name: broker_trio.cluster.common, tasks_from: remove_jobs.yml}

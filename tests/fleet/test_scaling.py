@@ -95,7 +95,10 @@ def test_decommission_stops_an_empty_pair_and_keeps_its_files(small: Small) -> N
         assert small.has(host, f"/var/lib/broker-trio/{instance}/commitlog")
     rows = json.loads(small.program("cluster", "list", "--json"))["brokers"]
     assert {row["broker"] for row in rows} == {"broker-b"}
-    assert small.play("decommission", **DECOMMISSION).changed_tasks == set()
+    again = small.play("decommission", **DECOMMISSION)
+    assert again.changed_tasks == set()
+    assert "broker-trio pair pause" not in again.output
+    assert "or it was decommissioned" in small.program("pair", "status", "broker-a")
 
 
 def test_playbooks_pass_over_the_hosts_of_a_decommissioned_pair(small: Small) -> None:

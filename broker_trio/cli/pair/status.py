@@ -128,7 +128,7 @@ def list_store_lines(view: PairView) -> list[str]:
     # No replica responds, and no other server is in contact with the master either.
     if not view.replicas and not who_sees_master(view):
         return [
-            "run broker-trio doctor --host on the host of each replica; "
+            "if the pair should run, run broker-trio doctor --host on the host of each replica; "
             "if one is damaged, it starts only with the other"
         ]
     return [

@@ -8,6 +8,7 @@ import pytest
 from tests.unit.playbooks.inventories import SETTINGS, Found, cluster
 from tests.unit.playbooks.modules import Played, run
 from tests.unit.playbooks.playbooks import filters
+from tests.unit.playbooks.tasks import find_task
 
 f = filters()
 FLOATING = "10.0.0.99"
@@ -107,6 +108,22 @@ def test_a_pause_never_stops_a_playbook(code: int, text: str, *, warns: bool) ->
     played = Played({words: (code, "", text)}, pair="p", addresses=["h:1"], seconds=60)
     assert run("rmq_pause", played) == {"changed": False, "replicas": []}
     assert (played.asked, hasattr(played, "warned")) == ([words], warns)
+
+
+@pytest.mark.medium
+@pytest.mark.parametrize(
+    ("playbook", "read"), [("destroy.yml", "host_read"), ("decommission.yml", "host_now")]
+)
+def test_decommissioned_host_does_not_try_to_pause_its_pair(playbook: str, read: str) -> None:
+    """It has no settings to sign in with, so the command would fail, and the playbook warn."""
+    task = find_task(playbook, "Pause automatic failover", "ansible.builtin.import_tasks")
+
+    def pauses(programs: dict[str, Any]) -> bool:
+        facts = {"release": "0.13.0-0a", "security": {"programs": programs}}
+        return task.evaluate("when", {read: {"facts": facts}})
+
+    assert pauses({"broker-a-1": {"auth": "enforcing"}})
+    assert not pauses({})
 
 
 BALANCED = {"broker_balancer": "10.0.0.99", "broker_balancer_sources": ["10.0.9.0/28"]}

@@ -242,3 +242,4 @@ def test_advice_says_what_would_lose_less() -> None:
     assert "without ns1, ns2. Bring the hosts back" in text(ns1="down", ns2="down")
     assert "first stop broker-trio-broker@broker-a-2" in text(a0="empty", a1="renewed")
     assert "if it is new, deploy it" in text(**everywhere("bare"))
+    assert "if it was decommissioned, remove it" in text(**everywhere("bare"))

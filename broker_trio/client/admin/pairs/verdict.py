@@ -527,10 +527,7 @@ def _advise_on_lost_data(view: PairView) -> str:
 def _advise_on_missing_master(view: PairView) -> Instruction:
     """Advise on a pair in which no replica has a lease, and no server sees a master."""
     if not view.replicas:
-        text = f"no replica responds: {_list_silent(view) or 'none is registered'}"
-        if running := ", ".join(find_silent_replicas(view)):
-            text += f"; but the nameservers hear {running}: open its ports, or start the other one"
-        return Instruction("wait", text)
+        return Instruction("wait", _explain_missing_replicas(view))
     replicas = view.replicas.values()
     # Both stores are empty although the pair has existed before, as with unmounted volumes.
     if len(replicas) > 1 and all(has_new_store(view, one) for one in replicas):
@@ -544,6 +541,24 @@ def _advise_on_missing_master(view: PairView) -> Instruction:
         if kept_of(status).proposed is not None:
             return _advise_on_unfinished_command(view, status)
     return _advise_on_promotion(view)
+
+
+def _explain_missing_replicas(view: PairView) -> str:
+    """Say what is known of a pair of which no replica responds.
+
+    A decommission leaves no mark on the nameservers, so it looks like a stop of all replicas.
+    """
+    text = f"no replica responds: {_list_silent(view) or 'none is registered'}"
+    if running := ", ".join(find_silent_replicas(view)):
+        return f"{text}; but the nameservers hear {running}: open its ports, or start the other one"
+    if view.silent:
+        return text
+    if all(one.record is None for one in view.witnesses.values()):
+        return "no replica is registered, and no nameserver has its epoch record: check the name"
+    return (
+        "no replica is registered: the pair is down, or it was decommissioned and needs nothing; "
+        "the nameservers keep its epoch record in both cases"
+    )
 
 
 def _advise_on_missing_lease(view: PairView, status: MemberStatus) -> Instruction:

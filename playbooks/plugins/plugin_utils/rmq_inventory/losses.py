@@ -188,7 +188,10 @@ def advise_on_brokers(seen: Observations) -> Advice | None:
         if seen.judge_replica(each) is Condition.RENEWED
     ]
     if conditions == {Condition.BARE}:
-        lines.append("if it is new, deploy it instead. If these hosts replace lost ones:")
+        lines.append(
+            "if it is new, deploy it instead; if it was decommissioned, remove it from the "
+            "inventory. If these hosts replace lost ones:"
+        )
     if read_bucket(seen.hostvars[replicas[0]["host"]]):
         return Advice("recover", [*lines, f"next: {playbook_command('recover')}"], lost)
     command = f"next: {playbook_command('restore')} -e pair={lost[0]} -e from=BACKUP_DIRECTORY"

@@ -12,17 +12,48 @@ from broker_trio.client.admin.pairs.statuses import ask_pair
 from broker_trio.client.errors import TlsRefused
 from broker_trio.client.routes.calls import Calls
 from broker_trio.metrics.http import Readiness
+from broker_trio.model.codes import RequestCode
 from broker_trio.model.pair import DurableState
 from broker_trio.model.progress import WorkProgress
+from broker_trio.namesrv.pairs.epoch_table import EpochTable, Known
 from broker_trio.ops.connection import default_nameservers
 from broker_trio.remoting.client import RemotingClient
+from broker_trio.wire.bodies.route import ClusterInfo, encode_cluster_info
 from tests.readiness import serve_readiness
 from tests.unit.cli.commands import Run
 from tests.unit.cli.pair.fake_pair import ADDRESSES, NAME, NAMESERVERS, A, B, FakePair
+from tests.unit.client.fake_net import yes
 
 
 def read_status(pair):
     return Run(pair.connect, ("-n", ";".join(NAMESERVERS)))("pair", "status", NAME).stdout
+
+
+class Unregistered(FakePair):
+    """Both replicas have stopped in good order, as in a decommission."""
+
+    def respond(self, address, command):
+        if command.code == RequestCode.GET_BROKER_CLUSTER_INFO:
+            return yes(encode_cluster_info(ClusterInfo({}, {}), command.serialize))
+        return super().respond(address, command)
+
+
+def test_a_pair_that_may_be_decommissioned_is_not_just_called_down():
+    *_, stores, _, _, _, advice = read_status(Unregistered()).splitlines()
+    assert stores.startswith("if the pair should run, ")
+    assert advice.startswith("wait: no replica is registered: the pair is down, or it was decomm")
+
+
+def test_registered_replicas_that_are_silent_are_not_called_decommissioned():
+    pair = FakePair()
+    pair.down |= set(ADDRESSES.values())
+    assert "decommissioned" not in read_status(pair)
+
+
+def test_a_name_without_an_epoch_record_is_not_called_down():
+    pair = Unregistered()
+    pair.nameservers = {at: EpochTable(Known({}), others=2, wait_until=0.0) for at in NAMESERVERS}
+    assert read_status(pair).endswith("no nameserver has its epoch record: check the name\n")
 
 
 def test_a_copy_is_shown_with_its_time_left():
