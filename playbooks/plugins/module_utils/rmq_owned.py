@@ -1,8 +1,8 @@
 """Finds files and data directories on a host that the playbooks must not overwrite.
 
-A file is *foreign* unless the playbooks wrote it or it is its Debian package's unchanged default. A
-data directory is *occupied* if it holds another user's files and no store. The modules rmq_host and
-rmq_foreign report or refuse these.
+A *foreign file* is one that the playbooks did not write, and that is not its Debian package's
+unchanged default. A data directory is *occupied* if it holds another user's files and no store. The
+modules rmq_host and rmq_foreign report or refuse these.
 """
 
 import hashlib

@@ -4,10 +4,10 @@ The cluster secret is `inner` in paths and facts. A *pair key* authenticates the
 pair to each other. While either is rotated, a host has two values: servers accept both, and sign
 with the first.
 
-Authentication and TLS each have a *mode*: `disabled`, `permissive` (clients may still come without
-it) or `enforcing`. On a managed host, the module rmq_host reports `security_facts`, rmq_rotate and
-rmq_secrets read the secret files, and the modules that check a server's `/readyz` or collect its
-`/metrics` use `get_page`.
+Authentication and TLS each have a *security mode*: `disabled`, `permissive` (clients may still come
+without it) or `enforcing`. On a managed host, the module rmq_host reports `security_facts`,
+rmq_rotate and rmq_secrets read the secret files, and the modules that check a server's `/readyz` or
+collect its `/metrics` use `get_page`.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 
 The roles use it in place of Ansible's `user`, `file`, `copy` and handlers. One task saves round
 trips. And a handler would be forgotten if a run were interrupted, whereas each entry of `apply` has
-a *stamp* file on the host, with the hashes of the files for which its commands last ran.
+a *stamp file* on the host, with the hashes of the files for which its commands last ran.
 """
 
 DOCUMENTATION = r"""

@@ -1,9 +1,9 @@
 #!/usr/bin/python
 """Runs a command that changes a pair, such as `switchover`, and returns its plan and verdict.
 
-Playbooks such as switchover, failback and rejoin use this module. The command first makes a *plan*,
-with its safety checks, its steps and what may be lost. The *verdict* is one word for the outcome,
-such as `done`.
+Playbooks such as switchover, failback and rejoin use this module. The command first makes a plan
+(broker_trio/cli/pair/carry_out.py). The result's `verdict` is one word for the outcome, such as
+`done`.
 """
 
 DOCUMENTATION = r"""

@@ -5,7 +5,7 @@ The playbook rollback runs three checks through this module:
 
     pending messages   pending work, such as timers and open transactions
     lite topics        those of every parent topic
-    damage             parts of a commit log that await a repair, or were declared lost (*given up*)
+    damage             parts of a commit log that await a repair, or were given up as lost
 
 Each check asks the installed `broker-trio`, and returns the text of a refusal, or "".
 """

@@ -2,9 +2,9 @@
 """Runs one step of rebuilding a cluster from its backups in an S3 bucket.
 
 The playbook recover uses it after a site is lost. It downloads each broker's store, restores the
-accounts, and *claims* the backups: the new brokers begin a new series of them, a *lineage*, which
-locks the old site out. Each step is a `broker-trio backup` command, which reads the bucket's
-address and key from this host's settings. It may take hours, so the module shows its progress.
+accounts, and *claims* the backups: the new brokers begin a new lineage, which locks the old site
+out. Each step is a `broker-trio backup` command, which reads the bucket's address and key from this
+host's settings. It may take hours, so the module shows its progress.
 """
 
 DOCUMENTATION = r"""

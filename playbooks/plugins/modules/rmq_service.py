@@ -2,7 +2,7 @@
 """Starts, restarts or stops a unit, and reports whether its files have changed since its start.
 
 The roles start brokers and nameservers with it, and rolling restarts use `stale` to decide which of
-them need a restart. The unit's ExecStartPre writes the *stamp*, a file with the release (the
+them need a restart. The unit's ExecStartPre writes the *start stamp*, a file with the release (the
 installed version) and the hashes of the files with which it starts.
 
 A start can take long, because a broker first recovers its store. So `systemctl` runs in a detached

@@ -1,7 +1,7 @@
 #!/usr/bin/python
 """Applies a broker's retention, disk limits and quotas without a restart.
 
-These three are the *live* settings. Stricter values can delete unread messages, so a playbook calls
+These three are the live settings. Stricter values can delete unread messages, so a playbook calls
 the module twice: `compared` before it writes the new file, to count that loss, and `reloaded`
 afterwards.
 

@@ -1,7 +1,7 @@
 #!/usr/bin/python
 """Counts the messages that a returning broker cut off its log and saved.
 
-After a failover, the old master may have a *tail* of messages that the new one never got. It saves
+After a failover, the old master may have a tail of messages that the new one never got. It saves
 them as a file of raw commit log records before it truncates its log. The playbook rejoin runs this
 module after that replica has returned, to tell the operator about these files.
 """

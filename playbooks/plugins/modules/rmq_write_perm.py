@@ -1,5 +1,5 @@
 #!/usr/bin/python
-"""Opens a broker for producers at every nameserver, or closes (*drains*) it.
+"""Opens a broker for producers at every nameserver, or drains it.
 
 A drained broker is read-only in the routes that nameservers give to clients. So producers move to
 other brokers, while consumers read what is left. The playbook decommission drains a broker before

@@ -7,10 +7,11 @@ excludes runs from other controllers. Three processes on the controller take par
       └─ a worker ───── takes the lock on a nameserver's host, and forks
            └─ a keeper ─ renews that lock, and frees it when ansible-playbook ends in any way
 
-A *worker* is the process that Ansible forks for one task, and the *keeper* is a child that outlives
-it. The first line is the callback plugin `recap_json`, and the other two are the action plugin
-`rmq_lock`. Workers and keepers inherit `current`. Its pair of sockets works in both directions: a
-keeper sees the end of the run as the end of the stream, and writes into it why the run must stop.
+An *Ansible worker* is the process that is forked for one task, and the *keeper* is a child that
+outlives it. The first line is the callback plugin `recap_json`, and the other two are the action
+plugin `rmq_lock`. Workers and keepers inherit `current`. Its pair of sockets works in both
+directions: a keeper sees the end of the run as the end of the stream, and writes into it why the
+run must stop.
 """
 
 import getpass

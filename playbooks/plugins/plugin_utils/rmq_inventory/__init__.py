@@ -9,15 +9,14 @@ hosts before a playbook changes anything. Most other modules belong to single pl
 Most functions take Ansible's `hostvars` and `groups`, or the `variables` of one host. Importing
 this package also makes the matching broker_trio package importable.
 
-An *instance* is one broker process, such as broker-a-1, and its *store* is its data directory.
-instances.py describes an instance as a dict: its broker `name`, its `id` (the inventory's
-broker_id, 0 for the first master), its `replica` name (such as broker-a/1), its `host`, its
-`address` (HOST:PORT), and `data`, the directory of its store. A *floating address*
-(`broker_address`) is an IP address that moves to the host of a pair's current master.
+An *instance* is one broker process, such as broker-a-1. instances.py describes an instance as a
+dict: its broker `name`, its `id` (the inventory's broker_id, 0 for the first master), its `replica`
+name (such as broker-a/1), its `host`, its `address` (HOST:PORT), and `data`, the directory of its
+store. `broker_address` is a pair's floating address (broker_trio/broker/address/).
 
 A *monitor* is a host on which the playbooks install Prometheus and Alertmanager. A host is *new* if
-it has no /etc/broker-trio yet, and so no servers. stateless.py defines the console, the proxy and
-the canary, preflight.py a caution, and placement.py a reserved pair.
+it has no /etc/broker-trio yet, and so no servers. stateless.py defines the console, and
+preflight.py a caution.
 """
 
 from .package import provide

@@ -1,7 +1,7 @@
 """Checks the inventory's S3 bucket for backups, and decides what recover.yml restores from it.
 
 With `broker_backup_bucket`, each broker is backed up continuously to that bucket. The other kind of
-backup is *scheduled* (`broker_backup_schedule`), and goes into a directory.
+backup is scheduled (`broker_backup_schedule`), and goes into a directory.
 
 recover.yml rebuilds brokers from the bucket, for example on new hosts after a site is lost. It
 calls `recovery_sources` and then `recovery_plan`, before it restores anything. preflight.yml

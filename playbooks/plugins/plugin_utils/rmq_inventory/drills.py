@@ -8,9 +8,8 @@ action. `whom` is the master, the slave, the learner, a proxy, or the `last`, th
 the first) or `all` of the nameservers. `drill_steps` resolves `whom` to *targets*, the
 servers that are hit.
 
-The script playbooks/drills/files/fault.sh injects the fault on a target's host. The *conductor* is
-the program that takes the steps in order. Meanwhile the *ledger*, a test client, sends numbered
-messages to prove that none is lost.
+The script playbooks/drills/files/fault.sh injects the fault on a target's host.
+broker_trio/ops/drill/ defines the conductor and the ledger.
 """
 
 import base64

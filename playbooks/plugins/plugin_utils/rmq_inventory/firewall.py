@@ -3,7 +3,7 @@
 The role `base` writes them into the host's nftables rules. Before that, preflight.yml reports
 `unknown_names` and `cut_off`, the cases in which those rules would block the cluster itself.
 
-An *entry* is something to let in: a host's *cluster address* (`cluster_address`, or else
+A *firewall entry* is something to let in: a host's *cluster address* (`cluster_address`, or else
 `ansible_host`), or an item of `base_client_networks` or `base_operator_networks`. `whose` chooses
 between those two lists, as "client" or "operator". An entry becomes addresses like this:
 

@@ -2,7 +2,7 @@
 
 A broker deletes all messages after one retention time. So a topic with a retention of its own goes
 to the pairs with the shortest retention that is long enough. A topic without one goes to every pair
-that is not *reserved* (`broker_reserved`). A topic that no pair fits is *unplaced*.
+that is not reserved (`broker_reserved`). A topic that no pair fits is *unplaced*.
 
 That rule is `place_topic`, which the commands apply to the running brokers. Here it finds mistakes
 before a host is changed, and covers pairs that do not run yet.

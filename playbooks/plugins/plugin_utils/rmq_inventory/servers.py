@@ -6,11 +6,11 @@ The Ansible roles `nameserver` and `broker` write the files. Before that, prefli
     inventory ──▶ settings ──▶ TOML ──┬─▶ role: writes the file, which the host's server checks
                                       └─▶ preflight: the same check on the controller
 
-A *tree* is the settings as nested dicts, one for each TOML section. The operator's
+A *settings tree* is the settings as nested dicts, one for each TOML section. The operator's
 `broker_settings` and `nameserver_settings` override the computed ones. A host may run an older
 `release`, which refuses keys that it does not know, so those are left out; "" stands for these
-playbooks' own release. A broker (`each`) is a dict of instances.py, and its *peer* is the other
-replica with its broker name.
+playbooks' own release. A broker (`each`) is a dict of instances.py, and `peer` is the other replica
+with its broker name.
 """
 
 import json

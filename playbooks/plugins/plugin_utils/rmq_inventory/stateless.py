@@ -1,12 +1,11 @@
 """Describes the servers that keep no data, for their roles: console, gRPC proxy and canary.
 
-The *canary* is a monitoring client that keeps sending and consuming test messages. All three run
-the cluster's release. A host that runs nothing else is checked just before it is deployed, so that
-its loss blocks no work on the cluster.
+All three run the cluster's release. A host that runs nothing else is checked just before it is
+deployed, so that its loss blocks no work on the cluster.
 
-The *console* is the web interface, and the *proxy* serves gRPC clients. An argument `kind` is
-"console", "proxy" or "canary". The Ansible roles of the three call these filters to write their
-settings, the role `prometheus` scrapes the targets, and preflight.yml reports `stateless_problems`.
+The *console* is the web interface. An argument `kind` is "console", "proxy" or "canary". The
+Ansible roles of the three call these filters to write their settings, the role `prometheus` scrapes
+the targets, and preflight.yml reports `stateless_problems`.
 
 The variable `host_now` has the facts that were read of a host. Among them, `stateless` lists the
 kinds that are installed there. `release_wanted` is the release that a host is to get.

@@ -9,8 +9,8 @@ That playbook runs three `broker-trio` commands on one host, and passes their ta
 `told` is the part of the run's JSON recap in which a playbook reports data, and the environment
 variable BROKER_TRIO_RECAP names the recap's file.
 
-A pair's *verdict* says what an operator should do, as a word (such as ok, wait or promote), a
-sentence, and the next command. `instances` are the inventory's brokers.
+A pair's verdict is given as a word (such as ok, wait or promote), a sentence, and the next command.
+`instances` are the inventory's brokers.
 
 A server that did not respond has a row with its error. A broker is shown with the host and replica
 that the inventory has for its address, because its broker id says only whether it is the master now.

@@ -1,7 +1,7 @@
 """Writes the last lines of a deployment: the addresses, and what production still lacks.
 
-Each thing that is lacking, such as a slave, a backup or an alert receiver, is a *gap*, and is
-printed with its remedy.
+Each thing that is lacking, such as a slave, a backup or an alert receiver, is a *production gap*,
+and is printed with its remedy.
 
 site.yml calls `deployment_summary` after all its plays. The functions that list gaps yield (gap,
 remedy). They read the inventory, and results that earlier plays have left in the hosts' variables,

@@ -13,7 +13,7 @@ The facts are those of the module rmq_host, in the variable `host_now`. Among th
 `interpreter` are the version and path of Ansible's Python, `pythons` has the versions of other
 interpreters by path, and `lacks` lists which of nft, tar and semanage are missing.
 
-A *family* is a group of distributions, debian or redhat. Its data has the package manager
+An *OS family* is a group of distributions, debian or redhat. Its data has the package manager
 (`packages`), the package of each program (`package_of`), the directories for the link to our
 command (`commands`), and whether Prometheus and its companions come from `packages` or from release
 `archives` (`monitoring`).

@@ -5,10 +5,10 @@ preflight.yml reports them before a playbook changes any host. The check has thr
 those with harmless ones. `mistakes` then finds misspelt names, and settings with which a server
 would not start.
 
-A *role* is an Ansible role, and `specs` has the variables that the roles declare. *Settings* are
-variables such as `broker_settings`, whose nested keys go into a server's TOML file. `OF_NO_ROLE`
-are the variables of every host, `OF_SECURITY` those of accounts and TLS, and `OF_INSTANCES` those
-that an entry of `broker_instances` may set for one of a host's brokers.
+`specs` has the variables that the Ansible roles declare. *Settings* are variables such as
+`broker_settings`, whose nested keys go into a server's TOML file. `OF_NO_ROLE` are the variables of
+every host, `OF_SECURITY` those of accounts and TLS, and `OF_INSTANCES` those that an entry of
+`broker_instances` may set for one of a host's brokers.
 """
 
 import difflib

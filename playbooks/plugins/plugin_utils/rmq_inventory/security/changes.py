@@ -4,16 +4,16 @@ preflight.yml calls these filters before a playbook changes anything. `security_
 compares the inventory with the hosts' files. Preflight also runs the commands of `lockout_commands`
 on a host, and passes their results to `lockouts`.
 
-`auth_mode` and `tls_mode` (the two *kinds*) each move one step a run: disabled ◀──▶ permissive ◀──▶
-enforcing. With `permissive`, servers still admit clients without an account or without TLS. They
-record each request that `enforcing` would refuse, as a would-be denial, which `broker-trio
-account gaps` lists. The steps away from `permissive` have conditions:
+`auth_mode` and `tls_mode` each move one step a run: disabled ◀──▶ permissive ◀──▶ enforcing. With
+`permissive`, servers still admit clients without an account or without TLS. They record each
+request that `enforcing` would refuse, as a would-be denial, which `broker-trio account gaps` lists.
+The steps away from `permissive` have conditions:
 
     to enforcing ──────▶ no would-be denials or plaintext clients, after a day of observation
     TLS to disabled ───▶ no TLS clients
 
 A secret may change only through rotate.yml. `inner` is the cluster secret, with which servers
-*sign* their requests. `pair` is the key that a master broker and its slave share. Hosts report a
+sign their requests. `pair` is the key that a master broker and its slave share. Hosts report a
 secret only as a short digest, which `known_as` computes.
 
 The variable `host_now` has the facts that preflight has read of a host, and `on_host` returns those

@@ -1,8 +1,8 @@
 """Reads the modes, accounts and secrets of an inventory, and writes `[auth]` and `[tls]`.
 
 `auth_mode` and `tls_mode` are each `disabled`, `permissive` (offered, but not required) or
-`enforcing`. A host is *secured* if either is not disabled, *closed* if both are enforcing, and
-*open* if both are disabled. `inner` is the cluster secret.
+`enforcing`. On a *secured host* at least one is not disabled. On a *closed host* both are
+enforcing, and on an *open host* both are disabled. `inner` is the cluster secret.
 
 `[auth]` and `[tls]` are sections of the servers' settings files. The playbooks call these functions
 when they write those files and create accounts, and preflight.yml reports `mode_problems` and
