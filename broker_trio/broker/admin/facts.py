@@ -100,9 +100,12 @@ class FactsAdmin:
 
     def _report(self, request: Request, load: BrokerLoad | None) -> Response:
         ignored = drop_kept(self._ignored, self._store.retention.config.retention_hours)
+        pair = self._config.replication
+        # In a pair the broker id follows the role, and so does not name a replica.
+        number = pair.replica_id if pair.is_on else self._identity.broker_id
         facts = HostFacts(
             role="broker",
-            name=f"{self._identity.broker_name}-{self._identity.broker_id}",
+            name=f"{self._identity.broker_name}-{number}",
             uptime_s=int(self._clock.monotonic() - self._stats.started),
             address=self._identity.address,
             http_address=self._config.http.address,
