@@ -1,6 +1,7 @@
 """A rollback to a release that cannot serve all data needs the operator's consent.
 
-test_journey.py rolls back to the previous release, which needs none.
+A rollback to the previous release needs none. test_journey.py runs it after a finished upgrade, and
+this file after an unfinished one.
 """
 
 from pathlib import Path
@@ -11,7 +12,7 @@ from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.controller import installed
 from tests.fleet.plays import booted
 from tests.fleet.small_cluster import KEPT, SENT, Small
-from tests.releases import COMMITS
+from tests.releases import COMMITS, PREVIOUS_VERSION
 
 pytestmark = pytest.mark.fleet
 WITHOUT_LITE_TOPICS = "0.8.0"
@@ -39,5 +40,23 @@ def test_rollback_abandons_lite_topics_only_with_consent(tmp_path: Path) -> None
         assert read_releases(fleet) == {new} != {old}
 
         fleet.play("rollback", rollback_abandon=True, rollback_release=old)
+        assert read_releases(fleet) == {old}
+        assert set(fleet.read("after-rollback", len(SENT))) == set(SENT)
+
+
+@pytest.mark.usefixtures("lab_can_run")
+def test_rollback_of_an_unfinished_upgrade_leaves_only_the_old_release(
+    tmp_path: Path,
+) -> None:
+    with booted("rollback", HostCounts(pairs=1, nameservers=1)) as lab:
+        fleet = Small(lab, installed(COMMITS[PREVIOUS_VERSION]).bundle, tmp_path)
+        fleet.play("site")
+        (old,) = read_releases(fleet)
+        fleet.program("produce", KEPT, text="".join(f"{each}\n" for each in SENT))
+        fleet.bundle = installed().bundle
+        fleet.play("upgrade", "--limit", "ns1")
+        assert read_releases(fleet) > {old}
+
+        fleet.play("rollback")
         assert read_releases(fleet) == {old}
         assert set(fleet.read("after-rollback", len(SENT))) == set(SENT)
