@@ -2,6 +2,9 @@
 
 import json
 
+from broker_trio.client.admin.pairs import statuses
+from tests.unit.cli.commands import Run
+from tests.unit.cli.pair.fake_pair import ADDRESSES, NAME, NAMESERVERS, A, B, FakePair
 from tests.unit.playbooks.modules import NS, Played, run
 
 OPTIONS = "--replica one:1;two:1 --timeout 2"
@@ -58,3 +61,23 @@ def test_nameservers_that_still_respond_are_not_replaced():
 def test_store_of_a_stopped_broker_is_not_declared_lost():
     result = recover(build_replica(2), stored=["one:1", "two:1"])
     assert result["msg"].startswith("one:1 does not respond, but its host has its store")
+
+
+def test_survivor_is_found_in_what_the_command_prints(monkeypatch):
+    """The module cannot import the package, so only this holds its keys to the command's."""
+    monkeypatch.setattr(statuses, "STATUS_S_MAX", 60.0)  # real seconds of a machine that is busy
+    pair = FakePair()
+    pair.down |= {ADDRESSES[A], *NAMESERVERS[1:]}
+    printed = Run(pair.connect, ("-n", ";".join(NAMESERVERS)))("pair", "status", NAME, "--json")
+    options = f"--replica {ADDRESSES[A]};{ADDRESSES[B]} --timeout 2"
+    promote = (
+        f"promote {NAME}/2 --accept-loss --fenced {ADDRESSES[A]} {options} --reason fire --yes"
+    )
+    responses = {
+        f"pair status {NAME} {options}": (0, printed.stdout, ""),
+        promote: (0, '{"verdict": "already"}', ""),
+    }
+    instances = [{"name": NAME, "address": address} for address in ADDRESSES.values()]
+    played = Played(responses, instances=instances, reason="fire")
+    run("rmq_survivors", played)
+    assert played.asked == list(responses)
