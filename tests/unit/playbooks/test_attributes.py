@@ -8,7 +8,7 @@ import pytest
 
 from broker_trio.broker.admin.attributes import OF_GROUPS, OF_TOPICS
 from broker_trio.model.group import DIFFERING_FILTERS, PAUSED_SINCE
-from broker_trio.model.settings.attribute_values import GROUP_VALUES
+from broker_trio.model.settings.attribute_values import GROUP_VALUES, TOPIC_VALUES
 from tests.unit.cli.live import Live, live
 from tests.unit.playbooks.attributes import declare_all_attributes
 from tests.unit.playbooks.modules import OnCluster, Played, run
@@ -65,6 +65,17 @@ def test_every_attribute_reaches_every_broker_once(cluster: Live, exists: bool) 
         assert [one["changed"] for one in results] == [True, True, False, False]
         wanted = {name: str(entry["attributes"][name]).replace("True", "true") for name in known}
         assert read_stored(cluster, variable, entry["name"]) == [wanted] * 2
+
+
+@pytest.mark.parametrize("variable", TASKS)
+def test_attribute_that_is_new_in_the_package_needs_no_change_of_the_playbooks(
+    cluster: Live, monkeypatch: pytest.MonkeyPatch, variable: str
+) -> None:
+    for table in (TOPIC_VALUES, GROUP_VALUES, OF_GROUPS):
+        monkeypatch.setitem(table, "made.up", range(10))
+    entry = {"name": "novel", "attributes": {"made.up": 7}}
+    assert [apply(cluster, variable, entry)["changed"] for _ in range(2)] == [True, False]
+    assert [one["made.up"] for one in read_stored(cluster, variable, "novel")] == ["7", "7"]
 
 
 def test_only_the_brokers_own_attributes_cannot_be_declared() -> None:
