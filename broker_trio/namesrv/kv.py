@@ -7,7 +7,6 @@ that the change is durable, and on a full disk the change is refused without any
 written one at a time, and the limits below keep the file small.
 """
 
-import errno
 from collections.abc import Mapping
 from typing import Final, final
 
@@ -16,7 +15,7 @@ import structlog
 import trio
 
 from broker_trio.model.codes import ResponseCode
-from broker_trio.model.errors import Refused, StoreCorrupt, StoreFailed
+from broker_trio.model.errors import NO_SPACE, Refused, StoreCorrupt, StoreFailed
 from broker_trio.runtime.seams import Disk
 
 log = structlog.get_logger("namesrv")
@@ -115,7 +114,7 @@ class KeyValues:
             try:
                 await self._disk.replace(FILE, data)
             except OSError as error:
-                if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+                if error.errno in NO_SPACE:
                     log.warning("kv.disk_full", path=path)
                     raise refuse(f"no space for {path}") from error
                 raise StoreFailed(f"{path}: {error}") from error

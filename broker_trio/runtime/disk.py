@@ -36,6 +36,7 @@ from typing import Final, final
 
 import trio
 
+from broker_trio.model.errors import NO_SPACE
 from broker_trio.runtime.database import Database
 from broker_trio.runtime.fsync_thread import FsyncThread
 from broker_trio.runtime.host import can_sync_file_system, sync_file_system
@@ -78,7 +79,7 @@ def _write_if_room(descriptor: int, data: bytes) -> None:
     try:
         os.pwrite(descriptor, data, 0)
     except OSError as error:
-        if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
+        if error.errno not in NO_SPACE:
             raise
 
 
@@ -153,7 +154,7 @@ class RealDisk:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
         except OSError as error:
             # The disk is too full for the test file. The store must still open, without the flag.
-            if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+            if error.errno in NO_SPACE:
                 return False
             raise
         try:

@@ -11,13 +11,13 @@ from typing import Final, final
 import trio
 
 from broker_trio.broker.pair.replica import PairLog
-from broker_trio.model.errors import StoreFailed
+from broker_trio.model.errors import NO_SPACE, StoreFailed
 from broker_trio.runtime.seams import Clock, Disk
 
 PROBE_PATH: Final = "broker_trio/probe"
 PROBE_BLOCK: Final = b"\n" * 4_096  # A shorter write would fail on a bad sector.
 PROBE_S: Final = 0.5
-SHORTAGES: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE})
+SHORTAGES: Final = NO_SPACE | {errno.EMFILE, errno.ENFILE}
 
 
 @final

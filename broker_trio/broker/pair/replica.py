@@ -14,7 +14,6 @@ Sends and streams use it as a `PairRole`. Every epoch record is made by `propose
 appends, fsyncs the whole log, and then makes and saves the record.
 """
 
-import errno
 from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol, final
 
@@ -28,7 +27,7 @@ from broker_trio.broker.pair.role import Claim
 from broker_trio.broker.pair.state_file import STATE_PATH, save_state
 from broker_trio.broker.pair.stream.followers import Follower, Followers
 from broker_trio.model.codes import ResponseCode
-from broker_trio.model.errors import Refused, RemoteProtocolError, StoreFailed
+from broker_trio.model.errors import NO_SPACE, Refused, RemoteProtocolError, StoreFailed
 from broker_trio.model.pair import (
     DECLARED_LOST,
     NO_EPOCH,
@@ -495,7 +494,7 @@ class PairReplica:
         try:
             await save_state(self._disk, state)
         except OSError as error:
-            if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+            if error.errno in NO_SPACE:
                 self.machine.revert()
                 text = f"no space for {path}"
                 raise Refused(ResponseCode.SYSTEM_ERROR, text) from error

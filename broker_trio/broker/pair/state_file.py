@@ -10,7 +10,6 @@ A save ends only when `pair_copy.cbor` is equal or deleted, so the copy never la
 was promised to a peer. broker/integrity/lost_state.py says when the copy is used.
 """
 
-import errno
 from typing import Final
 
 import msgspec
@@ -18,7 +17,7 @@ import structlog
 import trio
 
 from broker_trio.broker.tables.spare_files import replace_on_any_disk
-from broker_trio.model.errors import StoreFailed
+from broker_trio.model.errors import NO_SPACE, StoreFailed
 from broker_trio.model.pair import DurableState, Epoch, EpochStart, StoreId
 from broker_trio.runtime.paths import parent_of
 from broker_trio.runtime.seams import Disk, Entropy
@@ -57,7 +56,7 @@ async def _save_copy(disk: Disk, kept: DurableState) -> None:
     try:
         await snapshot.save(disk, COPY_PATH, kept)
     except OSError as error:
-        if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
+        if error.errno not in NO_SPACE:
             raise
         await remove_copy(disk)
 
@@ -101,7 +100,7 @@ async def save_at_start(disk: Disk, kept: DurableState, before: DurableState | N
         try:
             return await save_state(disk, kept)
         except OSError as error:
-            if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
+            if error.errno not in NO_SPACE:
                 raise StoreFailed(f"{disk.root}/{STATE_PATH}: {error}") from error
             if before is not None and before.store_id == kept.store_id:
                 return None

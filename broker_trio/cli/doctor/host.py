@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from broker_trio.model.addresses import neighbour, port_of
+from broker_trio.model.errors import NO_SPACE
 from broker_trio.model.names import replica_name
 from broker_trio.model.parse.sizes import bytes_text
 from broker_trio.ops.doctor.findings import Finding
@@ -121,7 +122,7 @@ def data_directory(label: str, directory: str) -> list[Finding]:
             os.fsync(probe.fileno())
     except OSError as error:
         text = f"a write in {there} failed: {error.strerror}"
-        is_full = error.errno in {errno.ENOSPC, errno.EDQUOT}
+        is_full = error.errno in NO_SPACE
         advice = "free space or inodes there" if is_full else REPAIR_ADVICE
         return [Finding("fail", "data folder", label, text, advice), *room]
     made = "" if there == path else f" (will be created in {there})"

@@ -17,7 +17,6 @@ an operator for that. `[witness] new` is for the very first start of a cluster i
 directory, as `broker-trio up` does it.
 """
 
-import errno
 from collections.abc import Callable
 from typing import Any, Final, final
 
@@ -25,7 +24,7 @@ import structlog
 import trio
 
 from broker_trio.model.codes import RequestCode, ResponseCode
-from broker_trio.model.errors import Refused, RemoteProtocolError, StoreFailed
+from broker_trio.model.errors import NO_SPACE, Refused, RemoteProtocolError, StoreFailed
 from broker_trio.model.pair import EpochRecord, MemberStatus, ProbeReport, is_store_id
 from broker_trio.namesrv.config import WitnessSection
 from broker_trio.namesrv.pairs.epoch_table import EpochTable, Known, highest
@@ -260,7 +259,7 @@ class EpochService:
         try:
             await snapshot.save(self._disk, FILE, state)
         except OSError as error:
-            if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+            if error.errno in NO_SPACE:
                 self.epoch_table.revert()
                 text = f"no space for {path}"
                 raise Refused(ResponseCode.SYSTEM_ERROR, text) from error
