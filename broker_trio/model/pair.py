@@ -589,6 +589,10 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
         return {self.peer: 0} if self.peer else {}
 
     @property
+    def has_third_replica(self) -> bool:
+        return len(self.peers) > 1
+
+    @property
     def learner_problem(self) -> str:
         return "" if self.replica_set is msgspec.UNSET else self.replica_set.learner_problem
 

@@ -85,7 +85,7 @@ async def ask_source(cluster: Cluster, config: BrokerConfig) -> SourceState:
     own = await ask(address)
     if not isinstance(own, MemberStatus):  # It is the reason why there is no status.
         raise NobodyReached(f"{address} gave no status of its pair: {own}", advice)
-    if own.state is PairState.LEARNER and len(own.peers) > 1:
+    if own.state is PairState.LEARNER and own.has_third_replica:
         raise LeftToMembers(f"{label(own)} is the learner, and the slave takes the backup", advice)
     # With a learner, only the replica knows which of the others is its master or its slave.
     peer = await ask(own.peer if config.replication.others else config.replication.peer)

@@ -52,7 +52,7 @@ def list_cut_off(view: PairView) -> list[str]:
     master = view.owner
     # A failover does not need the learner. But a replaced master is no learner until it has heard
     # of its successor, and may keep the route at the nameservers that hear only it.
-    if master is not None and len(master.peers) > 1:
+    if master is not None and master.has_third_replica:
         claiming = {
             label(one)
             for one in view.replicas.values()

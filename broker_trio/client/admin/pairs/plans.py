@@ -226,7 +226,7 @@ def plan_force(
     else:
         checks.append(nameservers_reached(view))
         notes.append("the first write comes one lease after a majority of the nameservers agreed")
-    if len(target.peers) > 1:
+    if target.has_third_replica:
         notes.append(
             "each other replica that was ever in sync is declared lost, and keeps its log; to "
             "reuse it, stop it and move its data away"
@@ -364,7 +364,7 @@ def _proposes(kept: DurableState, *, members: int) -> tuple[PairState, ...]:
 def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) -> PairPlan:
     """Plan that a healthy master pauses, and its slave takes over exactly at its log end."""
     to = kept_of(target)
-    may_step_in = len(source.peers) > 1 and source.mode == "sync" and source.takeover is not None
+    may_step_in = source.has_third_replica and source.mode == "sync" and source.takeover is not None
     if may_step_in and target.state is PairState.LEARNER:
         return _plan_switchover_to_learner(view, source, target)
     # `unfinished` is the record that the slave made in an interrupted switchover. That switchover

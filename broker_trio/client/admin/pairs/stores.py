@@ -42,7 +42,7 @@ def find_replaced(
         return []
 
     def is_replaced(name: str) -> bool:
-        if len(master.peers) > 1 and name != label_of_peer(master):
+        if master.has_third_replica and name != label_of_peer(master):
             return False
         replica = view.find(name)
         return (

@@ -378,7 +378,7 @@ def _advise_on_missing_slave(view: PairView, master: MemberStatus) -> Instructio
 def _explain_missing_slave(view: PairView, master: MemberStatus) -> str:
     """Say who cannot reach whom. A replica that is silent may well be running."""
     others = [one for one in view.replicas.values() if one is not master]
-    if len(master.peers) > 1:
+    if master.has_third_replica:
         others = [one for one in others if label(one) == label_of_peer(master)]
     slave = min(others, key=lambda one: one.replica_id, default=None)
     if slave is None:
