@@ -109,6 +109,12 @@ def _advise(
     return Instruction(verb, text, f"broker-trio {word} {quote(name)}{option}", name)
 
 
+def _advise_accepting_loss(verb: str, text: str, replica: MemberStatus) -> Instruction:
+    """Advise a forced promotion. It has no reason, so a script that runs any advice is refused."""
+    text = f"{text}; add your --reason to the command"
+    return _advise(verb, text, "promote", replica, " --accept-loss")
+
+
 class PairVerdict(NamedTuple):
     """The status of a pair, and what to do about it.
 
@@ -652,8 +658,9 @@ def _advise_on_unfinished_command(view: PairView, status: MemberStatus) -> Instr
         f"{view.describe(status)} proposed epoch {proposed.epoch.counter}, which is not in effect: "
         f"run it again{_list_unreached(status)}"
     )
-    option = " --accept-loss" if proposed.forced else ""
-    return _advise("finish", text, verb, status, option)
+    if proposed.forced:
+        return _advise_accepting_loss("finish", text, status)
+    return _advise("finish", text, verb, status)
 
 
 def _describe_copy(view: PairView, status: MemberStatus) -> str:
@@ -694,4 +701,4 @@ def _advise_on_promotion(view: PairView) -> Instruction:
         text = f"the reachable replicas may lack acknowledged messages; bring back {missing}"
         return Instruction("wait", text)
     text = f"no store is certain to hold everything acknowledged; {view.describe(best)} has most"
-    return _advise("loss", text, "promote", best, " --accept-loss")
+    return _advise_accepting_loss("loss", text, best)

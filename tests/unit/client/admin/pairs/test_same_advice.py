@@ -223,3 +223,10 @@ def test_advice_shows_the_host_where_it_first_names_a_replica(state: State) -> N
     for number in ADDRESSES:
         _, name, rest = text.partition(f"{NAME}/{number}")
         assert not name or rest.startswith(f" on mq-{number}")
+
+
+def test_advice_to_accept_a_loss_says_that_the_command_needs_a_reason() -> None:
+    """The command has none, so that it loses nothing if a script runs whatever is advised."""
+    todo = verdict(STATES["degraded master emptied"].seen).instruction
+    assert "add your --reason" in todo.text
+    assert "--reason" not in todo.command
