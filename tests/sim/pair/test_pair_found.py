@@ -95,6 +95,7 @@ def test_a_forced_record_is_finished_as_one() -> None:
     left = status(2, B, BOTH, kept=kept, state="proposing", log_end=5)
     give_record = verdict(seen(left, record=degraded)).instruction
     assert give_record.command == "broker-trio promote pair/2 --accept-loss"
+    assert "add your --reason" in give_record.text
     assert plan_promote(seen(left, record=forced), left).refused
 
 
