@@ -154,7 +154,11 @@ def failover_lines(view: PairView, option: str) -> list[str]:
     for name, failover in sorted(reported.items()):
         deed = DEEDS.get(failover.would, failover.would)
         text = f"would {deed}, but {failover.obstacle}" if failover.obstacle else f"will {deed} now"
-        if master and master.has_third_replica and name not in (label(master), label_of_peer(master)):
+        if (
+            master
+            and master.has_third_replica
+            and name not in (label(master), label_of_peer(master))
+        ):
             text = "is the learner, and takes over only after it has stepped in"
         lines.append(f"  {name} {one_line(text)}")
     reasons = {str(cause): reason for cause, (_, reason) in CAUSES.items()}

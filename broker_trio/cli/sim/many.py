@@ -166,9 +166,10 @@ def run_many(
     print_table("", columns, [cells(row)[: len(columns)] for row in [*rows, total]])
     for one in failed:
         click.echo(f"\n{one.failure}\n  broker-trio sim {one.scenario} --seed {one.seed}")
+    delivered = f"{total.delivered} delivered, " if total.delivered else ""
     click.echo(
         f"\n{total.runs} runs, {total.failed} failed: {total.hours:.2f} simulated hours, "
-        f"{total.faults} faults, {total.acked} acknowledged, {total.delivered} delivered, "
+        f"{total.faults} faults, {total.acked} acknowledged, {delivered}"
         f"in {time.monotonic() - began:.0f} s"
     )
     if "mixed" in names:
@@ -267,5 +268,6 @@ def sums(name: str, done: Sequence[Ran]) -> Sums:
 
 
 def cells(row: Sums) -> tuple[str, ...]:
-    """A row as text."""
-    return tuple(str(cell) for cell in row)
+    """A row as text. A scenario without a consumer checks the store, and counts no deliveries."""
+    shown = row._asdict() | {"delivered": row.delivered or "-"}
+    return tuple(str(cell) for cell in shown.values())

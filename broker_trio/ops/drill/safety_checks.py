@@ -81,7 +81,12 @@ def roles(replicas: dict[str, MemberStatus]) -> tuple[str, str]:
 def find_learner(replicas: dict[str, MemberStatus]) -> str:
     """NAME/ID of a learner that would step in for the master or the slave; "" for none."""
     master = PairView.of("", replicas.values()).owner
-    if master is None or not master.has_third_replica or master.mode != "sync" or not master.takeover:
+    if (
+        master is None
+        or not master.has_third_replica
+        or master.mode != "sync"
+        or not master.takeover
+    ):
         return ""
     return next((name for name, one in replicas.items() if one.state == PairState.LEARNER), "")
 

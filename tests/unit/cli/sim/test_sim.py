@@ -188,6 +188,15 @@ def test_many_runs_are_summed_up() -> None:
     assert invoke("sim", "nothing", "--seeds", "2").exit_code == 2
 
 
+@pytest.mark.slow
+def test_runs_without_a_consumer_do_not_read_as_if_nothing_arrived() -> None:
+    lines = invoke("sim", "cuts", "--seeds", "1", code=0).stdout.splitlines()
+    assert "acknowledged" in lines[-1]
+    assert "delivered" not in lines[-1]
+    (total,) = (line for line in lines if line.startswith("total"))
+    assert total.split()[-2] == "-"
+
+
 def test_failed_run_is_reported_in_one_line() -> None:
     """The innermost error and where it was raised, however deep its group."""
     group = ExceptionGroup("outer", [ExceptionGroup("inner", [ValueError("lost")])])
