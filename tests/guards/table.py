@@ -125,6 +125,9 @@ async def add_reader_of_audit(cluster: Running) -> None:
 async def add_chats(cluster: Running) -> None:
     await cluster.admin.lite.create_parent("chats", queues=1)
     await cluster.admin.lite.create_group("bots", "chats", mode="wildcard")
+    # Each master would set this offset within 5 s, which would look like the work of the action.
+    for name in (SINGLE, MASTER):
+        cluster.rocketmq.parts(name).offsets.commit("bots", "chats", 0, 0)
     await send_chat(cluster)
 
 
