@@ -6,8 +6,7 @@
     preflight_needs_bundle: "{{ takes_bundle and (runtime_release | default('')) | length == 0 }}"
     preflight_more: >-
       {{ hostvars | broker_trio.cluster.nameserver_list_problems(groups)
-         + hostvars | broker_trio.cluster.placement_problems(groups, preflight_ignored_retentions)
-         + hostvars[groups['nameservers'][0]] | broker_trio.cluster.attribute_problems }}
+         + hostvars | broker_trio.cluster.placement_problems(groups, preflight_ignored_retentions) }}
 
 - name: Hosts
   ansible.builtin.import_playbook: hosts.yml

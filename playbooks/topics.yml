@@ -21,16 +21,13 @@
     - name: Look for retentions that an older release ignored
       ansible.builtin.import_tasks: tasks/old_retentions.yml
 
-    - name: Fail if no pair fits a topic, or an attribute is wrong
+    - name: Fail if no pair fits a topic
       ansible.builtin.assert:
         that: topics_problems | length == 0
         fail_msg: "{{ topics_problems | join('\n') }}"
         quiet: true
       vars:
-        topics_problems: >-
-          {{ hostvars | broker_trio.cluster.placement_problems(groups, ignored_retentions)
-             + {'topics': topics | default([]), 'groups_of_consumers': groups_of_consumers | default([])}
-               | broker_trio.cluster.attribute_problems }}
+        topics_problems: "{{ hostvars | broker_trio.cluster.placement_problems(groups, ignored_retentions) }}"
       run_once: true
 
     - name: Show the plan

@@ -135,9 +135,8 @@ def test_unknown_key_is_named_and_the_command_lines_spelling_applied(
 
 def test_every_attribute_is_applied_once_and_a_wrong_one_changes_nothing(small: Fleet) -> None:
     declared = declare_all_attributes("tagged", "taggers")
-    wrong = [{"name": "tagged", "attributes": {"message.typ": "FIFO"}}]
-    refused = small.play("site", good=False, topics=wrong)
-    assert "attribute message.typ cannot be set for a topic" in refused.failures
-    assert refused.changed_tasks == set()
     assert small.play("topics", **declared).changed_tasks
-    assert not small.play("topics", **declared).changed_tasks
+    declared["topics"][0]["attributes"]["message.typ"] = "FIFO"
+    again = small.play("topics", **declared)
+    assert "attribute message.typ cannot be set for a topic" in again.output
+    assert again.changed_tasks == set()

@@ -26,6 +26,20 @@ class SameAsKey(NamedTuple):
     is_replaced: bool = True
 
 
+class KeyValues(NamedTuple):
+    """The `values` of a key that agree with all that was read so far, and their first `source`."""
+
+    values: list[object]
+    source: str
+
+
+class DeclaredEntry(NamedTuple):
+    """An entry as it is to be applied, and the reason for each attribute that was `ignored`."""
+
+    entry: dict[str, Any]
+    ignored: list[str]
+
+
 KEY_READERS: Final[dict[str, Callable[[Any], object]]] = {
     "retention": read_retention,
     "lite": read_boolean,
@@ -65,51 +79,65 @@ def find_key(name: str, value: str | None) -> SameAsKey | None:
     return None
 
 
-def read_declared(kind: Kind, entry: Mapping[str, Any]) -> dict[str, Any]:
+def read_declared(kind: Kind, entry: Mapping[str, Any]) -> DeclaredEntry:
     """Return an entry with keys in place of the attributes that have one, and the others as text.
 
-    Raises `ValueError` for an attribute that is unknown, has a bad value, or contradicts a key.
+    An attribute that is unknown, has a bad value or contradicts a key is left out, and the others
+    still apply. It is no error, because inventories for 0.12.0 could have anything there.
     """
     attributes = {}
-    # For each key: the values that agree with all that was read so far, and what was read last.
-    possible: dict[str, tuple[list[object], str]] = {}
+    possible = {key: KeyValues([value], f"{key}: {value}") for key, value in entry.items()}
     replacing = set()
+    ignored = []
     for name, written in entry["attributes"].items():
-        value = read_attribute(kind, str(name), written)
-        same = find_key(name, value)
-        if same is None or not same.is_replaced:
-            attributes[name] = value
-        if same is None:
-            continue
-        attribute = f"attribute {name}: {'null' if value is None else value}"
-        if same.key in entry:
-            possible.setdefault(same.key, ([entry[same.key]], f"{same.key}: {entry[same.key]}"))
-        values, source = possible.get(same.key, (list(same.agreeing), ""))
         try:
-            agreeing = [_read_key(same.key, one) for one in same.agreeing]
-            values = [one for one in values if _read_key(same.key, one) in agreeing]
+            value = read_attribute(kind, str(name), written)
+            if same := find_key(name, value):
+                attribute = f"attribute {name}: {'null' if value is None else value}"
+                possible[same.key] = _narrow(possible.get(same.key), same, attribute)
         except ValueError as error:
-            raise ValueError(f"{attribute}: {error}") from None
-        if source and not values:
-            raise ValueError(f"{attribute} contradicts {source}; delete one")
-        possible[same.key] = values, source or attribute
-        if same.is_replaced:
+            ignored.append(str(error))
+            continue
+        if same is not None and same.is_replaced:
             replacing.add(same.key)
-    keys = {key: values[0] for key, (values, _) in possible.items() if key in replacing}
-    declared = {**entry, **keys, "attributes": attributes}
-    _check_lite_keys(declared, keys)
-    return declared
+        else:
+            attributes[name] = value
+    keys = {key: known.values[0] for key, known in possible.items() if key in replacing}
+    for key, reason in _find_unusable_keys({**entry, **keys}).items():
+        if key in keys:
+            del keys[key]
+            ignored.append(reason)
+    return DeclaredEntry({**entry, **keys, "attributes": attributes}, ignored)
+
+
+def _narrow(known: KeyValues | None, same: SameAsKey, attribute: str) -> KeyValues:
+    """Keep the values of a key that agree with one more attribute. Raises `ValueError`."""
+    values, source = known or (list(same.agreeing), attribute)
+    try:
+        agreeing = [_read_key(same.key, one) for one in same.agreeing]
+        values = [one for one in values if _read_key(same.key, one) in agreeing]
+    except ValueError as error:
+        raise ValueError(f"{attribute}: {error}") from None
+    if known and not values:
+        raise ValueError(f"{attribute} contradicts {source}; delete one")
+    return KeyValues(values, source)
 
 
 def _read_key(key: str, value: object) -> object:
     return KEY_READERS.get(key, str)(value)
 
 
-def _check_lite_keys(declared: Mapping[str, Any], keys: Mapping[str, object]) -> None:
-    """Raise `ValueError` if attributes for lite topics gave a plain entry these `keys`."""
-    if "lite_expiration_minutes" in keys and not read_boolean(declared.get("lite", False)):
-        raise ValueError(f"attribute {lite.LITE_EXPIRATION} needs lite: true")
-    if "lite_mode" in keys and "lite_parent" not in declared:
-        raise ValueError(
+def _find_unusable_keys(entry: Mapping[str, Any]) -> dict[str, str]:
+    """The keys for lite topics that no attribute may give this entry, each with the reason."""
+    unusable = {}
+    try:
+        is_lite = read_boolean(entry.get("lite", False))
+    except ValueError:
+        is_lite = False  # The module rmq_topic names the bad value.
+    if not is_lite:
+        unusable["lite_expiration_minutes"] = f"attribute {lite.LITE_EXPIRATION} needs lite: true"
+    if "lite_parent" not in entry:
+        unusable["lite_mode"] = (
             f"the attributes {lite.LITE_SUB_MODEL} and {lite.LITE_SUB_WILDCARD} need lite_parent"
         )
+    return unusable

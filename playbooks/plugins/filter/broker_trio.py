@@ -222,7 +222,6 @@ FILTERS = (
     failover.package_file_text,
     failover.pairs_to_pause,
     failover.third_replica_problems,
-    topics.attribute_problems,
     topics.normalized_entries,
     topics.unknown_key_warnings,
     variables.option_value,

@@ -12,8 +12,8 @@ from broker_trio.model.settings.attribute_values import GROUP_VALUES, TOPIC_VALU
 from tests.unit.cli.live import Live, live
 from tests.unit.playbooks.attributes import declare_all_attributes
 from tests.unit.playbooks.modules import OnCluster, Played, run
-from tests.unit.playbooks.playbooks import PLAYBOOKS, filters
-from tests.unit.playbooks.tasks import find_task, load
+from tests.unit.playbooks.playbooks import filters
+from tests.unit.playbooks.tasks import find_task
 
 pytestmark = pytest.mark.medium
 f = filters()
@@ -35,7 +35,7 @@ def apply(
 ) -> dict[str, Any]:
     """Run the task of topics.yml for one entry of the inventory."""
     task, module, item = TASKS[variable]
-    assert f.attribute_problems({variable: [entry]}) == []
+    assert f.unknown_key_warnings([entry], variable) == []
     (normalized,) = f.normalized_entries([entry], variable)
     field = f"broker_trio.cluster.{module}"
     given = {item: normalized, "ignored_retentions": []}
@@ -137,26 +137,24 @@ def test_attribute_is_shown_changed_left_alone_and_removed(
         ),
     ],
 )
-def test_wrong_attribute_is_refused_by_name(
+def test_wrong_attribute_is_ignored_by_name(
     variable: str, keys: dict[str, Any], attributes: dict[str, Any], cause: str
 ) -> None:
-    (problem,) = f.attribute_problems({variable: [{"name": "a", **keys, "attributes": attributes}]})
-    assert problem.startswith(f"{variable}: 'a': ")
-    assert cause in problem
+    entries = [{"name": "a", **keys, "attributes": attributes}]
+    (warning,) = f.unknown_key_warnings(entries, variable)
+    assert warning.startswith(f"{variable}: an attribute of 'a' is ignored: ")
+    assert cause in warning
+
+    (read,) = f.normalized_entries(entries, variable)
+    right = dict(list(attributes.items())[:-1])
+    (without,) = f.normalized_entries([entries[0] | {"attributes": right}], variable)
+    assert read == {"attributes": {}} | without
 
 
-@pytest.mark.parametrize("book", ["site.yml", "scale_out.yml", "topics.yml"])
-def test_playbooks_that_apply_attributes_check_them_first(book: str) -> None:
-    given: dict[str, Any] = {"topics": [{"name": "a", "attributes": {"colour": "red"}}]}
-    if book == "topics.yml":
-        task = find_task(book, "Fail if no pair fits", "topics_problems")
-        problems = task.evaluate("topics_problems", given | {"ignored_retentions": []})
-    else:
-        task = find_task("preflight.yml", "Collect all problems", "preflight_all")
-        task = task._replace(entry=load(PLAYBOOKS / book)[0])
-        given = {"hostvars": {"ns": given}, "groups": {"nameservers": ["ns"], "brokers": []}}
-        problems = task.evaluate("preflight_more", given | {"preflight_ignored_retentions": []})
-    assert "attribute colour cannot be set" in problems[-1]
+def test_wrong_attribute_does_not_take_the_retention_with_it() -> None:
+    entry = {"name": "a", "attributes": {"owner": "shop", "reserve.time": 720}}
+    (read,) = f.normalized_entries([entry], "topics")
+    assert read == {"name": "a", "retention": "720h", "attributes": {}}
 
 
 def test_key_and_attribute_may_agree_in_any_spelling() -> None:
@@ -166,7 +164,6 @@ def test_key_and_attribute_may_agree_in_any_spelling() -> None:
 
 def test_note_under_the_key_attributes_is_ignored_as_in_0_12() -> None:
     topics = [{"name": "a", "attributes": "ask the shop's team"}]
-    assert f.attribute_problems({"topics": topics}) == []
     assert "is not a dictionary" in f.unknown_key_warnings(topics, "topics")[0]
 
 

@@ -74,14 +74,10 @@ ALIASES = {
 
 
 class ReadEntry(NamedTuple):
-    """An entry with one spelling for each key, and a line for each key that was left out.
-
-    `problem` says why its attributes are refused. The entry then lacks them.
-    """
+    """An entry with one spelling for each key, and a line for each key that was left out."""
 
     normalized: dict[str, Any]
     warnings: list[str]
-    problem: str = ""
 
 
 def normalized_entries(value: Any, variable: str) -> list[dict[str, Any]]:
@@ -155,28 +151,18 @@ def _read_attributes(entry: dict[str, Any], warnings: list[str], variable: str) 
             "dictionary; write a line NAME: VALUE for each below it"
         )
         return ReadEntry(keys, [*warnings, warning])
-    try:
-        return ReadEntry(read_declared(KINDS[variable], entry), warnings)
-    except ValueError as error:
-        return ReadEntry(keys, warnings, f"{variable}: {entry['name']!r}: {error}")
-
-
-def attribute_problems(variables: Variables) -> list[str]:
-    """A line for each entry whose attributes are refused. They stop the plays that apply them."""
-    problems = []
-    for variable in KEYS:
-        with suppress(ValueError, UndefinedError):  # `topic_warnings` reports an unreadable list.
-            problems += [
-                entry.problem for entry in _read_entries(variables.get(variable), variable)
-            ]
-    return list(filter(None, problems))
+    declared, reasons = read_declared(KINDS[variable], entry)
+    ignored = [
+        f"{variable}: an attribute of {entry['name']!r} is ignored: {why}" for why in reasons
+    ]
+    return ReadEntry(declared, warnings + ignored)
 
 
 def unknown_key_warnings(value: Any, variable: str) -> list[str]:
     """A line for each key that is ignored, with the nearest one. Raises `ValueError`."""
     known = KEYS[variable]
     warnings = []
-    for entry, left_out, _ in _read_entries(value, variable):
+    for entry, left_out in _read_entries(value, variable):
         warnings += left_out
         for key in sorted(entry.keys() - set(known)):
             near = difflib.get_close_matches(key.lower(), [*known, *ALIASES[variable]], 1)
@@ -190,7 +176,6 @@ def topic_warnings(variables: Variables) -> Iterator[str]:
 
     They are not errors, because a mistake in a topic must not prevent a restart or a repair.
     """
-    yield from attribute_problems(variables)
     for variable in KEYS:
         try:
             yield from unknown_key_warnings(variables.get(variable), variable)
