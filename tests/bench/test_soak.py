@@ -18,6 +18,7 @@ from tests.bench.soak.load import note_report
 from tests.bench.soak.plateau import judge_trends
 from tests.bench.soak.record import Sample, SoakFailed, SoakRecord
 from tests.bench.soak.report import list_lines, save
+from tests.bench.soak.samples import measure_directory
 from tests.bench.soak.schedule import CYCLE_S
 from tests.bench.soak.servers import ServerLog
 from tests.bench.soak.verdict import INGREDIENTS, judge_run
@@ -306,3 +307,10 @@ def test_results_are_saved_and_printed(tmp_path):
     assert (saved["result"], len(saved["samples"])) == ("pass", len(record.samples))
     assert len(ET.parse(tmp_path / "soak.svg").findall(".//{*}polyline")) == 24
     assert list_lines(record, verdict)[-1] == "PASS after 20 min"
+
+
+def test_queues_of_a_visitor_count_only_once_it_was_swept(tmp_path):
+    for topic in ("visitor-1", "%RETRY%visitor-1", "visitor-12"):
+        (tmp_path / topic / "0").mkdir(parents=True)
+    counts = [measure_directory(tmp_path, unswept)[0] for unswept in ({1, 12}, {1}, set())]
+    assert counts == [0, 2, 6]

@@ -29,6 +29,8 @@ class SoakRecord:
     client_errors: Counter[str] = field(default_factory=Counter)  # Failovers cause some.
     findings: list[str] = field(default_factory=list)
     doubts: list[str] = field(default_factory=list)
+    # The numbers of the visitors that may still have a topic or a group.
+    unswept: set[int] = field(default_factory=set)
     # The topics whose last deletion has failed or has no response yet, and when it began.
     unconfirmed_deletions: dict[str, float] = field(default_factory=dict)
 

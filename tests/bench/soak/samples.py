@@ -12,6 +12,7 @@ from broker_trio.ops.http import http_get
 from tests.bench.harness.machine import memory_mb
 from tests.bench.soak.record import Sample, SoakFailed
 from tests.bench.soak.schedule import SAMPLE_INTERVAL_S
+from tests.bench.soak.visitors import VISITOR
 
 DISK_MB_MAX = 1_000  # This is for each server. At the default rate a store needs about 10 MB.
 # Nobody damages a store here, so each of these is a finding.
@@ -23,10 +24,20 @@ DAMAGE_METRICS = (
 )
 
 
-def measure_directory(root):
-    """Return the number of files and directories below it, and the MB that they take."""
+def is_of_visitor(name, numbers):
+    found = VISITOR.search(name)
+    return found is not None and int(found[1]) in numbers
+
+
+def measure_directory(root, unswept):
+    """Return the number of files and directories below it, and the MB that they take.
+
+    The queues of the `unswept` visitors are left out, because their number follows the machine's
+    load. What remains of a deleted topic counts.
+    """
     count = blocks = 0
     for parent, directories, files in os.walk(root):
+        directories[:] = [name for name in directories if not is_of_visitor(name, unswept)]
         for name in (*directories, *files):
             with suppress(FileNotFoundError):  # The server has just deleted or renamed it.
                 blocks += Path(parent, name).stat().st_blocks
@@ -55,7 +66,7 @@ class Sampler:
             await trio.sleep(SAMPLE_INTERVAL_S)
 
     def _measure(self, server, pid, at_s):
-        files, disk_mb = measure_directory(server.store)
+        files, disk_mb = measure_directory(server.store, self._record.unswept)
         descriptors = len(list(Path(f"/proc/{pid}/fd").iterdir()))
         self._record.samples.append(
             Sample(at_s, server.label, pid, memory_mb(pid), descriptors, files, disk_mb)

@@ -16,7 +16,7 @@ from tests.bench.soak.schedule import PAIR, THREE
 INTERVAL_S = 1.0  # So the first quarter has enough names to fill what is limited by count.
 VISIT_S_MAX = 20.0
 SWEEP_INTERVAL_S = 5.0
-UNSWEPT_MAX = 20  # Where deletions are slow, more visitors would look like a leak of files.
+UNSWEPT_MAX = 20  # Where deletions are slow, more visitors would look like a leak of memory.
 UNDONE_S_MAX = 300  # The failover that met a deletion is over by then.
 MESSAGES = 6
 CONSUMERS = ({}, {"ordered": True}, {"mode": "pop"})
@@ -28,7 +28,6 @@ class Visitors:
         self._servers = servers
         self._record = record
         self._present = set()
-        self._unswept = set()  # These visitors may still have a topic or a group.
 
     async def run(self, mq):
         """Run until cancelled."""
@@ -37,9 +36,9 @@ class Visitors:
                 nursery.start_soon(self._stay, mq, name)
             nursery.start_soon(self.sweep, mq)
             for number in count():
-                if len(self._unswept) < UNSWEPT_MAX:
+                if len(self._record.unswept) < UNSWEPT_MAX:
                     self._present.add(number)
-                    self._unswept.add(number)
+                    self._record.unswept.add(number)
                     nursery.start_soon(self._visit, number)
                 await trio.sleep(INTERVAL_S)
 
@@ -86,7 +85,7 @@ class Visitors:
         while True:
             await trio.sleep(SWEEP_INTERVAL_S)
             self._forget_old_deletions()
-            departed = self._unswept - self._present
+            departed = self._record.unswept - self._present
             try:
                 for group in filter(self._has_left, await groups.names()):
                     await groups.delete(group, offsets=True, accept_loss=True)
@@ -97,7 +96,7 @@ class Visitors:
             except ClientError as error:
                 self._record.client_errors[f"deletion: {type(error).__name__}"] += 1
             else:
-                self._unswept -= departed
+                self._record.unswept -= departed
 
     async def _delete_topic(self, topics, topic):
         self._record.unconfirmed_deletions[topic] = trio.current_time()
