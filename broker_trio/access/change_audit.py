@@ -1,6 +1,6 @@
 """Writes each administrative request to the audit log and the timeline, with or without accounts.
 
-A *route* ties a request code to its handler, and its `Effect` says whether the request changes
+A `Route` ties a request code to its handler, and its `Effect` says whether the request changes
 something and so comes here. This module finds the sender, the names and the outcome itself. The
 handler only adds the values before and after the change to `request.notes`.
 

@@ -17,10 +17,9 @@ integrity/      repairs damaged files; address/: one address for a pair
 
 Begin with pipeline.py, which follows a send from the socket to its response.
 
-A *task step* is the code between two awaits. Nothing else runs meanwhile, so it is atomic. Long
-work is cut into *slices*, between which other tasks run. A request handler returns a `Response`, a
-`Later` (an async function that a task runs), or `PARKED` (some later event responds). A *table* is
-state that the commit log cannot rebuild, such as the topics, groups or consumer offsets. It is kept
-in memory, saved in a file of its own, and copied to the slave. role.py says when a write is
-confirmed, and groups/ what a group's start is.
+Long work is cut into *slices*, between which other tasks run. A request handler returns a
+`Response`, a `Later` (an async function that a task runs), or `PARKED` (some later event responds).
+A *table* is state that the commit log cannot rebuild, such as the topics, groups or consumer
+offsets. It is kept in memory, saved in a file of its own, and copied to the slave. role.py says
+when a write is confirmed, and groups/ what a group's start is.
 """

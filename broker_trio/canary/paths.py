@@ -3,8 +3,8 @@
 Each broker name has a path to its master's own address, one to its pair's floating or balancer
 address if it has one, and one through each gRPC proxy.
 
-A broker that an operator has *drained* (made read-only) is not probed, as producers leave it too. A
-broker that leaves the routes without a drain has failed, so its paths stay.
+A drained broker is not probed, as producers leave it too. A broker that leaves the routes without a
+drain has failed, so its paths stay.
 """
 
 from collections.abc import Mapping

@@ -1,8 +1,8 @@
 """Writes the steps of a client's messages to the trace topic, with the option `message_traces`.
 
-A *step* is one trace record, such as a send or a delivery. Steps are collected and sent in the
-background, so no send and no handler waits or fails for them. Those that cannot be kept or stored
-are reported by the event `TracesDropped`.
+Trace steps (wire/records/traces.py) are collected and sent in the background, so no send and no
+handler waits or fails for them. Those that cannot be kept or stored are reported by the event
+`TracesDropped`.
 """
 
 from collections import deque

@@ -1,8 +1,8 @@
 """Reads a topic's queues merged by time, for the console's lists and searches of messages.
 
-The work is done in bounded *steps*, one for each HTTP request. A step leaves the offsets that are
-still to be read, and the next URL carries them. So the console keeps nothing between two steps, and
-a search ends when nobody asks for its next step.
+The work is done in bounded *scan steps*, one for each HTTP request. A step leaves the offsets that
+are still to be read, and the next URL carries them. So the console keeps nothing between two steps,
+and a search ends when nobody asks for its next step.
 """
 
 import heapq

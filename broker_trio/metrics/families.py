@@ -30,12 +30,12 @@ class FamilyStatus(StrEnum):
 
 
 IDENTITY: Final = ("cluster", "node_type", "node_id")
-"""The *identity* labels, which say which server a series comes from.
+"""The *identity labels*, which say which server a series comes from.
 
 Some families have none, such as Prometheus's standard `process_*` and `python_gc_*`.
 """
 
-# The *roles* of a family are the kinds of process that expose it.
+# A family's `roles` are the kinds of process that expose it.
 BROKER: Final = frozenset({"broker"})
 NAMESERVER: Final = frozenset({"nameserver"})
 PROXY: Final = frozenset({"proxy"})

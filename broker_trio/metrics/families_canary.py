@@ -1,7 +1,6 @@
 """Lists the metric families of the canary, a process that probes the cluster like a client.
 
-A *path* is one way by which clients reach the cluster: the nameservers, a broker directly, a pair's
-shared address, or a proxy.
+canary/ defines a path and a probe.
 """
 
 from typing import Final

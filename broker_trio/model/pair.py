@@ -8,14 +8,12 @@
       record   {A,B} min 2  {A} min 1      {A,D} min 2        each change of master or of copies
       floor    1            2 = its own    3 = its own        is a new record, never an edit
 
-A, B and D above are *store ids*, random names of the replicas' data directories. `min` is the
-number of copies that an acknowledgement needs, so the master of epoch 2 runs degraded. Replicas and
-nameservers both keep the records.
+A, B and D above are store ids. `min` is the number of copies that an acknowledgement needs, so the
+master of epoch 2 runs degraded. Replicas and nameservers both keep the records.
 
-A replica has *proposed* a record that it made and that is not yet in force. It has *established* a
-record that is in force for it. *Promised* is the highest epoch that it has accepted or made.
+broker/pair/ defines a store id, a proposal, a promised epoch and a record's floor.
 
-A store whose established epoch is below a record's *floor* may lack acknowledged messages.
+A store whose established epoch is below a record's floor may lack acknowledged messages.
 `why_not` is rule 1 of docs/internals/failover-rules.md, which replicas and nameservers both apply.
 Other rule numbers here, such as T12, refer to the same page.
 

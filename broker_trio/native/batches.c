@@ -1,10 +1,10 @@
 /* Checks the body of a batch send, and turns its messages into what the store writes.
 
    Each FUNCTION is the C version of the Python function of that name in store/batches.py or
-   wire/sends/plain.py. An *item* is one message in the body (wire/records/batch.py has the layout).
-   It becomes a *record* in the commit log, a 20-byte *unit* in its consume queue, and a *row* in
-   the key index for each key. `text` is a message's properties, and `added` the properties that
-   the broker appends to them. */
+   wire/sends/plain.py. A *batch item* is one message in the body (wire/records/batch.py has the
+   layout). It becomes a record in the commit log, a unit in its consume queue, and a row in the key
+   index for each key. `text` is a message's properties, and `added` the properties that the broker
+   appends to them. */
 
 #include "common.h"
 

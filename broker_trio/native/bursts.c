@@ -1,4 +1,4 @@
-/* Decodes a *burst*: single sends that follow each other on one connection.
+/* Decodes a burst of sends.
 
    `read_burst` is the C version of that function in wire/sends/burst.py, and the broker's fast path
    for sends. It reads all three header serialisations: JSON, ROCKETMQ (binary) and CBOR.

@@ -5,7 +5,7 @@
    first arguments.
 
    A message's properties are stored as `name 0x01 value 0x02 …`, which explains the separators 1
-   and 2. A *pair* is one name with its value.
+   and 2. A *property pair* is one name with its value.
 
    Untrusted bytes, of a peer or a file, are read only through a Span, after a check of its size.
    A helper that fails sets a Python exception and returns an empty value, so that its caller may
@@ -41,7 +41,7 @@ typedef struct {
 
 /* The fields of store/entry.py's Entry, a tuple that describes one record of the commit log. */
 enum { TOPIC, QUEUE_ID, QUEUE_OFFSET, POSITION, SIZE, TAGS_CODE, STORED_MS, SYS_FLAG, PROPERTIES };
-enum { UNIT_BYTES = 20 }; /* a *unit* of a consume queue: i64 log offset, i32 size, i64 tags code */
+enum { UNIT_BYTES = 20 }; /* a unit of a consume queue: i64 log offset, i32 size, i64 tags code */
 enum { JSON, ROCKETMQ, CBOR }; /* the header serialisations of wire/frames/command.py */
 #define MAGIC_V1 0xDAA320A7
 #define MAGIC_V2 0xDAA320AB
@@ -197,7 +197,7 @@ static inline PyObject *blank_tuple(PyObject *type, Size count) {
 void make_crc_tables(void);
 Number body_crc(PyObject *crc32, Span body);
 
-/* sends.c: recognises *plain* properties, which the broker can store without acting on them.
+/* sends.c: recognises plain properties, which the broker can store without acting on them.
    Noticed has the prefixes of the pairs that it must act on. */
 enum { NOTICED_MAX = 16 };
 typedef struct {

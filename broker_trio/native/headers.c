@@ -3,7 +3,7 @@
    Each FUNCTION is the C version of the Python function of that name in
    wire/frames/binary_header.py, which has the layout, or wire/frames/serialize.py. For unusual or
    invalid input it calls the Python function `plainly`, so the errors about such input come from
-   Python. *Entries* are the encoded fields of a binary header, and `ext` is a dict of them. */
+   Python. *Header entries* are the encoded fields of a binary header; `ext` is a dict of them. */
 
 #include "common.h"
 

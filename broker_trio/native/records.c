@@ -4,12 +4,13 @@
    wire/records/burst_records.py, store/entry.py or store/queues/adding.py.
 
    record   a message as the commit log holds it; `text` is its properties
-   burst    messages that are appended together, given as one sequence (*column*) for each field
+   burst    messages that are appended together, given as one sequence (column) for each field
    entry    a tuple that describes a stored record, without its body
    unit     20 bytes of a consume queue: a record's offset in the log, its size and its tags code
 
    A record with the sysFlag bit HIDDEN (PREPARED or ROLLBACK) gets no ordinary unit. With
-   a negative queue id it is a *placeholder*, which may use up an offset of the queue -1 - id. */
+   a negative queue id it is a placeholder (store/log/placeholders.py), which may use up an offset
+   of the queue -1 - id. */
 
 #include "common.h"
 
@@ -139,7 +140,7 @@ FUNCTION(burst_size) {
     return total < 0 ? NULL : PyLong_FromSsize_t(total);
 }
 
-/* Returns a burst's records in one piece, and their *bounds*: the log offset of each record,
+/* Returns a burst's records in one piece, and their `bounds`: the log offset of each record,
    followed by the end of the last. */
 FUNCTION(burst_records) {
     PyObject *astuple, *given, *given_offsets;

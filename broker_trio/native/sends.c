@@ -1,4 +1,4 @@
-/* Recognises sends with *plain* properties, which the broker stores without parsing them.
+/* Recognises sends with plain properties, which the broker stores without parsing them.
 
    Plain properties are well-formed, have an alphanumeric UNIQ_KEY, no WAIT but "true", and no pair
    that the broker must act on, such as a delay. `noticed` has the prefixes of those pairs.

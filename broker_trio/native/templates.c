@@ -3,10 +3,9 @@
    Each FUNCTION is the C version of the Python function of that name in wire/response_templates.py
    or wire/sends/reply.py. It gets that function as `plainly`, and calls it for unusual values.
 
-   A *pattern* is constant bytes with placeholders between them. A placeholder's *column* says which
-   value it gets: 0 is the opaque (the request's id), 1 and up are the header fields that vary, and
-   FIELDS_SIZE is the size of a binary header's fields. A *template* is a tuple that begins with a
-   pattern. */
+   wire/header_pattern.py defines a placeholder and its column, and wire/response_templates.py a
+   pattern. The column FIELDS_SIZE is the size of a binary header's fields. A template comes as a
+   tuple that begins with its pattern. */
 
 #include "common.h"
 

@@ -4,9 +4,9 @@
 
 It keeps only connections and caches. It needs the packages of the extra `proxy`.
 
-A *worker* is one process of a proxy. A *tenant* is an account, or an address where accounts are not
-enforced; each call uses its tenant's share of the limits. A call is *lost* when no response can
-reach its client any more. wire/lite/ defines a client's set of lite topics.
+A *proxy worker* is one process of a proxy. A *tenant* is an account, or an address where accounts
+are not enforced; each call uses its tenant's share of the limits. A *lost call* is one whose client
+no response can reach any more. wire/lite/ defines a client's set of lite topics.
 """
 
 from importlib import metadata

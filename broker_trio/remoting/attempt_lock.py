@@ -1,6 +1,6 @@
 """Lets one of many callers do what all of them need, such as connecting; uses AnyIO.
 
-The holder of the lock makes the *attempt*, and the others wait for its result. `RemotingClient`
+The holder of the lock makes the attempt, and the others wait for its result. `RemotingClient`
 connects under such a lock, and the client's route cache asks the nameservers under one.
 
 An attempt ends at its caller's deadline. A plain lock would then go to the oldest waiter, whose own

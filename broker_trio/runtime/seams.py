@@ -10,7 +10,7 @@ Rules that every version keeps:
 * A `def` never waits: writes go to the page cache, on the event loop. Calls that may wait are
   `async`.
 * A failed write or fsync raises `OSError`, and callers let it stop the process. The exception is
-  `ENOSPC` from `reserve`, which they call *before* they append anything.
+  `ENOSPC` from `reserve`, which they call before they append anything.
 * Names are paths with `/`, relative to the Disk's root; no component is `..`, empty or absolute.
 """
 

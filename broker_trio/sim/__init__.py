@@ -17,6 +17,6 @@ run has ended. A *node* is a simulated machine. network.py defines a cut link, m
 platter, and promises.py a cell of the table of guarantees.
 
 A pair's modes A and B replicate asynchronously, C and D synchronously; B and D also fsync before
-they acknowledge (SYNC_FLUSH). The *members* of an epoch record are the replicas that count as in
-sync. cluster/pair_watch.py says how such a record is proposed and established.
+they acknowledge (SYNC_FLUSH). cluster/pair_watch.py says how an epoch record is proposed and
+established.
 """

@@ -10,9 +10,9 @@ is only in the page cache, and reaches the platter like this:
 
 A power loss keeps a random part of a file's dirty operations (`Inode.lose_power`):
 
-* Each 512-byte sector gets its own random *cut*: it keeps the operations before the cut, and loses
-  the rest. So a later write may survive where a distant earlier one is lost (reordered), and a long
-  write may survive in part (torn). Within one sector, the order is always kept.
+* Each 512-byte sector gets its own random *cut point*: it keeps the operations before the cut, and
+  loses the rest. So a later write may survive where a distant earlier one is lost (reordered), and
+  a long write may survive in part (torn). Within one sector, the order is always kept.
 * The file's size has a cut too. Data beyond that size is gone, and a gap inside reads as zero.
 * If a truncation to n bytes is lost, later writes beyond byte n are lost too, or they would mix
   with the old bytes that the truncation had removed.

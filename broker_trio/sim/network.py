@@ -16,7 +16,7 @@ Faults: `cut`, `cut_one_way`, `reject`, `stall`, `heal`, `heal_all`, `set_delay`
 `block_ports`, `open_ports`, `lose_large_packets`, and `dns`.
 links.py says what a cut does to connections, stream.py how the ends notice each other's end.
 
-A *link* is one direction between two hosts. A *cut* link delays all bytes until it is healed, and
+A *link* is one direction between two hosts. A *cut link* delays all bytes until it is healed, and
 closes no connection. `trace` adds an event to the run's log. Each call of a killed process raises
 `Dead`.
 """

@@ -10,7 +10,7 @@ many times a second. Each finds some kinds of fault:
                                                                 slave loss, clock step
     poll   ─▶ the master's cut links, and since when         ─▶ the three cuts
 
-A *cell* is one durability mode (the *row*) under one kind of fault, such as mode D under a power
+A *cell* is one durability mode (its row) under one kind of fault, such as mode D under a power
 loss. The row is the master's mode when the fault strikes. For a pair it is a letter, A to D. It is
 `degraded` for a synchronous pair that acknowledges with one copy, and the flush mode for a single
 broker.

@@ -9,7 +9,7 @@ starts and kills them:
     node.kill(power=True); await node.restart()     the disk keeps what survived the power loss
 
 A process exits when `main` returns or raises, when it is killed, or when its disk reaches the
-operation at which a test lets it die. Its disk and network die *first*, so that no `finally` of a
+operation at which a test lets it die. Its disk and network die first, so that no `finally` of a
 killed process can flush, delete or unregister; then its tasks are cancelled, and the exceptions
 that they raise are dropped.
 

@@ -2,10 +2,10 @@
 
     appended ─▶ pending (entries, in log order) ─▶ confirmed ─▶ queues, index ─▶ arrivals
 
-The store dispatches a record once it is *confirmed*: with SYNC_FLUSH when it is on disk, with
+The store dispatches a record once it is confirmed: with SYNC_FLUSH when it is on disk, with
 ASYNC_FLUSH when it is written. In a synchronous pair it also waits for replication. Until then the
-record's `Entry` is *pending*. `arrivals` are the callbacks for dispatched entries, such as the one
-that wakes held pulls (long polls).
+record's `Entry` is a *pending entry*. `arrivals` are the callbacks for dispatched entries, such as
+the one that wakes held pulls (long polls).
 
 `dispatched_offset` is the end of the last record that the consume queues have. It moves after
 `put_all` returned, so no record is ever skipped: an error there stops the process, and the next

@@ -3,7 +3,7 @@
     start ──▶ run ──▶ ready ───┬──▶ kill: disk and network, then the tasks ──▶ stopped ──▶ start …
                                └──▶ stop: in order, as after SIGTERM ────────▶ stopped ──▶ start …
 
-As in the simulator (sim/world.py), disk and network die *first*, so that no `finally` of a killed
+As in the simulator (sim/world.py), disk and network die first, so that no `finally` of a killed
 server can flush or unregister. Exceptions of a server being killed are dropped; any other one
 ends the test.
 """

@@ -1,9 +1,8 @@
 """Defines the request that dismisses dead letters, and set operations on runs of offsets.
 
-A *dismissed* dead letter needs no action, as an operator has decided. It stays stored, but no
-longer counts as waiting for an operator.
+A dismissed dead letter stays stored, but no longer counts as waiting for an operator.
 
-A *run* is a half-open range: (3, 6) is the offsets 3, 4 and 5.
+A *run of offsets* is a half-open range: (3, 6) is the offsets 3, 4 and 5.
 """
 
 from bisect import bisect_right

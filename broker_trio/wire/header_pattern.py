@@ -2,10 +2,10 @@
 
     bytes │ opaque │ bytes │ message id │ bytes │ queue offset │ bytes
 
-A *placeholder* is a value together with its length or its quotes, so it may have another size in
-each header. The general encoder writes a header with a marker for each value, and the pattern is
-what lies between the markers. A placeholder's *column* is the index of its value: 0 for the opaque,
-and from 1 on for the fields that vary.
+A *header placeholder* is a value together with its length or its quotes, so it may have another
+size in each header. The general encoder writes a header with a marker for each value, and the
+pattern is what lies between the markers. A *placeholder's column* is the index of its value: 0 for
+the opaque, and from 1 on for the fields that vary.
 """
 
 from collections.abc import Callable, Sequence

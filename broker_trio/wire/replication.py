@@ -14,9 +14,9 @@
       │ ◀── CHUNK … METADATA … MARKER … ────── │
       │ ── ACK … METADATA … MARKER … ────────▶ │
 
-An epoch is written as a counter and its master's store id. A log's *epoch list* says at which
-offset each epoch began, so two lists show where two logs diverge. CHUNK carries the commit log, and
-METADATA the tables, such as topics and consumer offsets.
+An epoch is written as a counter and its master's store id. Two epoch lists (broker/pair/) show
+where two logs diverge. CHUNK carries the commit log, and METADATA the tables, such as topics and
+consumer offsets.
 
 For a repair either replica connects, and sends one FETCH_LOG or FETCH_FILE instead of ATTACH. The
 response is a LOG_PART, or FILE_PARTs.

@@ -1,7 +1,6 @@
 """Defines the recall handle, and the requests that recall and list timers.
 
-A *timer* is a message that is delivered at a chosen time. Its producer gets a *recall handle*, with
-which it can cancel the message until then.
+A timer's producer gets a *recall handle*, with which it can cancel the timer until it is due.
 
 A handle is Apache's: `v1 <topic> <broker name> <TIMER_OUT_MS + 1> <UNIQ_KEY>` in URL-safe Base64.
 """

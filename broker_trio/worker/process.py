@@ -1,7 +1,7 @@
 """Runs a worker as a process: imports it, stops it on a signal, and reports to a supervisor.
 
-To *drain* is to let the running handlers finish before the process exits. There is a supervisor
-(supervisor.py) only with several processes, or with --reload.
+To *drain a worker* is to let its running handlers finish before the process exits. There is a
+supervisor (supervisor.py) only with several processes, or with --reload.
 """
 
 import faulthandler

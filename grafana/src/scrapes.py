@@ -1,8 +1,8 @@
 """Builds parts of queries that work at any scrape interval up to a minute, and across gaps.
 
 Alert rules use them, because they must also work in an operator's own Prometheus, whose interval we
-do not choose. A *gap* is a time in which Prometheus stored no samples. One failed scrape makes a gap
-too: Prometheus ends all series of that target at once, and only `up` goes on, as 0.
+do not choose. A *scrape gap* is a time in which Prometheus stored no samples. One failed scrape
+makes a gap too: Prometheus ends all series of that target at once, and only `up` goes on, as 0.
 """
 
 import re

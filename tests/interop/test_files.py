@@ -74,7 +74,7 @@ class Shared:
     def find_doubled_offset(self) -> int | None:
         """The offset of the record that Apache will index again when it opens this killed store.
 
-        Its recovery dispatches the end of the log again, and skips only the records *before* the
+        Its recovery dispatches the end of the log again, and skips only the records before the
         last one in the index file's header. A file that ends after the checkpoint is rebuilt.
         """
         paths = sorted(self.setup.store.glob(f"{INDEX_DIRECTORY}/*"))

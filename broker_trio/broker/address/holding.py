@@ -3,9 +3,9 @@
 On each host a keeper process (keeper.py) polls the local broker's status, and passes it to
 `AddressGrant`.
 
-A *grant* is the host's right to have the address until a certain time. Each status of a master with
-a lease extends it by up to `GRANT_S`. Silence extends nothing, so a stalled broker loses the
-address before its slave may take over.
+An *address grant* is the host's right to have the address until a certain time. Each status of a
+master with a lease extends it by up to `GRANT_S`. Silence extends nothing, so a stalled broker
+loses the address before its slave may take over.
 
 While a broker changes its epoch record, its host keeps the address until the last grant ends, but
 does not announce it by ARP.

@@ -2,8 +2,8 @@
 
 The response to a change waits until every nameserver has it or has failed, because tools ask for
 the route next. Kinds of topics that this broker cannot store (inner batches, compaction) are
-refused at their creation, not at their first message. A *reserved* broker (`topics.reserved`) is
-set aside for topics that have a retention of their own, and refuses any other new topic.
+refused at their creation, not at their first message. A reserved broker (`topics.reserved`) refuses
+a new topic that has no retention of its own.
 """
 
 from typing import Any, Final, final

@@ -1,8 +1,8 @@
 """Polls an Apache master for its topics, groups, offsets and progress of timers.
 
 Apache's replication stream carries only the commit log, so the slave (slave.py) fetches these
-tables by admin requests, in a *round* about once a second. The *delay offsets* and the progress of
-timers say how far the master has delivered its delayed messages and timers.
+tables by admin requests, in a *round of fetches* about once a second. The *delay offsets* and the
+progress of timers say how far the master has delivered its delayed messages and timers.
 
 The master's topics and groups replace ours in one task step. Its consumer offsets do too,
 even lower ones after a reset. The exception is an offset that a consumer committed here while the

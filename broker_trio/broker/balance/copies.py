@@ -8,7 +8,7 @@ Such messages wait in three kinds of queue:
 
 balances.py needs the origin of each copy to count it under the right topic, but only the copy's
 record names it, in the property RETRY_TOPIC. So `CopyIndex` reads the records and keeps their
-offsets by origin. A copy's *target* is the retry or dead-letter topic that it is in, or is waiting
+offsets by origin. A *copy's target* is the retry or dead-letter topic that it is in, or is waiting
 to enter.
 
 The index is in memory, and is built from the commit log, so it is right after a restart and a

@@ -2,7 +2,7 @@
 
 Unconsumed messages are spared in two cases: by the command `cluster free`, which deletes old
 segments for space, and on a full disk with `when_disk_full = "refuse"`. Both ask `UnreadFinder`. A
-*reader* (`UnreadBy`) is one group in one topic.
+*topic reader* (`UnreadBy`) is one group in one topic.
 
 wanted.py decides which messages count as unconsumed. Dead letters do not count, nor do topics that
 no group reads.

@@ -50,10 +50,10 @@ class HeartbeatRequests:
     def heartbeat(self, request: Request, _header: None) -> Response:
         """HEART_BEAT (34): register the connection in every group that the client names.
 
-        A client may omit its subscriptions (`without_sub`), and send only their *fingerprint*, a
-        hash. If that is not the one known here, or if the client sends none, `is_sub_change` in the
-        response asks for the subscriptions. If the sender may not join some group, it still joins
-        the others before the heartbeat is refused.
+        A client may omit its subscriptions (`without_sub`), and send only their hash, the
+        *subscription fingerprint*. If that is not the one known here, or if the client sends none,
+        `is_sub_change` in the response asks for the subscriptions. If the sender may not join some
+        group, it still joins the others before the heartbeat is refused.
         """
         data = decode_heartbeat(request.command.body, request.command.serialize)
         if not 0 < len(data.client_id) <= CLIENT_ID_MAX:

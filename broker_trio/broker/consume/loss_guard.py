@@ -9,11 +9,11 @@ at or before the loss point or the group's stored offset, or if the broker has r
 connection since. A reader whose pull had a valid offset has *passed* the loss, and is not checked
 again in that queue.
 
-A *reader* is a client id, so that one member does not vouch for another. A connection shows its id
-only with a heartbeat. Until then, in a group without stored offsets, its host stands in for the id.
-That is for broadcasting consumers, which store no offsets here. After a restart of the broker, one
-may pull before its first heartbeat. It would not be recognised as having passed the loss, and would
-be moved back to the loss point again.
+Readers are told apart by client id, so that one member does not vouch for another. A connection
+shows its id only with a heartbeat. Until then, in a group without stored offsets, its host stands
+in for the id. That is for broadcasting consumers, which store no offsets here. After a restart of
+the broker, one may pull before its first heartbeat. It would not be recognised as having passed the
+loss, and would be moved back to the loss point again.
 """
 
 from collections import OrderedDict

@@ -27,7 +27,7 @@ async def named_record(request: Request, store: Store, physical_offset: int) -> 
     queue = store.queues.get(info.topic, info.queue_id)
     if queue is None or not queue.min_offset <= info.queue_offset < queue.max_offset:
         return None
-    # A *unit* is the consume queue's entry for one message, with the offset of its true record.
+    # The message's unit in the consume queue has the offset of its true record.
     unit = decode_unit(await queue.units(info.queue_offset, 1))
     if unit is None or unit.physical_offset != physical_offset:
         return None

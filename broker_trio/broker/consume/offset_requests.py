@@ -166,8 +166,8 @@ class OffsetRequests:
     ) -> Response | Later:
         """UPDATE_CONSUMER_OFFSET (15): commit, at most the queue's end, so no message is skipped.
 
-        An operator's reset is *pending* until a consumer has followed it. Meanwhile nothing is
-        stored, and the response is SUCCESS with a remark.
+        An operator's reset is a *pending reset* until a consumer has followed it. Meanwhile nothing
+        is stored, and the response is SUCCESS with a remark.
         """
         group = header.consumer_group
         topic = header.topic

@@ -2,12 +2,12 @@
 
 Filters cost CPU time, so all filters of a broker share one *allowance* of work. Its unit is one
 operator applied to one byte of properties (store/log/sieve.py). While some is left, a pull is
-served at once. Once it is used up, pulls wait in a queue and take *turns*: in each iteration of the
+served at once. Once it is used up, pulls wait in a queue and take turns: in each iteration of the
 event loop, one pull goes on with a full allowance. So other clients are served in between, however
 many filters there are.
 
 An allowance that is not used up also grows back with the time between two pulls, so that cheap
-filters seldom wait. A *cold* pull is one that must read from the disk.
+filters seldom wait. A pull or a pop is *cold* if it must read from the disk.
 
 Nothing is stored: clients send the expression with each heartbeat or pull.
 """

@@ -1,7 +1,7 @@
 """Runs automatic failover for one replica: collects facts, asks the rules, and takes the action.
 
-With `replication.takeover = "auto"`, each replica runs an `Autopilot`. A master's *peer* is its
-slave, and any other replica's is the master. An action is named by its `verb`:
+With `replication.takeover = "auto"`, each replica runs an `Autopilot`. A master's *failover peer*
+is its slave, and any other replica's is the master. An action is named by its `verb`:
 
     takeover   the slave replaces a failed master
     degrade    the master drops its slave from the in-sync members, and acknowledges without it

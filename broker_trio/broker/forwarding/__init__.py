@@ -14,6 +14,6 @@ distant.py      is the session of a client whose request was forwarded
 replay.py       calls the ordinary handlers for requests that were queued or forwarded
 draining.py     delays a clean stop while clients still use this replica as their master
 
-A *round* is a batch of clients' requests that travels to the master as one request. broker/pair/
-says when a slave is attached, and when a replica leads.
+A *forwarding round* is a batch of clients' requests that travels to the master as one request.
+broker/pair/ says when a slave is attached, and when a replica leads.
 """

@@ -3,8 +3,8 @@
 The requests wait here while this replica may not handle them, as during a switchover. forwarder.py
 uses this queue for sends, and consumers.py for locks and offset queries.
 
-A round is filled round-robin: each connection's *turn* adds one request. So a heavy sender delays
-no other. Nor can it fill the queue alone: a connection may hold only `HELD_PER_FREE` times what is
+A round is filled round-robin: each connection in turn adds one request. So a heavy sender delays no
+other. Nor can it fill the queue alone: a connection may hold only `HELD_PER_FREE` times what is
 still free. Closed connections are emptied first, because their senders may have reconnected.
 """
 

@@ -4,7 +4,7 @@ After a change of master, clients with an old route still send to the former one
 and consumers.py use a link to relay their requests to receiver.py at the new master. Only one round
 is under way at a time, which keeps the requests in order.
 
-Each round carries a *proof* that its sender has the pair's key: an HMAC of the *challenge* that the
+Each round carries a proof that its sender has the pair's key: an HMAC of the *challenge* that the
 master has chosen for this connection. The master sends the challenge when it refuses a round
 without a valid proof.
 """

@@ -241,7 +241,7 @@ class PeerStarts:
     async def _call_peers(self, topic: str, code: RequestCode, header: Header) -> PeerResponses:
         """Send one request to each other broker of the topic.
 
-        A broker counts as *silent* if it is unreachable, late or responds with an error, and so do
+        A broker counts in `silent` if it is unreachable, late or responds with an error, and so do
         the nameservers if they give no route. Apache's broker and older releases do not know the
         request. They count as neither successful nor silent, since asking again would not help.
         """

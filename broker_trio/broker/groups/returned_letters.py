@@ -4,7 +4,7 @@
                              ▲        └──── one run ─────┘
                              offset of group TOOLS_CONSUMER
 
-An operator *sends a dead letter back* to give its group another try. The offset of the tools' group
+An operator sends a dead letter back to give its group another try. The offset of the tools' group
 in the dead-letter queue marks how far all letters were sent back. If the operator selects only some
 letters, the offset cannot pass those that still wait, so this table keeps the later ones.
 

@@ -3,7 +3,7 @@
 `check` compares the contents of the small files as part of the store's *scrub*, its periodic search
 for damage. `watch` runs all the time, and looks only for deleted files. The good content comes from
 `RememberingDisk`, a wrapper of the disk that keeps what was last written to each such file. Each
-repair is noted as a *finding*, which `broker-trio verify` shows.
+repair is noted as a finding, which `broker-trio verify` shows.
 """
 
 import errno

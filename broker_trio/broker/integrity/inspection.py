@@ -5,7 +5,7 @@ verify a stopped store or a backup call `check_small_files`.
 
 `TABLE_RANKS` maps the path of each table to a function that decodes it. A `CheckedContent` has a
 file's good `data` (None if unusable), its `problem` if any, and whether a checksum covers it
-(`is_protected`). A *snapshot* is a state file in CBOR with a checksum.
+(`is_protected`). store/snapshot.py has the format of the state files in CBOR.
 """
 
 from collections.abc import Collection

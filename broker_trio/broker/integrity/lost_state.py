@@ -2,7 +2,7 @@
 
 `pair.cbor` has the replica's epoch records and its store id. broker/pair/ explains that id, and a
 record's `members` and `min`. With a new id, the replica no longer counts as in sync. Each save also
-writes the *copy*, `pair_copy.cbor`. start_files.py carries out the recovery, by what became of the
+writes a copy, `pair_copy.cbor`. start_files.py carries out the recovery, by what became of the
 file:
 
     damaged   the copy takes its place

@@ -14,7 +14,7 @@ reservation table, which tracks popped messages in memory, so only those names a
 correct the totals.
 
 A group consumes the names in which it has a cursor, and the messages of all others count as
-filtered out. A wildcard group *is owed* every name of its parent topic, even one in which it has no
+filtered out. A wildcard group is owed every name of its parent topic, even one in which it has no
 cursor yet.
 """
 

@@ -3,7 +3,7 @@
 By itself, a pop reads only the queue at which it has stopped. That is enough for a few long queues.
 With a backlog in many short lite topics, each response would carry only one of them.
 
-So popping.py calls `ReadAhead.read` before it tries such a pop again. The *ready* names are those
+So popping.py calls `ReadAhead.read` before it tries such a pop again. The *ready names* are those
 that have a message for the client, either a redelivery (`repeats`) or a new one (`fresh`). `wish`
 is the pop's request.
 """
@@ -32,7 +32,7 @@ class NextRead(NamedTuple):
 
 @final
 class ReadAhead:
-    """Loads the index entries (*units*) of the next messages into the index's cache.
+    """Loads the units of the next messages into the index's cache.
 
     If there are none to load, it reads the messages themselves, and keeps them in `wish.cold` for
     the pop's next attempt.

@@ -4,8 +4,8 @@ A request takes these steps:
 
     check ─▶ load the names ─▶ check again, move the cursors, change the set ─▶ wait for the log
 
-A *partial* change adds or removes some names. Clients also send their *complete set* regularly,
-which replaces the known one.
+A *partial* change adds or removes some names. Clients also send their complete set
+(wire/lite/headers.py).
 
 In an exclusive group, the subscriber of a name is its `owner`. A new subscription displaces that
 client, which gets a notice. A complete set only repeats earlier subscriptions, so it displaces no

@@ -8,8 +8,8 @@ age of the lag, `store.when_disk_full` and Apache's tools. For them, service.py 
 A group without lag is at the end of each queue. Otherwise the offset passes message after message,
 as long as each is acknowledged or in a lite topic that the group does not consume.
 
-These queue offsets are the *watermarks*. `is_owed` says that the group is to get every name of the
-parent, so that even a name in which it has no cursor yet is unfinished. A *rewind* moves the
+These queue offsets are the *lite watermarks*. `is_owed` says that the group is to get every name of
+the parent, so that even a name in which it has no cursor yet is unfinished. A *rewind* moves the
 offsets back, after a reset or a new subscription has made older messages wait again.
 """
 

@@ -1,6 +1,7 @@
 """Records each minute the rates and the lag of every topic and group, for the console's charts.
 
-The request HISTORY returns the last hour of one *subject*: a topic, a group or the cluster.
+The request HISTORY returns the last hour of one topic, one group or the cluster, which is its
+`subject`.
 
     in         how far the ends of the queues have moved
     lag        the messages that the group has not consumed

@@ -1,16 +1,16 @@
 """This package decides which replica of a pair writes, and when a send is copied.
 
-Here a *record* is an epoch record. Its *members* are the replicas that it names as in sync, and any
-other slave is a learner. It names a replica by its *store id*, a random id of its data directory.
-Its `min` is the number of copies that SEND_OK needs, and its *floor* is the oldest epoch whose
-members are sure to hold every acknowledged message. A record is a *proposal* until its master has a
-lease for it, and then *in force*. The master is the replica that made the record in force.
+Here "record" is short for epoch record. The *record's members* are the replicas that it names as in
+sync, and any other slave is a learner. It names a replica by its *store id*, a random id of its
+data directory. Its `min` is the number of copies that SEND_OK needs, and its *floor* is the oldest
+epoch whose members are sure to hold every acknowledged message. A record is a *proposal* until its
+master has a lease for it, and then *in force*. The master is the replica that made the record in
+force.
 
-A replica has *promised* the highest epoch that it has accepted, and refuses lower ones. It has
-*established* the last record that took effect on it: its log has all that was acknowledged before
-that record. It *leads* if the newest record is its own, even if only proposed. Its *epoch list*
-says at which offset of the commit log each epoch began. To *restore* a slave that has caught up is
-to make it a member again.
+A replica has *promised* the highest epoch that it has accepted or made, and refuses lower ones. It
+*leads* if the newest record is its own, even if only proposed. Its *epoch list* says at which
+offset of the commit log each epoch began. To *restore* a slave that has caught up is to make it a
+member again.
 
 A *stream* is a replication connection, and a slave is *attached* while it has one to its master. A
 *chunk* is a frame with the next bytes of the commit log. Messages have their required copies up to

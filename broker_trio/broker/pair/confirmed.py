@@ -4,9 +4,9 @@ In a pair, a message is visible only once it has the required copies. But recove
 commit log into the consume queues, so a start hides the messages after the saved offset again.
 stream/streams.py loads the offset at the start, and saves it every second.
 
-A slave *cuts* (truncates) its log where that has diverged from its master's. It must call `lower`
-before that. Otherwise, once the log has grown again, a start after a power loss would show
-unconfirmed messages, and the saved offset could lie in the middle of a new record.
+A slave cuts its log where that has diverged from its master's. It must call `lower` before that.
+Otherwise, once the log has grown again, a start after a power loss would show unconfirmed messages,
+and the saved offset could lie in the middle of a new record.
 """
 
 from collections.abc import Callable

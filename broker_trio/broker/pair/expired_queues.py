@@ -4,9 +4,9 @@ The master's retention may have deleted all messages of a queue before the copy 
 promotion such a queue would begin at 0 again, and a running consumer would skip the new messages.
 Our masters send these offsets unasked since 0.10.0, so this is for older ones and for Apache's.
 
-A *sweep* goes once through all queues of the slave, and asks for each empty one. `OlderMasterEnds`
-runs it for an older master of ours, and broker/apache/tables.py for Apache's, which the logs call
-`classic`.
+A *queue sweep* goes once through all queues of the slave, and asks for each empty one.
+`OlderMasterEnds` runs it for an older master of ours, and broker/apache/tables.py for Apache's,
+which the logs call `classic`.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator

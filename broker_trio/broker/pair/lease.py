@@ -3,9 +3,9 @@
 A master has a lease while its slave or a majority of the nameservers confirms its epoch. Rule
 numbers are those of docs/internals/failover-rules.md.
 
-Each replica runs a `Lease` for as long as it serves. Its *peers* are the nameservers and the other
-replicas, and a *beat* is the interval of its heartbeats. `automation` is its automatic failover, if
-that is on. These requests go out at the start and at each beat:
+Each replica runs a `Lease` for as long as it serves. The *lease's peers* are the nameservers and
+the other replicas, and a *beat* is the interval of its heartbeats. `automation` is its automatic
+failover, if that is on. These requests go out at the start and at each beat:
 
     start      PAIR_STATUS of all ─▶ accept a higher record ─▶ or else begin a new epoch (rule 8)
     heartbeat  PAIR_CONFIRM ─┬─ yes ────────────▶ the lease counts from when the request was sent

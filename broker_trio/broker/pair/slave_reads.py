@@ -16,7 +16,7 @@ A slave never corrects a consumer's offset: later messages may be on their way, 
 still have earlier ones. Only a master answers PULL_OFFSET_MOVED (21). On a slave such a pull waits,
 or is redirected after a moment, because a client that knows no master would ask again at once.
 
-Each pull's response suggests a broker for the next pull. A master is *loaded* while its disk or its
+Each pull's response suggests a broker for the next pull. A *loaded master* is one whose disk or
 event loop is busy. The suggestion depends on the lag in bytes (`far` = pull.far_behind_bytes):
 
     0 ........ far/32 ............... far/16 .................. far ..............

@@ -1,7 +1,7 @@
 """Chooses the queues of a topic that a pop reads, and gives a new group its cursors in them.
 
 A `PopWish` holds the fields of the request. popping.py calls `choose` at each try of a pop. To
-*open* a queue is to give the group a cursor there. A new group's start may have to wait for the
+*open a queue* is to give the group a cursor there. A new group's start may have to wait for the
 slave's copy or for the topic's other brokers (`peers`). `choose` then raises `Unfinished`, and is
 called again after that wait.
 

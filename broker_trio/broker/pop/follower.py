@@ -1,12 +1,12 @@
 """Builds the reservation table from the records in the commit log, at a start and on a slave.
 
-The master writes each change of the reservation table as a *record*: a message in queue 0 of the
-system topic `RESERVATIONS_TOPIC`. From time to time it writes the whole table, a *snapshot*.
+The master writes each change of the reservation table as a *journal record*: a message in queue 0
+of the system topic `RESERVATIONS_TOPIC`. From time to time it writes the whole table, a *snapshot*.
 journal.py does that writing, and calls `follow` to read.
 
-Each record names its *base*: the first record that a reader needs, where the last snapshot began.
-If a record between the base and the last one is gone or unreadable, the others might move a cursor
-past a message that nobody acknowledged. So then none counts, and each group goes on at its
+Each record names its *base record*: the first record that a reader needs, where the last snapshot
+began. If a record between the base and the last one is gone or unreadable, the others might move a
+cursor past a message that nobody acknowledged. So then none counts, and each group goes on at its
 committed offset, which repeats messages and skips none.
 """
 

@@ -1,6 +1,6 @@
 """Answers PROXY_CLIENTS, by which a gRPC proxy lists its clients, and extends their reservations.
 
-A proxy repeatedly *names* its connected clients, in a list that it sends in numbered *parts*. For a
+A proxy repeatedly names its connected clients, in a list that it sends in numbered parts. For a
 holder:
 
     named within 30 s ─▶ its reservations last, for 3 h at most

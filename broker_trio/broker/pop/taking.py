@@ -11,8 +11,8 @@ message that another member wants (broker/consume/sorting.py).
 
 An ordered queue gives nothing while one of its reservations is not ready. If messages are not in
 memory, the pop returns what it has. If it has none, it awaits a read from the disk and begins again
-with that result at hand, so no decision rests on a state from before a wait. Such a read is *cold*,
-and `Unfinished` is raised to ask for it.
+with that result at hand, so no decision rests on a state from before a wait. `Unfinished` is raised
+to ask for such a cold read.
 
 popping.py calls `PopTaker.take` at each try of a pop, and broker/lite/popping.py uses its parts.
 """
@@ -67,10 +67,10 @@ class ColdRead(NamedTuple):
 class PopWish:
     """What a pop or a notification asks for.
 
-    A reservation has *lapsed* if it ran out with no failure reported, as after a crash of its
-    consumer. All messages of that consumer lapse together, although at most one caused the crash. A
-    client that sets `finds_crashes` finds that one by handling suspects alone, and makes it a dead
-    letter itself. So the broker allows lapsed messages `CRASH_ATTEMPTS` more attempts.
+    Reservations lapse (wire/pop/headers.py) after a crash of their consumer. All messages of that
+    consumer lapse together, although at most one caused the crash. A client that sets
+    `finds_crashes` finds that one by handling suspects alone, and makes it a dead letter itself. So
+    the broker allows lapsed messages `CRASH_ATTEMPTS` more attempts.
     """
 
     group: str

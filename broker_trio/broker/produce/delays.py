@@ -4,7 +4,6 @@
                                               │ unit.tags_code = store time + delay: when it is due
     real topic ◀─ append ◀─ rebuild ◀─────────┘ one position per level, in store order
 
-A *unit* is a message's entry in its consume queue.
 The store knows the delay of each level (`store/queues/delay_levels.py`). A queue above the highest
 level is served too, so that no message is left behind when the setting gets shorter.
 
@@ -459,7 +458,7 @@ class DelayedDelivery:
         latest_s = self._waiting_since(level).due_by(offset) - self._clock.monotonic()
         wait_s = min((unit.tags_code - self._clock.wall_ms()) / 1000, latest_s)
         cancellations = self._store.cancellations
-        # Deleting a topic appends a *cancellation* of its waiting messages. If none follows this
+        # Deleting a topic appends a cancellation of its waiting messages. If none follows this
         # message, it is read only when it is due. Otherwise it is read now, to learn its topic.
         if wait_s > 0 and unit.physical_offset >= cancellations.newest:
             return wait_s

@@ -4,8 +4,8 @@
 
 There are three ways, from the fastest to the slowest:
 
-1. Most properties are *plain*: well-formed, and with no name that the broker acts on
-   (`wire/sends/plain.py`). They are stored unchanged, followed by those that the broker adds.
+1. Most properties are plain (`wire/sends/plain.py`). They are stored unchanged, followed by those
+   that the broker adds.
 2. The other properties of one producer often differ only in UNIQ_KEY. So the bytes around that key
    are cached with their result, as a *shape*.
 3. Properties are parsed into a dict if they are malformed, or hold a name that the broker acts on

@@ -6,8 +6,8 @@
                       a member reads the retry topic, and nobody pops
 
 Remoting clients subscribe to the retry topic by themselves. The clients of a proxy do not, but a
-pop includes the pop retry topic on the right, as at Apache's broker. A *returned* dead letter is
-one that an operator has sent back to the retry topic.
+pop includes the pop retry topic on the right, as at Apache's broker. A returned dead letter goes to
+the retry topic.
 
 The group's offset moves past a message only when its copy is as durable as a send, so a crash
 repeats messages and loses none.

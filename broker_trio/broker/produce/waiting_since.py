@@ -1,9 +1,9 @@
 """Tracks by the monotonic clock how long the messages of a delay level have waited.
 
 The consume queue holds due times by the wall clock, which are too far ahead once that clock is set
-back. So delays.py also keeps *marks*, which record roughly when each message arrived. A message is
-due at the latest after its delay plus a 64th of that. Messages older than this process count as
-having arrived at its start.
+back. So delays.py also keeps *arrival marks*, which record roughly when each message arrived. A
+message is due at the latest after its delay plus a 64th of that. Messages older than this process
+count as having arrived at its start.
 
     marks   (offset 0, t0)   (offset 41, t1)   (offset 977, t2)     offsets 41 … 976 came after t1
                                                                     and within that 64th

@@ -1,7 +1,7 @@
 """Declares each table of a broker: how it is saved, replicated, repaired and backed up.
 
 No field has a default, so whoever adds a table decides all four. A table's own module has the
-format of its file, and core.py creates its *holder*, the object that keeps it in memory
+format of its file, and core.py creates the *table's holder*, the object that keeps it in memory
 (holders.py).
 """
 

@@ -1,8 +1,7 @@
 """Defines the file that lists the dead letters which an operator has sent back to their group.
 
-They stay in the dead-letter topic, so the file keeps them from counting as waiting. A *run* is a
-range of adjacent offsets, with a begin and an exclusive end. broker/groups/returned_letters.py
-keeps the table.
+They stay in the dead-letter topic, so the file keeps them from counting as waiting.
+wire/dismissals.py defines a run of offsets. broker/groups/returned_letters.py keeps the table.
 """
 
 from typing import Final

@@ -54,7 +54,8 @@ def add_checksum(pieces: list[bytes], second: int) -> Slices[list[bytes]]:
 def check_text(data: bytes, *, modified_ms: int, has_offsets: bool) -> CheckedContent:
     """Judge the content of a JSON file by its checksum, if it has one.
 
-    The *head* is the member with the checksum, and the *body* is the rest. The cases are, in order:
+    The *file's head* is the member with the checksum, and the *body* is the rest. The cases are, in
+    order:
 
     1. The checksum is right: the content is accepted.
     2. One bit of the head is flipped: it is corrected.

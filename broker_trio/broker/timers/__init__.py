@@ -1,15 +1,14 @@
 """Keeps timer messages in rmq_sys_wheel_timer, and delivers each in the second after its time.
 
-A *timer* is a message with a delivery time. A *recall* is a record that cancels it. A *copy*
-replaces an old timer at the end of the commit log, so that retention can delete the old segment; to
-*move* a timer is to append such a copy. Timers and recalls are stored in queue 0, so their *queue
-offsets* give the order in which they were stored. A timer is *pending* until it is delivered,
-cancelled or replaced by a copy, and then it is *finished*. The *progress*, a record in queue 1,
-says which timers are done.
+A recall is stored as a record too. A *timer copy* replaces an old timer at the end of the commit
+log, so that retention can delete the old segment; to *move* a timer is to append such a copy.
+Timers and recalls are stored in queue 0, so their *queue offsets* give the order in which they were
+stored. A timer is *pending* until it is delivered, cancelled or replaced by a copy, and then it is
+*finished*. The *progress*, a record in queue 1, says which timers are done.
 
-A timer's *second* is the Unix second at whose end it is due. Its *name* (`TimerName`) is that
-second, its topic and its message id. A recall or a copy has the name of the timer that it refers
-to.
+A timer's *second* is the Unix second at whose end it is due. The *timer's name* (`TimerName`) is
+that second, its topic and its message id. A recall or a copy has the name of the timer that it
+refers to.
 
 intake.py       stores sends as timers; records.py: the records of timers, recalls and copies
 progress.py     which timers are done, as a record in the commit log

@@ -1,8 +1,7 @@
 """Stores a send with TIMER_DELAY_SEC, TIMER_DELAY_MS or TIMER_DELIVER_MS as a timer.
 
 A timer waits in one queue of the system topic rmq_sys_wheel_timer, with its real topic and queue id
-in its properties. It is filed under its second. Its producer gets a *handle*, with which it can
-recall (cancel) the timer.
+in its properties. It is filed under its second. Its producer gets a recall handle (wire/timers.py).
 
 As in RocketMQ, the first of the three properties counts. A message goes straight to its topic if
 its time has passed or it has TIMER_OUT_MS, which shows that it has waited already.

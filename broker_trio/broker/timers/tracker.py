@@ -5,7 +5,7 @@
 
 Both are queues of rmq_sys_wheel_timer. Queue 0 has the timers and the recalls. After each batch of
 deliveries the master appends its progress to queue 1, for example "all that are due before
-12:00:05, among the first 900". The *floor* is the offset in queue 0 below which all are done.
+12:00:05, among the first 900". The *timer floor* is the offset in queue 0 below which all are done.
 Deleting a topic cancels its timers by one *cancellation* record.
 
 Nothing is saved beside the log. A start, and a cut of a slave's log, begin with a new tracker. Only

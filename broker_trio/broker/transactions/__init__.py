@@ -1,8 +1,8 @@
 """Keeps half messages from consumers until their producers commit or roll back.
 
-An *op record* lists half messages that are closed. A *check* asks a producer for a missing
-decision, and stores a copy of the half message. After `transactions.checks_max` checks the
-transaction is *given up*, but can still be decided.
+An *op record* lists half messages that are closed. A *decision* commits or rolls back a half
+message. A *check* asks a producer for a missing decision, and stores a copy of the half message.
+After `transactions.checks_max` checks the transaction is *given up*, but can still be decided.
 
 service.py    runs the other parts while this broker is the master, and holds back retention
 requests.py   decisions and resumptions; checks.py: asks producers, and gives up

@@ -1,7 +1,6 @@
 """Handles END_TRANSACTION (37), RESUME_CHECK_HALF_MESSAGE (323), and the decisions of operators.
 
-A *decision* commits or rolls back a half message. Operators decide or resume a transaction that the
-broker has given up.
+Operators decide or resume a transaction that the broker has given up.
 
 The usual decision finds its message in memory and is stored at once. Any other waits in one queue
 for a task that reads the commit log. That task outlives the connection, because clients send their

@@ -7,9 +7,9 @@ failover are the same case. New half messages are accepted during the load, and 
 its end. The slave of a pair loads all the time, and a master keeps its table while it changes its
 own epoch record.
 
-The *progress* is the first half message and the first op record that still matter. It is published
-as the offsets of group CID_RMQ_SYS_TRANS. Apache's broker goes on from them, and retention stops at
-them, on a slave too.
+The *transaction progress* is the first half message and the first op record that still matter. It
+is published as the offsets of group CID_RMQ_SYS_TRANS. Apache's broker goes on from them, and
+retention stops at them, on a slave too.
 """
 
 from collections.abc import Iterator

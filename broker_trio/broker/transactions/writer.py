@@ -1,6 +1,6 @@
 """Stores half messages and their commits, rollbacks and checks.
 
-To *mark* half messages is to write the op record that lists them.
+To *mark a half message* is to write the op record that lists it.
 
 Each change appends to the commit log and updates the table in one task step. If a method raises
 `Refused`, its transaction is unchanged.

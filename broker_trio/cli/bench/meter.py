@@ -3,9 +3,9 @@
         begin      warm-up ends                                 end
           │  not counted │ slot │ slot │ slot │ …  each 0.25 s   │
 
-A message counts if it completes after the warm-up and before the end. A *slot* counts the messages
-of one interval, for the chart of rates. At `SLOTS_MAX` slots, neighbours are merged and the
-interval doubles.
+A message counts if it completes after the warm-up and before the end. A *time slot* counts the
+messages of one interval, for the chart of rates. At `SLOTS_MAX` slots, neighbours are merged and
+the interval doubles.
 """
 
 from collections import Counter

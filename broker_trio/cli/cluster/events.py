@@ -1,8 +1,7 @@
 """`broker-trio events` prints the timeline of all servers, and `record-run` adds to it.
 
 Each server keeps a log of its notable events, such as starts, failovers and administrative changes.
-The *timeline* is those logs merged by time. The playbooks call `record-run` to enter their own
-runs.
+The command merges those logs by time. The playbooks call `record-run` to enter their own runs.
 """
 
 from typing import Final

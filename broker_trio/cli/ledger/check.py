@@ -158,7 +158,7 @@ def gaps_table(report: Report) -> RenderableType | None:
     """The times without any acknowledgement, longest first.
 
     Returns None if nothing was sent (`rto_s` is None), and only the title if no gap is as long as
-    --gaps-over. An *open* gap has no acknowledgement before it, or none after it.
+    --gaps-over. An *open gap* has no acknowledgement before it, or none after it.
     """
     if report.rto_s is None:
         return None

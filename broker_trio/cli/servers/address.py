@@ -1,7 +1,7 @@
 """`broker-trio address`: holds a pair's floating address while the local broker is the master.
 
-A *floating address* is an IP address that moves to the host of the pair's current master, so that
-clients keep one address across failovers. systemd runs this command beside each replica.
+With a floating address (broker/address/), clients keep one address across failovers. systemd runs
+this command beside each replica.
 """
 
 import functools

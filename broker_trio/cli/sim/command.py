@@ -184,8 +184,7 @@ def show_faults(struck: Sequence[Struck]) -> None:
 def show_cells(reached: Sequence[Reached]) -> None:
     """Print which guarantees the run's faults have tested.
 
-    A *cell* of the table in docs/operating/promises.md is one durability mode (its row) under one
-    kind of fault, such as a power loss.
+    sim/promises.py defines a cell of the table in docs/operating/promises.md.
     """
     if reached:
         click.echo()

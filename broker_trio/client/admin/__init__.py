@@ -4,7 +4,6 @@ Each part has a module: `Topics`, `Groups`, `Offsets` … A change is counted fi
 and refused if it would lose unread messages. asking.py asks many brokers at once; problems.py has
 the errors.
 
-A dead letter *waits* until an operator sends it back for consumption, or *dismisses* it: marks it
-as needing no attention. It stays stored in both cases. A *reserved* broker takes only topics that
-have a retention of their own.
+A resolved dead letter stays stored, whether it was sent back or dismissed. A broker is *drained*
+once an operator has made it read-only in the routes, so that producers leave it.
 """

@@ -25,8 +25,8 @@ from broker_trio.wire.headers.offset import ListReturnedRequestHeader
 class DeadQueue(NamedTuple):
     """One broker's dead letters of a group. All messages below offset `place` were sent back.
 
-    `returned` has the later messages that were sent back too. A *run* is a range of offsets, given
-    as its first offset and the one after its last.
+    `returned` has the later messages that were sent back too. wire/dismissals.py defines a run of
+    offsets.
     """
 
     queue: MessageQueue

@@ -3,7 +3,7 @@
     our clock    a ──────────── b          skew = theirs − (a + b) / 2, ± (b − a) / 2
     theirs            wall_ms
 
-`Hosts` is `mq.admin.hosts`, which `doctor` and other diagnoses use. The *facts* are a server's
+`Hosts` is `mq.admin.hosts`, which `doctor` and other diagnoses use. A *server's facts* are its
 response to HOST_FACTS, with its version, time, open files and disk space. Apache's servers do not
 know this request. The clock of an Apache broker follows from its runtime information: boot time
 plus uptime, to the second.

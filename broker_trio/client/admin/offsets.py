@@ -7,8 +7,7 @@
     clone        gives one group the offsets of another
     forget       deletes a group's offsets in a topic that it no longer reads
 
-`Offsets` is `mq.admin.offsets`. A *balance* counts a topic's stored messages by their state for one
-group: done, waiting, in flight, retrying, dead, and so on.
+`Offsets` is `mq.admin.offsets`. broker/balance/ defines a group's balance.
 
 A plan has explicit offsets, so `reset` does what the plan showed, however many messages arrive in
 between. `reset` has no check for loss: a caller that passes a plan accepts the messages that the

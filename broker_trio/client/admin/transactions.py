@@ -1,8 +1,8 @@
 """Lists the undecided transactions of all masters, and resumes or decides given-up ones.
 
 `Transactions` is `mq.admin.transactions`. After `transactions.checks_max` checks
-(client/produce/transaction.py) of an undecided transaction, a broker *gives up*, and asks no more.
-An operator can then resume the checks, commit the transaction, or roll it back.
+(broker/transactions/) of an undecided transaction, a broker gives up, and asks no more. An operator
+can then resume the checks, commit the transaction, or roll it back.
 """
 
 from functools import partial

@@ -6,7 +6,7 @@ instead, including those of lite topics (lite/). `Puller` leaves queues and offs
 application. `GroupCalls` sends the requests that both need.
 
 A *member* is one client in a consumer group. A message is *handed out* when the application gets
-it, and *settled* when the application has acknowledged, retried or rejected it.
+it.
 
 The *inbox* has a subscription's fetched messages. A pulled message is *resolved* when the committed
 offset may pass it: it is acknowledged, or stored by the broker for a retry.

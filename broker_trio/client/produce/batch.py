@@ -3,8 +3,8 @@
     messages ──▶ piece (≤ batch_bytes_max, ≤ batch_messages_max) ──▶ one queue, consecutive offsets
              └─▶ piece …                                          ──▶ perhaps another queue
 
-`Producer.send_batch` sends each *piece* as one request, and a broker stores all of it or nothing.
-The response names the piece's first offset and each record's id.
+`Producer.send_batch` sends each *piece of a batch* as one request, and a broker stores all of it or
+nothing. The response names the piece's first offset and each record's id.
 
 `receipt_of` serves single sends too. It is `@compiled`: where the optional C module is built, a C
 function with the same result replaces it.

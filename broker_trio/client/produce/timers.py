@@ -1,7 +1,7 @@
 """Turns `delay` and `at` into the properties of a timer, and recalls timers.
 
-Brokers delay a message in two ways: by one of 18 fixed *delay levels*, or as a *timer* for any
-time. Only a timer can be *recalled*, that is cancelled before it is due.
+Brokers delay a message in two ways: by one of 18 fixed *delay levels*, or as a timer for any
+time. Only a timer can be recalled.
 
 A delay that equals a level is sent as both. Our broker takes the timer. Other brokers take the
 level, so that such a delay also works where there are no timers. With an ordering key it is sent

@@ -5,8 +5,7 @@
                                     └─ cancelled, or the process dies ─▶ a broker's check decides
 
 This implements `mq.transaction` and `mq.answer_checks`. A half message is hidden from consumers
-until the *decision*: a commit or a rollback. In a *check*, a broker asks a producer of the group
-for the decision on a half message that has none.
+until its decision. A check (broker/transactions/) may go to any producer of the group.
 
 A block's decision is repeated for as long as a send would be, so that later sends do not overtake
 it. Apache's broker would deliver a repeated commit twice, so there only a decision that cannot have

@@ -1,7 +1,7 @@
 """Applies a compiled expression to properties in stored form.
 
 Only the properties that the expression names are extracted. If a name occurs several times, its
-last non-empty value counts. Each filter caches its results (*verdicts*) for short values.
+last non-empty value counts. Each filter caches its results for short values.
 
 The expression is an SQL92 filter. In stored form a property is its name, 0x01, its value and 0x02.
 `@compiled` replaces a function with its C version, if that is built.

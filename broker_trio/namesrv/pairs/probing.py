@@ -1,6 +1,6 @@
 """Probes the replicas of each pair, so that a master which nobody can connect to is noticed.
 
-A *probe* opens a TCP connection to a replica's client port, and closes it.
+A *TCP probe* opens a TCP connection to a replica's client port, and closes it.
 
 There is no timer: each lease request of a master starts the probes that are due, and so does each
 report of a replica (sightings.py). So only addresses that a running replica names are probed.

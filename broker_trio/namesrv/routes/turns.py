@@ -27,7 +27,7 @@ class _Turn(NamedTuple):
 class Turns:
     """Runs the changes of each connection in order.
 
-    The requests of one connection take *turns* at changing the table: each waits until the
+    The requests of one connection take turns at changing the table: each waits until the
     previous one has finished.
     """
 

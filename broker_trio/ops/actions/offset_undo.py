@@ -1,7 +1,7 @@
 """Finds a group's last offset reset in the brokers' timelines, and plans its undo.
 
-This is the engine of `offset undo`. A broker's *timeline* is its record of recent events, in which
-a reset appears with each queue's previous offset.
+This is the engine of `offset undo`. In a broker's timeline, a reset appears with each queue's
+previous offset.
 
 One reset consists of several requests. Those of our tools carry a common operation id. Requests of
 other tools count as one reset if one sender made them within `SAME_COMMAND_MS`. An undo has the

@@ -7,8 +7,8 @@ safety ─▶ run ─┬─▶ steps: the next rate ─▶ load, and readings of
                └────────────────────────────◀───────────────────────────────────┘
                    └─▶ verdict ─▶ report, plot
 
-A *step* holds one rate for a few seconds. It passes if the p99 of a send is within the limit, no
-send fails, and nothing falls behind. The rate to *plan with* is 70 % of the highest that passed.
+A *load step* holds one rate for a few seconds. It passes if the p99 of a send is within the limit,
+no send fails, and nothing falls behind. The rate to *plan with* is 70 % of the highest that passed.
 
 Each gRPC proxy then gets the same search with `proxy_load`, and `proxy_report` sizes its workers.
 

@@ -2,7 +2,7 @@
 
 `group why` tells an operator why a consumer group gets no messages. With pop, members share the
 messages of all queues, so no member can be blamed for a queue. The evidence is a queue's
-reservations. A reservation is either in flight, or *waiting* for its retry. `facts.reservations`
+reservations. A reservation is either in flight, or waiting for its retry. `facts.reservations`
 has the oldest one of some queues.
 
 judge.py calls `popped_queues` and `idle_poppers`. They yield `GroupCause`s, each with a kind, a

@@ -4,9 +4,9 @@
 `report_uncommitted` and `too_slow`. They yield `GroupCause`s, each with a kind, a level, a
 sentence, lines of evidence and the next command.
 
-A cause names the *holder* of a queue: the member to which the queue is assigned, according to the
-report that each member gives of its own queues. popped.py covers the queues that have no holder
-because they are popped.
+A cause names a *queue's holder*: the member to which the queue is assigned, according to the report
+that each member gives of its own queues. popped.py covers the queues that have no holder because
+they are popped.
 
 In the facts, `stalled_s` has the stuck queues with the time for which they have stood, and `heads`
 the group's next message in some queues. A broker reports the committed `consumer_offset`, and how

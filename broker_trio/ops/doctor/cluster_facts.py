@@ -2,8 +2,8 @@
 
 `broker-trio doctor` checks a running cluster for problems, and calls `gather_facts` first. That
 returns it all as a `ClusterSeen`, which judge.py turns into findings. A server's facts
-(client/admin/hosts.py) cover its host and process: clock, disk, open files, load and so on. A
-*drained* broker is one that an operator has taken out of producers' routes. This is collected:
+(client/admin/hosts.py) cover its host and process: clock, disk, open files, load and so on. This is
+collected:
 
     nameservers   each one's brokers and topics, its facts, and its HTTP port
     brokers       each one's statistics, settings and facts; its VIP, HTTP and replication ports

@@ -1,6 +1,6 @@
 """Arranges the findings of `doctor` as the lines of a report.
 
-`broker-trio doctor` runs *checks*, such as "disk" or "clock", on a running cluster. Each gives a
+`broker-trio doctor` runs checks, such as "disk" or "clock", on a running cluster. Each gives a
 `Finding` for each *subject*, such as a server or a group, with one of four levels:
 
     ok      as it should be           warn    works, and will cause trouble

@@ -2,7 +2,8 @@
 
 `broker-trio doctor` checks a running cluster, and judge.py calls `judge_loads` with the brokers
 that responded. Each reports its load of about the last ten seconds. *Saturation* is its own measure
-of that load, which is 100 % at its limit. Only a busy broker names its heaviest clients and topics.
+of that load: the share of its request capacity that it uses. Only a busy broker names its heaviest
+clients and topics.
 """
 
 from collections.abc import Iterator

@@ -10,6 +10,6 @@ leaves the records of `records.py` in a directory. `timeline.py` and `verdict.py
 The *conductor* takes the steps: it injects a fault, and later *heals* (reverts) it. Meanwhile the
 *observer* sends the numbered messages of the ledger (ops/ledger), and reads them back at the end.
 "The ledger" also names this test client. The observer records the state that each server reports at
-each poll as a *sample*. Conductor and observer communicate through *marks*, which are named,
+each poll as a *sample*. Conductor and observer communicate through *drill marks*, which are named,
 timestamped events in a shared file, such as `fault`, `healed` and `whole` (the pair is healthy).
 """

@@ -2,8 +2,8 @@
 
 page.py puts this plot into the HTML report, and series.py prepares its data.
 
-The plot is a stack of *strips*, small charts that share one time axis. Their bars are one *bucket*
-of time wide. A *band* is a row that shows a server's state over time. timeline.py defines the
+The plot is a stack of *strips*, small charts that share one time axis. Their bars are one
+*time bucket* wide. A *band* is a row that shows a server's state over time. timeline.py defines the
 moments, such as the fault. The sketch shows the plot from top to bottom:
 
   │fault    │sends recovered   │in sync  moments, marked through all strips

@@ -4,8 +4,8 @@
 equal width, and times are seconds since the fault. The inputs are the samples and the test client's
 sends (`Evidence`). plot.py draws the resulting `Series`.
 
-In `Evidence`, an outcome's `how` is "ok" for an acknowledged send. The *flood* is the extra load of
-the drill `overload`, and the *reader* makes test reads of the drill's topic.
+In `Evidence`, an outcome's `how` is "ok" for an acknowledged send. The *overload flood* is the
+extra load of the drill `overload`, and the *test reader* makes test reads of the drill's topic.
 """
 
 from collections import Counter

@@ -1,7 +1,7 @@
 """Finds the replicas of running brokers, has them verify their stores, and judges the results.
 
 This is the engine of `broker-trio verify`. A pass repairs damage from the other replica where it
-can. To *give up* damage that cannot be repaired is to accept the loss of its messages.
+can.
 """
 
 from collections.abc import Callable, Mapping, Sequence

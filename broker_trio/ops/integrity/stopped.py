@@ -1,9 +1,7 @@
 """Verifies the store of a stopped broker, of any release or of Apache's, without changing it.
 
-This is `verify --dir` for a data directory, so the sizes of files are inferred from the files. The
-*watermarks* are a file in which our brokers record how far the log is on disk. Their *anchor* is
-the position and checksum of one record, which shows whether they belong to this log. A store is
-*foreign* if another broker, such as Apache's, has written it since the watermarks.
+This is `verify --dir` for a data directory, so the sizes of files are inferred from the files.
+store/ defines the watermarks and their anchor, and store/recovery/recovery.py a foreign store.
 """
 
 from contextlib import closing

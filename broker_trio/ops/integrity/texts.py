@@ -1,7 +1,4 @@
-"""Formats a store's integrity report as text, for `verify`, `doctor`, `pair status` and others.
-
-A *finding* is one damaged range or file.
-"""
+"""Formats a store's integrity report as text, for `verify`, `doctor`, `pair status` and others."""
 
 from collections.abc import Sequence
 from typing import Final

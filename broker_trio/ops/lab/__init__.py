@@ -6,7 +6,7 @@ run by file name, in the lab's namespaces.
 
 A *lab* is one such fleet, which `broker-trio lab` boots on this machine, the *controller*. Each
 host is a systemd-nspawn container. The hosts are joined by a network bridge, and share a read-only
-root file system, the *base*. That is the directory *tree* that debootstrap fills from the *recipe*,
-the lists of packages and steps in base.py. The *holder* is the lab's process 1, and a host's
+root file system, the *base*. That is the directory tree that debootstrap fills from the *recipe*,
+the lists of packages and steps in base.py. The *lab's holder* is its process 1, and a host's
 *leader* is that host's own process 1.
 """

@@ -12,8 +12,8 @@ acts, and what it simulates:
 Power is in machines.py: a host that is off is not healed but switched on.
 
 `Lab.leader` is the pid of a host's process 1, and 0 while the host is off. `Lab.holder` is the pid
-of the process that has the bridge in its namespace. A *way* is one direction between two addresses,
-and a *unit* is a systemd unit in a host.
+of the process that has the bridge in its namespace. A *way* is one direction between two addresses.
+Units here are systemd's, in a host.
 """
 
 import os

@@ -14,7 +14,7 @@ Everything in the kernel (mounts, network, processes) is in the namespaces of pr
 and is reached through `nsenter`, or by path below /proc/PID/root. So only the directory and the
 control groups can be left behind, and `down` removes both, however far an `up` had come.
 
-A host's *parts* are its system disk and its volumes.
+A *host's parts* are its system disk and its volumes.
 """
 
 import contextlib

@@ -3,7 +3,7 @@
 `lab needs` shows this list, and `lab up` checks it first. Nothing is installed here: that is up to
 the machine's administrator.
 
-The module also locates the control groups (*groups*) in which hosts are measured and frozen.
+The module also locates the control groups in which hosts are measured and frozen.
 """
 
 import contextlib

@@ -1,6 +1,6 @@
 """Plans the test hosts that `broker-trio lab` boots: names, groups, addresses, disks and mounts.
 
-`lab up` makes a `LabPlan` from its options, and machines.py saves and boots it. A host's *group* is
+`lab up` makes a `LabPlan` from its options, and machines.py saves and boots it. A host's `group` is
 its Ansible inventory group, and a pair has two hosts. Addresses are given out like this:
 
     10.86.0.0/24, in a network namespace of the lab's own, with no way out

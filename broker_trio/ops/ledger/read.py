@@ -5,13 +5,13 @@
 As sketched, each offset of a queue turns out to be one of four things, and a `QueueRead` record
 sums the queue up. This is `ledger read`, and the end of a drill. `ledger write` or the drill has
 sent numbered messages before. `LedgerReader` records those that it finds in a ledger, which
-judge.py compares with what was sent. Other messages are *foreign*.
+judge.py compares with what was sent. Any other is a *foreign message*.
 
 No offset is committed: the result depends on the store alone, and reading twice does no harm. A
 queue's end is taken when its reading begins. If a broker is silent for `patience_s`, the queue is
 recorded as incomplete, and its missing messages do not count as lost. If a broker responds but has
-no message at an offset within the queue, that is a *hole*: the reader skips it, and an acknowledged
-message that belongs there counts as lost.
+no message at an offset within the queue, that is a *hole in the queue*: the reader skips it, and an
+acknowledged message that belongs there counts as lost.
 """
 
 from collections.abc import Sequence

@@ -24,7 +24,7 @@ class Demands:
     """Limits that the judge checks besides the guarantees, and the time of the drill's fault."""
 
     lost_max: int = 0  # acknowledged messages that may be lost
-    rto_max_s: float | None = None  # the longest allowed time without an acknowledgement (a *gap*)
+    rto_max_s: float | None = None  # the longest allowed gap, a time without an acknowledgement
     gap_s: float = 1.0  # shorter gaps are not listed
     fault_wall_ms: int | None = None  # when a fault was injected; the recovery counts from then
     quiet_s: float = QUIET_S  # how long no send may fail for the cluster to count as recovered

@@ -8,8 +8,8 @@ in hex, with a short and a long record:
     [      checksum,       'record'       ]
 
 Each item of the sequence is an array of two: the CRC-32 of a byte string, and the byte string, the
-record's own CBOR. So any CBOR reader can read the file, and ours need not trust it: a record that a
-kill or a power cut left incomplete at the end is *torn*, one that was changed later is *damaged*.
+record's own CBOR. So any CBOR reader can read the file, and ours need not trust it: a *torn frame*
+was left incomplete at the end by a kill or a power cut, and a *damaged frame* was changed later.
 The bytes after a damaged frame are not searched for further records: they might lie inside of
 others.
 """

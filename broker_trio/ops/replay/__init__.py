@@ -11,7 +11,7 @@ saved_groups.py and groups.py give the topic's groups their offsets back.
 Nothing is sent before the whole range was read without damage. The topic itself is the only record
 of what was sent, so an interrupted replay resumes by running again, on any machine.
 
-A *survey* sums up what one broker's backups hold of the topic. The *selection* lists the messages
-to send, by a hash of their content. A *span* is a range of offsets in a broker's commit log.
-ops/backup/ defines piece, manifest, store and lineage.
+A *backup survey* sums up what one broker's backups hold of the topic. The *selection* lists the
+messages to send, by a hash of their content. A *span* is a range of offsets in a broker's commit
+log. ops/backup/ defines piece, manifest, store and lineage.
 """

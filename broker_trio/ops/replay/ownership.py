@@ -4,9 +4,10 @@
 cluster.
 
 Each backup names the stores that have had its log. Backups with a store in common form a family
-(ops/backup/directory/listing.py). A family other than the running broker's is a *rival* if it was
-still backed up after the running broker's stores were created: it must be of another cluster, and
-the replay is refused. Otherwise it is *earlier*, as after a restore, which gives only a warning.
+(ops/backup/directory/listing.py). A family other than the running broker's is a *rival family* if
+it was still backed up after the running broker's stores were created: it must be of another
+cluster, and the replay is refused. Otherwise it is *earlier*, as after a restore, which gives only
+a warning.
 """
 
 from broker_trio.client.admin.cluster import Cluster

@@ -135,7 +135,7 @@ class _TopicReplay:
         report.created_on = sorted(configs.keys() - existing.keys())
         first_ms = min(source.first_ms for source in report.sources if source.found)
         # The messages return to their own topic, so its groups are to get them. That includes
-        # *late* groups, which the backups do not name as its consumers.
+        # late groups (late_groups.py).
         if request.to_topic == request.topic:
             await self._add_late_groups(saved_groups, first_ms, is_present=bool(existing))
         if existing:  # The destination topic exists, and may have some of the messages.
@@ -224,7 +224,7 @@ class _TopicReplay:
             source = await survey_log(log, request, self._selection, self._show_progress)
             report.sources.append(source)
             report.warnings += _list_holes(source, request)
-            # In a bucket, each recovery of a broker begins a new series (*lineage*) of backups.
+            # In a bucket, each recovery of a broker begins a new lineage of backups.
             if log.entries[0].lineage != log.newest.lineage:
                 report.warnings.append(
                     f"{broker} was recovered or replaced: --taken-before reads what it lost then"

@@ -8,8 +8,8 @@ back. In the sketch, m0 to m6 are a queue's messages, and A to C the backups in 
 queue's offsets keep counting when its topic is deleted and created again. A group whose offset is 7
 in backup C may never have got m3, so only B says what was consumed before the deletion.
 
-A *position* is an offset of the broker's commit log, not of a queue. An `entry` is one backup,
-which has that log from `begin` to `end`, and copies of the broker's tables.
+Positions are offsets of the broker's commit log, not of a queue. An `entry` is one backup, which
+has that log from `begin` to `end`, and copies of the broker's tables.
 """
 
 from bisect import bisect_right

@@ -5,7 +5,8 @@ those that it finds, destination.py marks those that the topic already has, and 
 ones that are still *missing*.
 
 The list is a temporary SQLite database, so that memory does not limit it. A message's key is its
-*fingerprint*, a hash of its id and content that is the same for the original and a replayed copy.
+*content fingerprint*, a hash of its id and content that is the same for the original and a replayed
+copy.
 
 The table `chosen` has these messages, with their `position` (offset) in a broker's commit log. The
 table `held` has the timers and half messages for the topic. They are never sent, but those that did

@@ -1,7 +1,7 @@
 """Sends messages from backups to one broker, for `topic replay`.
 
 `topic replay` refills a topic of a running cluster, for example after it was deleted. run.py reads
-the missing messages from the backups, and gives a *copy* of each to a `CopySender`, which collects
+the missing messages from the backups, and gives a copy of each to a `CopySender`, which collects
 them into batches. The messages keep the order of each queue and of each lite topic.
 
 Queues are served concurrently, but each has only one batch in flight. So wherever a replay is

@@ -112,9 +112,9 @@ async def survey_log(
 def _note_message(message: MessageExt, survey: SourceSurvey, selection: ReplaySelection) -> None:
     """Count one record, and select it if it is a message that reached the topic.
 
-    A placeholder counts as `lost`. A timer or a half message is only noted as *held*, so that the
-    report can count those that were never delivered. A further record of a selected message counts
-    as `repeated`.
+    A placeholder counts as `lost`. A timer or a half message is only noted as held back, so that
+    the report can count those that were never delivered. A further record of a selected message
+    counts as `repeated`.
     """
     fingerprint = fingerprint_message(message)
     if message.queue_id < 0:

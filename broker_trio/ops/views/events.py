@@ -1,7 +1,7 @@
 """Asks all servers for their events, and merges them into one timeline, for `broker-trio events`.
 
 Each server records notable events, such as an operator's changes with the values before and after.
-A *gap* is something that the timeline lacks, as when a server does not respond.
+A *timeline gap* is something that is missing from the timeline, as when a server does not respond.
 
 nameservers ─▶ their events, the registered brokers, and those that left meanwhile
 brokers     ─▶ their events

@@ -3,7 +3,7 @@
 This serves `message get` and `message track`. client/admin/messages.py defines a message's offset
 id and its unique key. The unique key can be looked up only within a topic. A *trace* is what
 clients with tracing have reported about the message, in steps such as its send and each delivery. A
-*verdict* is its state in one group, such as "consumed".
+*message's verdict* is its state in one group, such as "consumed".
 """
 
 import shlex

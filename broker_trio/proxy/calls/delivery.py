@@ -1,7 +1,7 @@
 """Responds to a ReceiveMessage call with popped messages, and gives back those that never arrive.
 
 receive.py calls `MessageDelivery.respond`. A response is lost if the client resets the call or
-disconnects before it has provably read the response. The proxy then *gives back* its messages: the
+disconnects before it has provably read the response. The proxy then gives back its messages: the
 broker makes them visible again at once, and counts no attempt.
 
 In two cases a loss counts as a failed attempt instead, so that the message ends as a dead letter. A

@@ -4,7 +4,7 @@ A send is checked, gets a queue, and goes to that queue's master. It waits while
 Once a master may have stored it, the proxy never repeats it, and leaves a retry to the client. A
 send whose client gives up while it waits here is dropped.
 
-Tasks are expensive, so a send gets one only to wait: for its topic's route, for *room*
+Tasks are expensive, so a send gets one only to wait: for its topic's route, for room
 (`SendWindow` limits the sends that are under way to a broker), for the message before it in the
 same call, or after its first attempt has failed. All other sends of a loop iteration leave in one
 write.

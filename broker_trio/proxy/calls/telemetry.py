@@ -2,7 +2,7 @@
 
 *Telemetry* is a long-lived gRPC stream. A client sends its settings on it, and gets them back
 completed with the cluster's. The proxy also uses it to forward two requests of brokers: the check
-of a transaction, and the notice that another member has taken an exclusive lite topic. A *sweep*
+of a transaction, and the notice that another member has taken an exclusive lite topic. A sweep
 (`run`) visits all streams every `SWEEP_S`.
 
 No other call depends on these three, because after a proxy's restart some clients open no new

@@ -1,4 +1,4 @@
-"""Keeps the gRPC clients of one proxy process, and *names* them to every master: sends their list.
+"""Keeps the gRPC clients of one proxy process, and names them to every master: sends their list.
 
 Brokers see only the proxy's connection, so they need this list. A master keeps a push consumer's
 messages reserved for as long as some proxy names that consumer. It sends the checks of a topic's
@@ -7,8 +7,8 @@ transactions to a proxy that names a producer of that topic. Handlers call `Clie
 
 A client is known by its account and its id, not by its connection: Node's clients share one, and a
 balancer may open one for each call. So a client is gone when it falls silent, or when its last long
-call (a receive or a Telemetry stream) is *cut*, that is ended without a response. A connection that
-closes between calls means nothing.
+call (a receive or a Telemetry stream) is cut short, without a response. A connection that closes
+between calls means nothing.
 """
 
 import re

@@ -6,8 +6,8 @@ A master has the sets only in memory, and clients repeat theirs only every 30 s.
 repeats a set for its client: when a master refuses a pop because it lacks the set, and when the
 proxy has a new connection to a master.
 
-A change must reach the *home* of its lite topic: the broker to which producers send it. Other
-brokers have at most older messages of it, so one of them that is down gets the whole set later.
+A change must reach the home of its lite topic (client/consume/lite/topics.py). Other brokers have
+at most older messages of it, so one of them that is down gets the whole set later.
 """
 
 from collections.abc import Collection

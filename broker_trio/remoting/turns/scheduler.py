@@ -11,9 +11,9 @@ A *reader of a backlog* is a connection whose last turn read messages far behind
 Such readers yield to all other connections with requests, which are the *live* ones.
 
 Each connection has a *level*, which its work raises, and the lowest level goes first (start-time
-fair queueing). The *mark* follows the levels of the connections that are served. One that needs
-less than its share falls behind the mark, by at most `CREDIT`, and is thus served ahead of all that
-need more.
+fair queueing). The *level mark* follows the levels of the connections that are served. One that
+needs less than its share falls behind the mark, by at most `CREDIT`, and is thus served ahead of
+all that need more.
 
 Work is counted and not timed, because the system may suspend the process in anybody's turn. The
 clock only makes rounds shorter, on a slow machine.

@@ -4,9 +4,9 @@ The nameservers probe the client ports of a pair's replicas. Automatic failover 
 replace a master that runs but cannot be reached.
 
 A probe sends no byte. The server's kernel completes the handshake, so a process that is busy, or
-that has stopped reading its connections, passes. A probe that fails for a reason of this host or of
-DNS is *inconclusive*: it says nothing about the server. So it resets the time for which the server
-has been failing, just as a successful probe does.
+that has stopped reading its connections, passes. An *inconclusive probe* fails for a reason of this
+host or of DNS: it says nothing about the server. So it resets the time for which the server has
+been failing, just as a successful probe does.
 """
 
 import errno

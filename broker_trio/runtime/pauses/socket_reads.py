@@ -4,8 +4,8 @@ With a task for each socket, Trio runs all that are ready in one iteration, howe
 and scheduling a task costs more than handling the send that it reads. So the sockets are in an
 epoll of their own, for which one task waits. The kernel reports them round-robin, so none starves.
 
-A *task step* is what a task does between two awaits. Each connection's task calls `feed` with a
-callback, and sleeps while `run` passes the connection's bytes to that callback.
+Each connection's task calls `feed` with a callback, and sleeps while `run` passes the connection's
+bytes to that callback.
 
 This needs real sockets. A stream without one, such as a simulated stream, is read by its own task,
 and so is every stream on a system without epoll.

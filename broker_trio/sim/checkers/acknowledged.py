@@ -10,7 +10,7 @@ A refused message must not be stored, because its producer may send it again. Sc
 checkers to `judge`, which calls each with the run's `History`: every send, and the final contents
 of all queues. I1 and I20 are the invariants' numbers in docs/internals/promises-proved.md.
 
-Every body is unique, so it identifies its send. A message's *position*, the first four fields of a
+Every body is unique, so it identifies its send. A *message's position*, the first four fields of a
 `FinalMessage`, is its broker, topic, queue id and offset.
 """
 

@@ -3,8 +3,8 @@
 The checkers run at the end of each scenario of a master and its slave. Each change of master makes
 an epoch record, which names the new master and the log offset at which it starts.
 
-A switchover has `handover` in its record. A record is *forced* if an operator made it with
-`--accept-loss`. The modes allow these losses:
+A switchover has `handover` in its record. `--accept-loss` makes a forced record. The modes allow
+these losses:
 
     mode    SEND_OK     a message that was acknowledged or read may be lost
     C, D    two copies  only if an operator accepted a loss (a forced record)

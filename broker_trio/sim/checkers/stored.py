@@ -1,8 +1,7 @@
 """Checks a store that was opened after a crash against the journal of the messages sent to it.
 
 A test notes each message in a `SentJournal`, crashes and reopens the store, and calls `check_all`.
-A *unit* is one entry of a consume queue, which points to a record of the commit log. Each check
-raises `AssertionError` with the name of the first wrong message:
+Each check raises `AssertionError` with the name of the first wrong message:
 
     acknowledged  (I1) acknowledged messages are readable, the same bytes at the same offsets
     sent      (I2, I3) every record of the log was sent, with the same bytes, and is there once

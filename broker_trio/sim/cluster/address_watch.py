@@ -1,12 +1,11 @@
 """Checks I23: the floating address is on the host of a working master, and leaves any other.
 
-A pair's *floating address* is an IP address that moves to the master's host, so that clients need
-no new route after a failover. In production `AddressGrant` decides from a replica's status whether
-its host may claim or keep that address. The simulated network cannot move addresses, so the
-failover scenarios run one `AddressWatch` per host. It feeds a real `AddressGrant` with statuses,
-and compares the decisions with the true state of the replica's disk and its lease.
+In production `AddressGrant` decides from a replica's status whether its host may claim or keep the
+pair's floating address. The simulated network cannot move addresses, so the failover scenarios run
+one `AddressWatch` per host. It feeds a real `AddressGrant` with statuses, and compares the
+decisions with the true state of the replica's disk and its lease.
 
-A host may *claim* the address (start to hold it) or *keep* it (go on holding it). After a planned
+A host may *claim the address* (start to hold it) or *keep* it (go on holding it). After a planned
 change of master, the old one forwards sends and may keep the address for `DRAIN_S_MAX` longer. I23
 is the invariant's number in docs/internals/promises-proved.md.
 """

@@ -8,9 +8,9 @@ The steps, in order:
        ─▶ power loss, kill or clean stop of all brokers ─▶ start ─▶ read all queues, find keys
        ─▶ stop or kill ─▶ the files open, and derived ones can be rebuilt ─▶ checkers
 
-Scenarios without a pair call `conclude` after their last fault. The *proof* is a few more sends,
-which show that the cluster works again. They join the run's history of sends and deliveries, and
-the checkers judge them like all others.
+Scenarios without a pair call `conclude` after their last fault. The *closing proof* is a few more
+sends, which show that the cluster works again. They join the run's history of sends and deliveries,
+and the checkers judge them like all others.
 
 sim/checkers/store_files.py says which of a store's files are derived. I19 says that everything
 works again within 30 s of the last fault. Topics that begin with % hold retries and dead letters.

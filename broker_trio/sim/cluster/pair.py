@@ -13,8 +13,7 @@ machines:
     D      SYNC    sync          on the disks of both
 
 The seed chooses the mode, so four consecutive seeds cover all four. `watch` checks both replicas
-many times a second, and notes every epoch record that comes into force. A member has *established*
-the record once its log holds everything that was acknowledged before it.
+many times a second, and notes every epoch record that comes into force.
 
 While a master is degraded, `min`, the copies that it needs, is 1. A replica's `machine` is its
 failover state machine, whose `may_write` returns None or the reason why not.

@@ -8,9 +8,10 @@ The scenarios of pairs call `conclude_pair` after their last fault, which takes 
        ─▶ both brokers end (power, kill or stop, at once) ─▶ start ─▶ healthy again ─▶ drain
        ─▶ stop or kill ─▶ the files of both open, and consume queues can be rebuilt ─▶ checkers
 
-`pair status` is the operator's command that judges a pair and advises the next step. *Drain* means
-to read every queue into the run's history, which the checkers compare with what was sent. After the
-last fault the pair has HEALTHY_S virtual seconds to recover, and each client 30 more.
+`pair status` is the operator's command that judges a pair and advises the next step. To
+*drain the queues* is to read them into the run's history, which the checkers compare with what was
+sent. After the last fault the pair has HEALTHY_S virtual seconds to recover, and each client 30
+more.
 
 The simulated `Operator` sends the commands that `pair status` advises. A checker raises
 `Violation`; I19 is the invariant that everything recovers in time. Mode C replicates synchronously

@@ -5,10 +5,10 @@
     careful    poll all servers ─▶ the advice of `pair status` ─▶ a checked plan ─▶ its actions
     careless   any action to any replica at any moment, without a status: the wrong one, twice, both
 
-An *action* is one failover request to a replica, such as promote or degrade; its `verb` says which.
-A *plan* is a command's safety checks and actions, made by the command line's own code in
-client/admin/pairs/. Scenarios use both kinds of operator to change a pair's roles over the
-simulated network. The response to an action is not trusted: the next status shows what happened.
+Each failover action, such as promote or degrade, is one request to a replica; its `verb` says
+which. A command's plan is made by the command line's own code in client/admin/pairs/. Scenarios use
+both kinds of operator to change a pair's roles over the simulated network. The response to an
+action is not trusted: the next status shows what happened.
 
 The verbs used here:
 

@@ -13,17 +13,16 @@ its state changes. A poll raises `Violation` unless:
 
 An epoch record lists its members by their stores, and has `min`, the copies that an acknowledgement
 needs. An epoch is a counter with its master's store id, and a higher counter is later. A future
-master proposes a record, and *establishes* it, which puts it in force, once the other replica or
-most nameservers have accepted it. The *confirm offset* is the end of the log that consumers may
-see. The rules are in docs/internals/failover-rules.md.
+master proposes a record, and establishes it, which puts it in force, once the other replica or
+most nameservers have accepted it. The rules are in docs/internals/failover-rules.md.
 
 The watch also keeps every epoch record that came into force, for the checkers at the run's end.
 
 docs/internals/promises-proved.md lists the invariants by number.
 
-A store is identified by its *store id*, which an emptied disk loses. A replica's `machine` is its
-failover state machine, and `machine.kept` the state that it has saved to disk. `may_write` returns
-None if the replica is a master that may append now.
+An emptied disk loses its store id. A replica's `machine` is its failover state machine, and
+`machine.kept` the state that it has saved to disk. `may_write` returns None if the replica is a
+master that may append now.
 """
 
 from collections.abc import Callable

@@ -1,5 +1,5 @@
 """Simulated clusters under faults, each an async function of a World; see catalogue.py.
 
-A *stall* is a cut that ends by itself. A group's *balance* is the brokers' count of its messages,
-in which every stored message is under one state (done, waiting, filtered, skipped and so on).
+A *stall* is a cut that ends by itself. A message is *owed* to a group while it must still arrive
+there.
 """

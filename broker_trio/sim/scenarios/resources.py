@@ -6,7 +6,7 @@ disk_full    the disk fills up: sends are refused with the name of what is full,
              on, and sends work soon after there is space; a broker that is killed meanwhile
              starts without a free byte and serves reads
 queues_full  the same if only one kind of file finds no space: consume queues, the key index, or
-             the store's own state files, such as the *marks* (the saved ends of all queues)
+             the store's own state files, such as the marks (the saved ends of all queues)
 overload     producers send more than a slow disk takes: memory stays within its limits, sends
              are refused as busy or their durability is unknown, and it ends by itself
 

@@ -12,6 +12,6 @@ has the number of its bucket's newest item, and each item the number of the prev
 form a *chain*. A *row* is a key as computed from its record: the key's hash with the record's
 physical offset and store time, packed for an index file.
 
-The *journal* is the write-ahead file of the last flush. It logs the files' headers and their
+The *index journal* is the write-ahead file of the last flush. It logs the files' headers and their
 changed slots before they are written, so that they survive a crash.
 """

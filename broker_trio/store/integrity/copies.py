@@ -1,7 +1,7 @@
 """Grades the records in one replica's copy of a damaged segment.
 
 A repair (`salvage.py`) keeps the copy of each record that has the higher `Grade`. `Blank` is the
-type of a filler, and a *head* is the offset at which a record begins.
+type of a filler, and a *record's head* is the offset at which it begins.
 
 Each 512-byte sector has one checksum, which does not say which of the sector's records is wrong. A
 record in a bad sector is still good if it passes its own checks, and the damage is elsewhere:

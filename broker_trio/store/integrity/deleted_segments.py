@@ -11,7 +11,7 @@ messages as skipped. Until the other replica has responded, a deleted segment is
 file that takes no space.
 
 Retention keeps the log for pending work (delayed messages, timers and open transactions) through
-*holds*.
+holds.
 """
 
 from typing import Final, final

@@ -56,7 +56,7 @@ class IntegrityState(msgspec.Struct, kw_only=True):
     losses: list[DamageFinding] = []
     # Ranges that were given up while the other replica could not be asked. It is asked later.
     unasked: list[tuple[I64, I64]] = []
-    # A segment is named by its first offset, its *base*. This one was fetched from the other
+    # A segment is named by its first offset, its *base offset*. This one was fetched from the other
     # replica, and its records may not be in the consume queues and indexes yet. -1: none.
     backfilled_base: I64 = -1
     deleted_bases: list[I64] = []  # Holes stand in for the deleted files of these segments.

@@ -1,6 +1,6 @@
 """Repairs the suspect parts of the commit log, one step at a time.
 
-A *step* handles up to `FETCHED_BYTES_MAX`. It looks for good bytes in this order:
+A *repair step* handles up to `FETCHED_BYTES_MAX`. It looks for good bytes in this order:
 
     the device's bytes ── match their checksums ──▶ nothing to do
         └─ the page cache's or the other replica's do ──▶ write those

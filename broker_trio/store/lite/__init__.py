@@ -1,11 +1,10 @@
 """The index of lite topics, which is derived from the commit log like the consume queues.
 
-This package often calls a lite topic (model/lite.py) just a *name*: for example "chat-17" in the
-parent "chats". Its messages are numbered by *lite offsets*, and a *cursor* is the lite offset up to
-which a group has consumed it. Here a *unit* gives the position and size of one message's record. An
-idle name may *expire*, which deletes it with its cursors. If it gets another message, it begins
-again at offset 0 as a new lite topic. The *id* of a lite topic, or of a parent, is the position of
-its first lite message.
+This package often calls a lite topic (model/lite.py) just a name, and a lite cursor a cursor;
+broker/lite/ defines both. A name's messages are numbered by *lite offsets*. A *lite unit* gives the
+position and size of one message's record. An idle name may *expire*, which deletes it with its
+cursors. If it gets another message, it begins again at offset 0 as a new lite topic. The *id* of a
+lite topic, or of a parent, is the position of its first lite message.
 
 An *event* is a record that changes names: a message, a group's new cursor, an expiry or a deletion.
 The *follower* applies the events to the table and the file, and saves its changes as *commits*, the

@@ -4,7 +4,7 @@ The index of lite topics catches up with `scan_chunk`, and the key index is rebu
 the scan of a recovery it runs beside retention, and it continues after a damaged record. It does
 not verify bodies: a message with a damaged one stays in the index, so that its reader counts it.
 
-Here an *anchor* is a fingerprint of the last record that the lite index has applied.
+The *lite anchor* is a fingerprint of the last record that the lite index has applied.
 """
 
 from struct import Struct

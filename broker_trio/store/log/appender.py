@@ -3,7 +3,7 @@
     draft ─▶ size ─▶ log offset, store time ─▶ queue offset ─▶ record, staged ─▶ entry, pending
 
 The record is *staged*: buffered until the log's next write. Its entry waits until the dispatcher
-adds it to the consume queue and the key index. A *batch* is one send with several messages.
+adds it to the consume queue and the key index. A *batch send* is one send with several messages.
 
 The commit-log offset, the queue offset and the store time are assigned without an await, so no lock
 is needed. Store times never decrease, even if the wall clock does. Only `CommitLog.place` can

@@ -10,7 +10,7 @@ topic of that name continues (table.py). The shared `QueueTable` has a deletion 
     offsets_to_keep    the next queue offsets of one of them, while its marks are being written
     kept_offsets       the next queue offsets, from the removal of the files to a new message
 
-To *hide* a topic's records is to raise its queues' min offsets past them.
+To *hide a topic's records* is to raise its queues' min offsets past them.
 
 The file of the marks also lists the deleted topics.
 """

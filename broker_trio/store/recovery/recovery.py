@@ -187,8 +187,9 @@ class Recovery:
     async def _facts(self) -> StoreFacts:
         """Gather what the files say before the log is scanned. Stale watermarks count as none.
 
-        The store is *foreign* if Apache's broker ran on it last. That shows in a checkpoint that is
-        newer than our watermarks or, without them, in a checkpoint without our file of queue ends.
+        A *foreign store* is one on which another broker, such as Apache's, ran last. That shows in
+        a checkpoint that is newer than our watermarks or, without them, in a checkpoint without our
+        file of queue ends.
         """
         marks = watermarks_file.load_watermarks(self._disk)
         checkpoint = checkpoints.load_checkpoint(self._disk)

@@ -1,7 +1,8 @@
 """Encodes the rows of the table of accounts, and ACCOUNTS (26201), by which tables are merged.
 
-Every server has the table. A *row* is one account or one entry of its policy. Rows are hashed into
-*buckets* with a digest each, so that two servers send each other only the buckets that differ.
+Every server has the table. An *account row* is one account or one entry of its policy. Rows are
+hashed into *buckets* with a digest each, so that two servers send each other only the buckets that
+differ.
 
     row      [name, policy type, resource, born_ms, stamp_ms, value]
     value    an account's {secret, old_secret, type, status, sees_secrets} if the resource is empty,

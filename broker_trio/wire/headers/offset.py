@@ -59,8 +59,7 @@ class GroupStartedRequestHeader(Header, frozen=True, kw_only=True):
 class ListReturnedRequestHeader(Header, frozen=True, kw_only=True):
     """LIST_RETURNED (ours): a queue's dead letters that were sent back while older ones wait.
 
-    An admin client asks the master. An operator *sends back* a dead letter to its group for another
-    try. `topic` is the dead-letter topic.
+    An admin client asks the master. `topic` is the dead-letter topic.
     """
 
     topic: str

@@ -1,7 +1,6 @@
 """Headers of the requests that decide, check, resume and list transactions, and the list's body.
 
-The broker *checks* a half message by asking a producer for the decision, and *gives it up* after
-too many checks.
+broker/transactions/ defines a decision, a check, and a transaction that is given up.
 """
 
 import msgspec

@@ -3,8 +3,7 @@
 Apache's field names call a lite topic an LMQ.
 
 A consumer, or the gRPC proxy on its behalf, changes its set with LITE_SUBSCRIPTION_CTL (request
-code 200071). The clients of a *wildcard* group get all lite topics of the parent without naming
-any.
+code 200071).
 
 The other bodies are a broker's responses to admin tools, and to consumers that ask for their lag.
 """

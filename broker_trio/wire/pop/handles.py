@@ -1,7 +1,7 @@
 """Reads and writes the handles of popped messages, and the lists in the response to a pop.
 
-A *handle* (receipt handle) identifies one delivery. The consumer sends it back to acknowledge the
-message or to change its invisible time.
+The consumer sends a handle (broker/pop/) back to acknowledge the message or to change its invisible
+time.
 
     handle            start popTime invisibleTime reviveQid t brokerName queueId offset
     startOffsetInfo   t queueId start;…

@@ -1,7 +1,7 @@
 """Encodes and decodes message traces, as RocketMQ's clients write them to the trace topic.
 
-A *step* is one event in a message's life: its send (Pub), the start or the end of its consumption
-(SubBefore, SubAfter), the decision of its transaction, or its recall.
+A *trace step* is one event in a message's life: its send (Pub), the start or the end of its
+consumption (SubBefore, SubAfter), the decision of its transaction, or its recall.
 
     body of a trace message    step 0x02 step 0x02 …
     step                       kind 0x01 field 0x01 field …      in the order of `FIELDS`

@@ -1,4 +1,4 @@
-"""Encodes PAIR_PASS (26006), in which a replica forwards several sends (a *round*) to its master.
+"""Encodes PAIR_PASS (26006), in which a replica forwards a round of sends to its master.
 
     request   ext: proof       body: the clients' frames, each with its sender's address as remark
     SUCCESS                    body: the frames of their responses, in the same order

@@ -5,7 +5,7 @@
 Plain properties are well-formed, have an alphanumeric UNIQ_KEY, no WAIT but "true", and no name
 that the broker must act on (`noticed`). Such sends take the fast path, on which properties are not
 parsed into a dict. The rule is the same for a single send, a batch (one request with many messages)
-and a burst (single sends that follow each other on a connection).
+and a burst.
 
 `@compiled` replaces a function with its C version, if the optional C module is built.
 """

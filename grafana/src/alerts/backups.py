@@ -1,10 +1,9 @@
 """Defines the alerts on backups that fall behind, and on backups that no restore has proven.
 
-A broker has up to two kinds of backup. A timer writes *scheduled* backups into a directory, and the
-unit `broker-trio-ship@` keeps uploading the commit log to an S3 *bucket*. Its hourly *upkeep*
-audits the bucket and deletes expired backups. A *restore drill* proves a backup, by restoring it
-and reading it back. The hosts of both replicas may report these jobs, so the rules take the best of
-the two, except for failures.
+A broker has up to two kinds of backup. A timer writes scheduled backups into a directory, and the
+unit `broker-trio-ship@` keeps uploading the commit log to an S3 bucket. Its hourly *upkeep*
+audits the bucket and deletes expired backups. A restore drill is a third job. The hosts of both
+replicas may report these jobs, so the rules take the best of the two, except for failures.
 
 Each `AlertRule` becomes a Prometheus rule, a runbook, and promtool tests with the series `fires`
 and `silent`. Their clock starts at 0 and ticks every 15 s, so the timestamp "0x300" keeps aging,

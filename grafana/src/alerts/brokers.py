@@ -1,6 +1,6 @@
 """Defines the alerts on a broker's master, sends, store and process, with their runbooks.
 
-A broker is usually a pair. "If it says `promote`" in a step refers to the *verdict*, with which
+A broker is usually a pair. "If it says `promote`" in a step refers to the verdict, with which
 `broker-trio pair status` ends.
 
 `python -m grafana.src` makes a Prometheus rule, a runbook and promtool tests of each `AlertRule`.

@@ -1,7 +1,6 @@
 """Defines the alerts on what the canary sees as a client, and on the canary itself.
 
-The *canary* is a process that keeps sending and consuming a test message. It probes each *path*
-that clients use: to a master directly, through the pair's own address, and through each gRPC proxy.
+broker_trio/canary/ defines a path and a probe.
 
 A pair's own address is a load balancer or a floating IP address that follows the master. The path
 `nameservers` only asks for routes.

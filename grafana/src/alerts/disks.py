@@ -1,7 +1,7 @@
 """Defines the alerts on disks that are filling up or read-only, with their runbooks.
 
-`STORE_DISKS` watch a broker's *headroom*: the share of its disk that may still be filled before it
-deletes unread messages or refuses sends. `HOST_DISKS` watch every file system of every host.
+`STORE_DISKS` watch a broker's headroom (broker_trio/store/space.py) before it deletes unread
+messages or refuses sends. `HOST_DISKS` watch every file system of every host.
 
 Each `AlertRule` becomes a Prometheus rule, a runbook and promtool tests, in which it must fire with
 the series `fires` and not with `silent`. The disks of these tests have a size of 100, so "90-2x16"

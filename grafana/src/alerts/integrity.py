@@ -3,9 +3,9 @@
 The alerts on losses and repairs compare timestamps instead of watching a counter grow. So they also
 report what a broker found while it started, before its first scrape.
 
-A broker *verifies* its store in background *passes*, which read every file and check its checksums.
+A broker *verifies* its store in background passes, which read every file and check its checksums.
 It repairs damage from the other replica of its master/slave pair. Messages without a good copy are
-*given up*: declared lost, so that consumers can skip them.
+given up, so that consumers can skip them.
 
 Each `AlertRule` becomes a Prometheus rule, a runbook and promtool tests with the series `fires` and
 `silent`. Their clock starts at 0: the timestamp "_ 5x8" is missing at the first scrape and then

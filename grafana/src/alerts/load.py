@@ -1,7 +1,7 @@
 """Defines the alert on a broker that works at its limit, with its runbook.
 
-*Saturation* is the share of its request capacity that a broker uses. From 50% on, it also reports
-its *heaviest* clients and topics, which cause the most load.
+From a saturation (broker_trio/ops/doctor/load.py) of 50% on, a broker also reports its *heaviest*
+clients and topics, which cause the most load.
 
 `python -m grafana.src` turns the `AlertRule` into a Prometheus rule. promtool tests that it fires
 with the series `fires` and not with `silent`, where "0.97x60" is 0.97 for 60 further scrapes.

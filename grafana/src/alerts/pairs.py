@@ -1,8 +1,8 @@
 """Defines the alerts on a pair: a missing slave, replication lag, failovers and truncated logs.
 
-An *action* (`order` in metrics) is something that a pair with automatic failover does by itself: a
-failover (`takeover`), or a `degrade`, after which the master acknowledges without its slave. Each
-action begins a new epoch.
+An *automatic failover action* (`order` in metrics) is something that a pair with automatic failover
+does by itself: a failover (`takeover`), or a `degrade`, after which the master acknowledges without
+its slave. Each action begins a new epoch.
 
 In a *synchronous* pair a send is acknowledged once both replicas have it.
 `brokertrio_copies_wanted` is the configured number of copies, and `brokertrio_copies_min` the

@@ -1,6 +1,6 @@
 """Defines the alerts on the proxies, with their runbooks.
 
-A proxy (broker_trio/proxy/) is stateless, and has one or more *worker* processes. A call's `code`
+A proxy (broker_trio/proxy/) is stateless, and has one or more worker processes. A call's `code`
 is RocketMQ's status: 20000 is success, 4xxxx the client's mistake, and 5xxxx the cluster's.
 
 Each `AlertRule` becomes a Prometheus rule, a runbook and promtool tests, in which it must fire with

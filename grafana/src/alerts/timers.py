@@ -1,7 +1,6 @@
 """Defines the alerts on timer messages that are late, or close to their limit.
 
-A *timer* is a message that its producer has scheduled for a later time. It is *pending* until the
-broker delivers it or the producer *recalls* (cancels) it.
+broker_trio/broker/timers/ says when a timer is pending.
 
 Each `AlertRule` becomes a Prometheus rule and a runbook. promtool tests that it fires with the
 series `fires` and not with `silent`; "0.9x60" is 0.9 for 60 further scrapes, 15 s apart.

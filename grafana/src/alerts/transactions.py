@@ -1,8 +1,8 @@
 """Defines the alerts on transactional messages that their producers do not commit or roll back.
 
 A broker keeps such a message from consumers, and periodically asks the producer group for the
-decision, which is a *check*. The transaction is *unanswered* while checks leave it undecided, and
-*given up* after the last one.
+decision, which is a check. The transaction is *unanswered* while checks leave it undecided, and
+given up after the last one.
 
 Each `AlertRule` becomes a Prometheus rule and a runbook. promtool tests that it fires with the
 series `fires` and not with `silent`. Samples are 15 s apart: "_x16 3x8" is 16 missing ones and then

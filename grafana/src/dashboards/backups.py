@@ -1,6 +1,6 @@
 """Builds the dashboard of backups: how far they are behind, and when a restore last passed.
 
-A *shipper* beside each replica uploads the commit log to an S3 bucket, in repeated *rounds*. A
+A *shipper* beside each replica uploads the commit log to an S3 bucket, in repeated rounds. A
 timestamp of 0 means never, which shows as an age of over 50 years.
 
 `python -m grafana.src` saves the result as Grafana's JSON. `board.graph` adds a panel with a title,

@@ -1,7 +1,7 @@
 """Adds the overview dashboard's first row: availability and latency as the canary sees them.
 
-Each attempt of the canary to send and consume its test message over a path is a *probe*. The path
-`nameservers` only asks for routes, so it does not count for availability and latency.
+broker_trio/canary/ defines a path and a probe. The path `nameservers` only asks for routes, so it
+does not count for availability and latency.
 
 Each call such as `board.graph` adds a Grafana panel. `q(expr, legend)` makes its query, in which
 `[c]` becomes the label matcher of the chosen cluster. `steps(GREEN, (1, RED))` are thresholds:

@@ -1,7 +1,7 @@
 """Builds the Grafana dashboard of drills: which run, their last results, and what clients saw.
 
 An operator runs a drill on a pair, such as killing the master, with a playbook. The drill's
-*checker* sends messages meanwhile and reads them back. `rto` is the time to recover, and `rpo` the
+observer sends messages meanwhile and reads them back. `rto` is the time to recover, and `rpo` the
 acknowledged messages that were lost.
 
 Each call such as `board.graph` adds a panel. `q(expr, legend)` makes a query, in which `[c]`

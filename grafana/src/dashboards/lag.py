@@ -1,8 +1,7 @@
 """Builds the dashboard of topics and consumer groups: messages stored, backlog, its age and growth.
 
 A broker's master and its slave both report a group's lag. So the queries take one value for each
-pair before they add brokers up, by `once` or by the recording rules `broker:…`. A group's *balance*
-is its count of messages by state, such as done or skipped.
+pair before they add brokers up, by `once` or by the recording rules `broker:…`.
 
 Each call such as `board.graph` adds a Grafana panel. `q(expr, legend)` makes a query, in which
 `[n]` becomes the label matchers of the chosen cluster and broker. `or_none` and `0 * …` draw a line

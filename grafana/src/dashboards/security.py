@@ -5,7 +5,8 @@ Each call such as `board.graph` adds a Grafana panel with a title, a description
 `steps` gives colours by threshold, and `states` a word and a colour for a value. In a table, "Value
 #A" is the column of the first query, and "Value #B" that of the second.
 
-Every server has a copy of the clients' accounts, and its *fingerprint* is a hash of that copy.
+Every server has a copy of the clients' accounts, and its *account fingerprint* is a hash of that
+copy.
 """
 
 from grafana.src import limits

@@ -1,6 +1,6 @@
 """Reads a host's secrets, certificates and security modes, and fetches its servers' HTTP pages.
 
-The cluster secret is `inner` in paths and facts. A *pair key* authenticates the two replicas of a
+The cluster secret is `inner` in paths and facts. A pair key authenticates the two replicas of a
 pair to each other. While either is rotated, a host has two values: servers accept both, and sign
 with the first.
 

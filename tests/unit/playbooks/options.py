@@ -1,6 +1,6 @@
 """Finds the options of the playbooks, and the files that read each.
 
-An *option* is a variable that an operator sets for one run, with `-e`. It is one of:
+A *playbook option* is a variable that an operator sets for one run, with `-e`. It is one of:
 
 * a variable that a task or a play reads, but that nothing in the collection defines;
 * a variable of a play whose value is a default: one under the comment "Options, to be set with -e";

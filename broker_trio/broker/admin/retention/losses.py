@@ -1,7 +1,7 @@
 """Counts the messages that deleting the oldest part of the commit log would lose.
 
 Operators see these counts, by topic and group, before they free space or lower the retention. A
-dead letter counts as *waiting* until it is sent back to its group, or dismissed by an operator.
+dead letter counts as waiting until it is resolved.
 """
 
 from collections import Counter

@@ -1,8 +1,8 @@
 """Frames and authenticates a replication connection.
 
 A slave opens such a connection to its master, to copy the commit log. Both have the same secret,
-the *key of the pair*, and a *proof* is an HMAC with it. port.py runs the master's side of this
-handshake (`greet_slave`), and slave.py the slave's (`greet_master`):
+the *pair key*, and a *proof* is an HMAC with it. port.py runs the master's side of this handshake
+(`greet_slave`), and slave.py the slave's (`greet_master`):
 
     master   CHALLENGE ─▶            ◀─ HELLO with proof     WELCOME with proof ─▶
     slave             ─▶ HELLO …                             checks it, or leaves

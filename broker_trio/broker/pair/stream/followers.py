@@ -1,7 +1,7 @@
 """Tracks how far each slave of a master has copied the commit log, and whether it is in sync.
 
 master.py applies each ack here. The send path and automatic failover read the results.
-An ack updates the slave's offsets, and is compared with a *mark*:
+An ack updates the slave's offsets, and is compared with a *catch-up mark*:
 
     ack ─▶ written, fsynced, established          log end at an earlier ack ─▶ mark
                                               ack ≥ mark: it had caught up when the mark was made

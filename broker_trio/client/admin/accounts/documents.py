@@ -2,8 +2,8 @@
 
     {"name": "shop", "secret": "…", "allow": [{"topic": "orders", "actions": ["Pub"]}]}
 
-Such a dict is a *document*, and each item of its `allow` or `deny` is an entry. The inventory is
-Ansible's; `mq.admin.accounts.apply` takes the same form.
+Such a dict is an *account document*, and each item of its `allow` or `deny` is an entry. The
+inventory is Ansible's; `mq.admin.accounts.apply` takes the same form.
 """
 
 from collections import Counter

@@ -3,5 +3,5 @@
 parents.py creates parents and their groups, and lists lite topics; pages.py merges the brokers'
 lists; messages.py reads one lite topic; resets.py resets a group's offsets.
 
-A lite group is *bound* to one parent.
+broker/lite/ defines the kinds of lite groups.
 """

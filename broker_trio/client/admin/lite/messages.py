@@ -1,8 +1,8 @@
 """Reads the messages of one lite topic, without joining a group or moving an offset.
 
-`broker-trio consume` and the console use it. All offsets here are *lite offsets*: positions in the
-lite topic, not in the parent's queue. A lite topic that has moved has its older messages at another
-broker, with offsets of their own, so each broker's part counts as one queue.
+`broker-trio consume` and the console use it. All offsets here are lite offsets, not those of the
+parent's queue. A lite topic that has moved has its older messages at another broker, with offsets
+of their own, so each broker's part counts as one queue.
 """
 
 from collections import deque

@@ -1,8 +1,7 @@
 """Creates the parents of lite topics and their groups, and lists both and the lite topics.
 
-`LiteAdmin` is `mq.admin.lite`. A lite topic is created by its first message. A lite group's *mode*
-says which member gets a lite topic: any that subscribes to it (shared), the one that subscribed
-last (exclusive), or any member, without subscribing (wildcard).
+`LiteAdmin` is `mq.admin.lite`. A lite topic is created by its first message. A *lite group's mode*
+says which member gets a lite topic: it is shared, exclusive or wildcard.
 """
 
 from functools import partial

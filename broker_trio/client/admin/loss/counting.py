@@ -1,7 +1,7 @@
 """Counts what deleting whole queues would delete, for a topic or for a broker that is removed.
 
-The counts are shown before the deletion, and decide whether it is refused. A dead letter is
-*resolved* once an operator has sent it back or dismissed it, and then does not count as unread.
+The counts are shown before the deletion, and decide whether it is refused. A resolved dead letter
+does not count as unread.
 
 A group reads a topic if it subscribes to it now or has an offset in it on any broker. Without an
 offset in a queue it has read nothing of that queue. Groups in broadcast mode keep their offsets at

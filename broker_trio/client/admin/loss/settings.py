@@ -1,6 +1,5 @@
 """Previews what a change of a broker's live settings would delete, and checks that it has spread.
 
-*Live settings* are those that change without a restart: retention, disk limits and quotas.
 `broker-trio cluster config` asks for a preview before the change. Afterwards, `find_lacking` lists
 the replicas that do not show the new values.
 """

@@ -3,8 +3,8 @@
     PLAN_FREEING at each replica ─▶ `SpacePlan` ─▶ FREE_SPACE at each ─▶ `FreedReplica`
 
 This is the work of `broker-trio cluster free`, which deletes the oldest segments of the commit log.
-A *hold* is a reason to keep the log from some offset on, such as a group that has not read it, a
-backup or a slave. A plan ends before the first hold that the operator has not chosen to ignore.
+A plan ends before the first hold (broker/admin/retention/holds.py) that the operator has not chosen
+to ignore.
 
 Each replica checks again what it deletes, so a plan that has become stale only frees less.
 """

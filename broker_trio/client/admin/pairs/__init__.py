@@ -2,7 +2,7 @@
 
 A *view* is the statuses of a pair's replicas and of the nameservers; its `owner` is the master with
 a lease. A server is *silent* if it gave no status. The *verdict* is the judgement of a pair's
-health from a view.
+health from a view, and says what an operator should do.
 
 pairs.py      `mq.admin.pairs`, which programs and the command line call
 statuses.py   asks every replica and nameserver; view.py: holds their responses, and the checks
@@ -10,12 +10,9 @@ verdict.py    judges a view; plans.py: turns a view into the actions of a comman
 failover.py   whom a manual failover fences and promotes; stores.py: which replica lost its store
 report.py     reads `pair status --json` back into a view, for the playbooks
 
-A *store* is a replica's data directory, and gets a random *store id* when it is created. In a
-master's status, `follower` is the store id of the connected slave. An epoch record's `members` are
-the ids of the one or two stores that are in sync, and its `min` is the copies that an acknowledged
-send needs.
+broker/pair/ defines a store id, a proposal and a promised epoch. In a master's status, `follower`
+is the store id of the connected slave. An epoch record's `members` are the ids of the one or two
+stores that are in sync, and its `min` is the copies that an acknowledged send needs.
 
-`kept_of(status)` is what a replica has on disk. Its *established* record is the one that is in
-force for it. A *proposed* record is one that it has made, and that is not in force yet. Its
-*promised* epoch is the highest that it has accepted or made; it refuses lower ones.
+`kept_of(status)` is what a replica has on disk.
 """

@@ -4,8 +4,8 @@
                       └─▶ plan_… ─▶ PairPlan ─▶ carry_out      each step until it is in force
 
 `look` polls the statuses of both replicas, and of the nameservers. A plan has safety checks and
-steps. Each step (`PairOrder`) asks one replica for an action, such as a promotion, and is
-*in force* once that replica's status shows the result.
+steps. Each step (`PairOrder`) asks one replica for an action, such as a promotion, and has taken
+effect once that replica's status shows the result.
 
 A plan holds no state: an interrupted one is finished by polling, planning and carrying out again.
 """

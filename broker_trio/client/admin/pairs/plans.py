@@ -6,9 +6,9 @@ The `target` of a plan is the replica that the operator named.
 
 Commands such as `promote`, `degrade` and `switchover` show the plan, and `Pairs.carry_out` runs it.
 
-A *forced* record is one for which an operator has accepted a possible loss (`Risk`). A replica
-*leads* while it is the master and has a lease; `view.owner` is that replica. In identifiers,
-`classic` is a slave of an Apache master.
+A *forced* record is one for which an operator has accepted a possible loss (`Risk`). `view.owner`
+is the replica that is the master and has a lease. In identifiers, `classic` is a slave of an Apache
+master.
 
 In an action, the verb "handover" is a switchover, "degrade" lets a master go on without its slave,
 and "restore" counts the slave as in sync again.

@@ -7,7 +7,7 @@ A store that stopped at an epoch below an epoch record's `floor` may lack acknow
 NAME/ID is a replica's name, as `broker-a/1`.
 
 A nameserver *hears* a master whose requests for a lease arrive and report it healthy
-(`hearing.owners`, by store id). It also *probes* whether it can connect to that master.
+(`hearing.owners`, by store id). It also probes whether it can connect to that master.
 
 A safety check explains a precondition to the operator. Safety does not depend on it: replicas and
 nameservers apply docs/internals/failover-rules.md even if every safety check is skipped.

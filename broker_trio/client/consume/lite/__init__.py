@@ -6,6 +6,5 @@
 
 Reservations, renewals, retries and leaving are those of pop/.
 
-In an *exclusive* group, a lite topic belongs to the member that subscribed last. In a *wildcard*
-group, members subscribe to none, and the group gets all.
+broker/lite/ defines exclusive and wildcard groups.
 """

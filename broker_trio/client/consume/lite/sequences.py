@@ -1,7 +1,7 @@
 """Lets the popped messages of each lite topic reach handlers one after the other; no I/O.
 
     chat-17   m4  │ m5  m6       m4 is the *head*: a handler has it, or may take it
-    chat-18   m0  │              m5 and m6 are its *followers*
+    chat-18   m0  │              m5 and m6 are the *head's followers*
 
 One pop may bring several messages of a lite topic. `HeldReservations` adds them here, and offers
 only each head to handlers.

@@ -5,9 +5,8 @@
        └─ ReservationUpdates ◀─┘    └───────────────────────────────┘ or rejected
           ack, retry, dead letter, renewal, give back
 
-A *reservation* hides a popped message from the other members until it expires or is settled. To
-*give back* a message is to end its reservation at once, without counting an attempt. The released
-names `lease_s` and `LeaseUpdateFailed` call a reservation a lease.
+To *give back* a message is to end its reservation at once, without counting an attempt. The
+released names `lease_s` and `LeaseUpdateFailed` call a reservation a lease.
 
 Pollers and updates run as tasks of the client, not of the subscription: a broker may answer a
 waiting pop after the subscription has ended, and those messages must be given back.

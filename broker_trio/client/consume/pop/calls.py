@@ -1,7 +1,7 @@
 """Sends the requests of a popping group to one broker, ours or Apache's.
 
 `Pollers` send the pops. `ReservationUpdates` sends the requests that renew or end a reservation:
-`ack`, `change` and `dead_letter`. A reservation's *handle* identifies it in those requests.
+`ack`, `change` and `dead_letter`. Those requests name it by its handle.
 
 The methods raise a `ClientError`, such as `BrokerRefused`, `Unreachable` or `NoAnswer`. Retries are
 up to the callers.

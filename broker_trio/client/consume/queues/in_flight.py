@@ -120,9 +120,9 @@ class InFlightMessages:
                 continue
             taken = self._inbox.take(self._now())
             if taken is not None:
-                # A *repeat* was delivered before and never settled, so it may have killed a
-                # process. While the gate has a `holder`, such a message runs alone and all others
-                # wait. If the guard does not admit the message, it has put it back or discarded it.
+                # A repeat (crash_guard.py) was never settled, so it may have killed a process.
+                # While the gate has a `holder`, such a message runs alone and all others wait. If
+                # the guard does not admit the message, it has put it back or discarded it.
                 needs_guard = taken.held.is_repeat or self._gate.holder is not None
                 if needs_guard and not await self._guard.admit([taken]):
                     continue

@@ -3,7 +3,7 @@
 Normally the slave uploads, and the master steps in when the slave's backup is overdue. On a slow
 link a backup is overdue although the slave is at work, and a second upload of the same log would
 take half of a shared uplink. So before the slave uploads a large piece, it writes an empty object,
-a *mark*, to the bucket. The master waits while new marks appear.
+an *upload mark*, to the bucket. The master waits while new marks appear.
 """
 
 from typing import Final, final

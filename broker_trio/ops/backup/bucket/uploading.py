@@ -5,9 +5,9 @@
 Each piece is one object. To keep a backup's manifest small, older pieces are named in chained
 lists, which backups share.
 
-A *round* takes one backup; shipping.py runs one at each interval. It compares the last pieces with
-the store, which shows whether a failover has rewritten the log's end. It then uploads the new
-records, the changed tables (topics, groups, offsets) and the manifest.
+An *upload round* takes one backup; shipping.py runs one at each interval. It compares the last
+pieces with the store, which shows whether a failover has rewritten the log's end. It then uploads
+the new records, the changed tables (topics, groups, offsets) and the manifest.
 """
 
 import hashlib

@@ -10,5 +10,5 @@ writing.py    takes one backup; source.py queries the replica that is copied
 schedule.py   adds a backup to a directory, and deletes the oldest
 steps.py      does the playbooks' part of a backup
 
-A new backup shares the unchanged pieces with the previous one, its *base*.
+A new backup shares the unchanged pieces with the previous one, its *base backup*.
 """

@@ -1,8 +1,8 @@
 """Finds and reads the backups in a directory, which several brokers and clusters may share.
 
 Each backup is a subdirectory BROKER-TIME, whose manifest lists its files with their hashes. Two
-clusters may even have the same name. They are told apart by their *families*: a family is a set of
-stores that have had the same log (origins.py).
+clusters may even have the same name. They are told apart by their families: a *store family* is a
+set of stores that have had the same log (origins.py).
 """
 
 import hashlib

@@ -4,8 +4,8 @@
     two clusters    S1, S2 ──x─────x─────x──▶
                           S5, S6 ─────x──▶
 
-S1 to S6 are the ids of stores. Each backup lists the stores that have had its log: that is its
-*origin*.
+S1 to S6 are the ids of stores. Each backup lists the stores that have had its log: that is the
+*backup's origin*.
 
 Backups that name a common store are of one broker, also after a failover or a rebuilt replica. A
 restored or replaced broker has only new stores, but those are created after the last backup of the

@@ -1,7 +1,7 @@
 """Adds a broker's next backup to a directory, and deletes its oldest scheduled backups.
 
 A backup is *scheduled* if it was taken with `--keep N`, and no other backup is ever deleted.
-Backups of a *rival*, another cluster with the same name that uses this directory, are left alone.
+Backups of a *rival cluster*, one with the same name that uses this directory, are left alone.
 """
 
 import shutil

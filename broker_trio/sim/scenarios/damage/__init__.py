@@ -5,5 +5,5 @@ written.py    what was acknowledged; files.py compares the disks with it
 pair.py       the scenario in which a good copy remains; single.py: the one in which none does
 
 The *rig* is the running brokers, one client, and a record (`written`) of every message as it was
-first stored. A *table* is the JSON file of topics, groups or consumer offsets.
+first stored.
 """

@@ -1,8 +1,9 @@
 """Lists every cut of the network among a pair and its three nameservers, and the variations.
 
-A *cut* is a set of blocked directions. A direction, such as `b0 → ns1`, stands for the connections
-that the first host opens to the second; those that the second opens are another direction. There
-are 14 directions, and 3,264 cuts that differ in more than the order of the nameservers.
+A *network cut* is a set of blocked directions. A direction, such as `b0 → ns1`, stands for the
+connections that the first host opens to the second; those that the second opens are another
+direction. There are 14 directions, and 3,264 cuts that differ in more than the order of the
+nameservers.
 
 `CASES` has each cut once, with a variation that the seed draws. It also has each cut of one host or
 one link with every variation. cuts.py runs the cases.

@@ -9,8 +9,8 @@ keep their segments, and refuse sends instead.
                                       └─ a topic is deleted; the master ends or hands over
 
 Retention deletes unread messages for space here, so the usual checks for lost messages do not
-apply. `PendingBook` tracks instead which messages are *owed*, that is, must still arrive. I37 and
-I19 (recovery in time) are invariants of docs/internals/promises-proved.md.
+apply. `PendingBook` tracks instead which messages are owed. I37 and I19 (recovery in time) are
+invariants of docs/internals/promises-proved.md.
 """
 
 from collections import Counter

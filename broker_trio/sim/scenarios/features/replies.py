@@ -5,7 +5,7 @@ broker and `in_pair` at a master and slave with automatic failover. Both pass it
 injects faults and returns once all is repaired; `repeat_during` keeps requesting meanwhile.
 
 By invariant I32, a request ends within its timeout. It fails only under a fault, and never after
-its reply was *confirmed*, that is, reported to the replier as delivered.
+its reply was reported to the replier as delivered.
 """
 
 from typing import Final

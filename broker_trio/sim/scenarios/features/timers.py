@@ -1,14 +1,13 @@
 """Sends and recalls timers under faults, and checks that each comes, and not early (I29).
 
-A *timer* is a message that is delivered at a chosen time, and a *recall* cancels it. Most timers of
-these simulated runs are due within seconds, and some tomorrow. Large messages fill segments
-meanwhile, so that the broker moves tomorrow's timers to the end of its commit log. Half of the
-seeds set the clocks back. At the end the clocks step forward, to just before tomorrow's timers and
-past them.
+Most timers of these simulated runs are due within seconds, and some tomorrow. Large messages fill
+segments meanwhile, so that the broker moves tomorrow's timers to the end of its commit log. Half of
+the seeds set the clocks back. At the end the clocks step forward, to just before tomorrow's timers
+and past them.
 
 `alone` runs the workload `_timing` at one broker, and `in_pair` at a master and slave with
 automatic failover. Both pass it `faults`, which injects faults and returns once all is repaired. A
-timer is *owed* if its send was acknowledged and no recall was tried. I29 and I19 (recovery within
+timer is owed if its send was acknowledged and no recall was tried. I29 and I19 (recovery within
 `LIVE_S`) are invariants of docs/internals/promises-proved.md.
 """
 

@@ -1,8 +1,7 @@
 """Runs clients that write traces, and checks the traces against what the clients did (I33).
 
-A message's *trace* lists its *steps*, such as sent, received and handled, which clients report to a
-system topic. Under simulated faults a trace may lack only as many steps as the clients reported as
-dropped, and may show none that did not happen.
+Clients report the steps of a message's trace to a system topic. Under simulated faults a trace may
+lack only as many steps as the clients reported as dropped, and may show none that did not happen.
 
 `broker-trio sim` runs the workload `_tracing` at one broker (`alone`), or at an *automatic pair*, a
 master and slave with automatic failover (`in_pair`). Both pass it `faults`, which injects faults

@@ -1,16 +1,16 @@
 """Runs transactions under faults, with a producer that repeats and contradicts itself (I28).
 
 A transaction must be delivered at most once, only after a commit, and never after an acknowledged
-rollback. A *check* is the broker's request for a decision that it has not received.
+rollback.
 
 The simulated producer sends to a random replica, which also tests that a slave forwards requests to
 its master. It waits for the response to each commit or rollback, so that the checker knows which
 were acknowledged.
 
 `alone` runs `_workload` at one broker, and `in_pair` at a master and slave with automatic failover.
-Both pass it `faults`, which injects faults and returns once all is repaired. A broker *gives up* a
-transaction after too many unanswered checks, until an operator resumes it. I28 is the invariant's
-number in docs/internals/promises-proved.md.
+Both pass it `faults`, which injects faults and returns once all is repaired. A transaction stays
+given up until an operator resumes it. I28 is the invariant's number in
+docs/internals/promises-proved.md.
 """
 
 from dataclasses import dataclass, field

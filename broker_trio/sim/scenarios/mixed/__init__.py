@@ -6,18 +6,16 @@ seed ─▶ draw ─▶ steps ─▶ run ─▶ members, producer, operator, fau
                   ▲                                                              │ fails
                   └───────────────────────── shrink ◀────────────────────────────┘
 
-A *mixed run* simulates a random sequence of client work, faults and operator's commands. Its *plan*
-is drawn from a seed: the brokers' mode (single or a pair, and how durable) and a list of *steps*,
-such as sends, consumers that join or crash, commands and faults. A step's `verb` says what it does.
-A plan that fails is *shrunk* to a few steps that fail in the same way.
+A *mixed run* simulates a random sequence of client work, faults and operator's commands. The *run's
+plan* is drawn from a seed: the brokers' mode (single or a pair, and how durable) and a list of
+*plan steps*, such as sends, consumers that join or crash, commands and faults. A step's `verb` says
+what it does. A plan that fails is *shrunk* to a few steps that fail in the same way.
 
-The *model* tracks, independently of the brokers, which messages each group must still get: the
-group is *owed* them, and each is a *debt*. The cluster is *calm* while no fault is active and all
-brokers are healthy. A *disturbance* is a fault, a member that crashes or takes queues over, or a
-change of offsets, after which messages may come again.
+The *model* tracks, independently of the brokers, which messages each group is owed, and each is a
+*debt*. The cluster is *calm* while no fault is active and all brokers are healthy. A *disturbance*
+is a fault, a member that crashes or takes queues over, or a change of offsets, after which messages
+may come again.
 
-A *lite group* reads lite topics by name, each in order. In a *shared* lite group one subscriber
-gets each message, in an *exclusive* one the last subscriber of a lite topic gets all, and a
-*wildcard* group reads every lite topic. An operator *sends back* a dead letter to have it delivered
-again, or *dismisses* it, which marks it as dealt with.
+broker/lite/ defines shared, exclusive and wildcard lite groups, and broker/balance/ a dead letter
+that is returned or dismissed.
 """

@@ -1,6 +1,6 @@
 """Damages a file of one replica in a mixed run, and waits until the pair has repaired it.
 
-`MixedFaults` calls this for a step of damage, while the pair is healthy. The broker's *scrubber*,
+`MixedFaults` calls this for a step of damage, while the pair is healthy. The broker's scrubber,
 which checks its files every `SCRUB_S`, should find the damage and repair it. `REPAIRED` names the
 invariant that it does so in time.
 """

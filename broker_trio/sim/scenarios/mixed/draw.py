@@ -1,6 +1,6 @@
 """Draws the plan of the simulation `mixed` from a seed: its features, then random steps.
 
-A *feature* is a family of things that may happen, such as "timers" or "partitions". Each seed
+A *run's feature* is a family of things that may happen, such as "timers" or "partitions". Each seed
 switches a random subset on, and draws only from those, so that runs differ in kind. `FORMS`,
 `HANDLINGS` and `VERBS` map each feature to what it allows: ways to send a message, ways to handle
 one, and steps. A value that is listed twice is twice as likely. Lite topics have their own kinds of

@@ -4,7 +4,7 @@ A run passes the steps that are faults to `MixedFaults.strike`. A step's `verb` 
 fault, `broker` the broker name, and `target` the hosts that it strikes. A broker may be a pair.
 
 Each fault *excuses* the groups there: they may stand still for a while, and get unfinished messages
-again. A *held* server stays down until a later step releases it. `MOVING` names the invariant that
+again. A *held server* stays down until a later step releases it. `MOVING` names the invariant that
 nothing stands still for too long.
 """
 

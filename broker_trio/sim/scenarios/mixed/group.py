@@ -9,8 +9,8 @@ compare the two. After its delivery, a message moves between these states:
         ▼                          │
     a disturbance ──▶ exposed ─────┘    it may come again, and may be counted as an estimate
 
-An *allowance* is a deviation that docs/operating/promises.md permits after a disturbance. For
-example, a message that was handled just before its consumer crashed may be delivered again.
+A *group's allowance* is a deviation that docs/operating/promises.md permits after a disturbance.
+For example, a message that was handled just before its consumer crashed may be delivered again.
 
 Fields that end in `_s` hold virtual times. A lite topic can expire, and only lite groups read it by
 name. A *clone* copies another group's offsets.

@@ -3,7 +3,7 @@
 The simulation `mixed` runs a `GrpcMember` for each member of a group with a gRPC kind.
 sim/scenarios/proxy/ defines simple and push consumers.
 
-A received message is reserved for a time. The client *settles* it by an ack, by changing that time
+A received message is reserved for a time. The client settles it by an ack, by changing that time
 so that it is retried, or by making it a dead letter. This module checks nothing:
 `MemberProcess.handle` reports each delivery to the simulation, and says whether the handler fails.
 """

@@ -1,8 +1,7 @@
 """Starts, stops and crashes the members of groups, each a process on a machine of its own.
 
 These are the consumers of the simulation `mixed`. Each reports its deliveries to the model, which
-says how the handler treats each one (`Handling`). A group's *start* is the offsets at which it
-first begins.
+says how the handler treats each one (`Handling`).
 
 Members also tell the model what their crashes permit: `expose` that messages may come again,
 `allow_pause` that the group may stand still, and `interrupt` both. `forget_start` means that the

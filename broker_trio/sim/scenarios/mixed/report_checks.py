@@ -1,13 +1,12 @@
 """Compares what the product reports about a group with the model (I48).
 
 The simulation `mixed` checks the figures that an operator would see: a group's lag, its dead
-letters, and its balance. Here *open* is the sum of the balance's unfinished states. I48 is the
+letters, and its balance. The *open count* is the sum of the balance's unfinished states. I48 is the
 invariant that these figures are right.
 
-A figure must be within the model's bounds. The product marks a figure as an *estimate* if it may be
-off. An estimate may miss the bounds by as many messages as disturbances could affect, and without
-such messages no figure may be an estimate. The range that the product gives for an estimate must
-overlap the model's.
+A figure must be within the model's bounds. An estimate (broker/balance/balances.py) may miss the
+bounds by as many messages as disturbances could affect, and without such messages no figure may be
+an estimate. The range that the product gives for an estimate must overlap the model's.
 
 The model's group has sets of message names:
 
@@ -16,8 +15,8 @@ The model's group has sets of message names:
     exposed       these may come again after a disturbance; `doubtful`: they were ever exposed
     interrupted   these may have used up attempts without a handler failing
 
-A *copy* is one stored record of a message, and `returned` has the dead letters that were sent back.
-A lite group's members *name* a lite topic to subscribe to it.
+Each stored record of a message counts as a copy, and `returned` has the dead letters that were sent
+back. A lite group's members name a lite topic to subscribe to it.
 """
 
 from collections import Counter

@@ -1,8 +1,8 @@
 """Runs the simulation `mixed`: takes a list of random steps, and checks the cluster at the end.
 
 `broker-trio sim mixed` draws a plan from the seed. Everything that happens is reported to the
-model. A *check* waits until all faults are over, and compares the cluster with the model. A run
-goes:
+model. A *model check* waits until all faults are over, and compares the cluster with the model. A
+run goes:
 
 steps ─▶ all is repaired ─▶ check ─▶ every stopped group starts again ─▶ check
 

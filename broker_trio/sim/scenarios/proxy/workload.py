@@ -9,8 +9,8 @@ The simulated proxy scenarios call `run_workload`. Consumers also fail, drop mes
 receives. No client repeats a message id.
 
 One call may store its message once at most. Every group must consume each acknowledged or committed
-message (those are *owed*), and none that was rolled back (invariant I42). A proxy receives by pop,
-so a `PopBook` also checks each group's redeliveries and order (I40, I41).
+message (those are owed), and none that was rolled back (invariant I42). A proxy receives by pop, so
+a `PopBook` also checks each group's redeliveries and order (I40, I41).
 
 sim/scenarios/features/pop.py defines a message's fate. A *message group* is an ordering key.
 """

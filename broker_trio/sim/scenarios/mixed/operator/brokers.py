@@ -1,7 +1,7 @@
 """Adds a broker to a mixed run, and drains and removes one.
 
-To *forgive* a message takes it off those that a group is owed. A broker is *drained* when producers
-no longer get routes to it and its *holdings*, all that would be lost with it, are empty.
+To *forgive* a message takes it off those that a group is owed. A broker's drain is complete when
+producers no longer get routes to it and its holdings (client/admin/loss/holdings.py) are empty.
 
 The run calls `BrokerOperator` for these steps. `desk` has the admin client and the run's other
 parts, and its `insist` repeats a command until it succeeds. `interrupt` tells the model that a

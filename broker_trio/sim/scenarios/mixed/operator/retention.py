@@ -1,7 +1,7 @@
 """Changes the live settings of a mixed run's brokers, and frees their space on request.
 
-*Live* settings change without a restart, and a confirmed change must survive faults. Freeing space
-is the command `cluster free`, which must delete no message that a group has yet to read.
+A confirmed change of live settings must survive faults. Freeing space is the command
+`cluster free`, which must delete no message that a group has yet to read.
 
 `model.confirm` records a successful change, with a callback in case a permitted data loss undoes
 it. A lost setting violates the invariant `CONFIRMED`, and a deleted unread message `ACCOUNTED`.

@@ -3,10 +3,9 @@
 Each command here updates the model. `model.confirm` records a successful change, with a callback in
 case a permitted data loss undoes it. A lite topic can expire when it is idle.
 
-A broker's *tables* are its topics and groups. `desk.insist` repeats a command until it succeeds,
-and `require_all` fails it unless every broker took part. In the model, `before_pause` has the
-messages that a paused group may still get (None: any). `expose` allows messages to come again, and
-after `forget_start` a group begins as a new one.
+`desk.insist` repeats a command until it succeeds, and `require_all` fails it unless every broker
+took part. In the model, `before_pause` has the messages that a paused group may still get (None:
+any). `expose` allows messages to come again, and after `forget_start` a group begins as a new one.
 """
 
 from collections.abc import Awaitable, Callable
