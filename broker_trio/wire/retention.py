@@ -1,7 +1,7 @@
 """Defines the bodies of our requests that change settings at run time and free disk space.
 
 Both can delete the oldest segments of the commit log, so a broker first says what would be lost
-(`DeletionLoss`) and what still needs those segments (`RetentionHold`). dismissals.py defines
+(`DeletionLoss`) and what still needs those segments (`RetentionHold`). broker/balance/ defines
 dismissed dead letters.
 """
 

@@ -52,7 +52,7 @@ class PopProgress(NamedTuple):
 class PoppedQueues(Protocol):
     """The state of the groups that consume by pop, by `topic@group`.
 
-    broker/pop/ defines cursors and reservations.
+    broker/pop/ defines cursors.
     """
 
     @property

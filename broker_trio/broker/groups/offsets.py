@@ -18,9 +18,9 @@ with the offset, so it survives a restart and a failover. Each reset or deletion
 generation of `topic@group`.
 
 In a queue that its group pops, the offset is the lowest unacknowledged one (`advance`). A commit
-that changes it, a reset and a deletion drop the group's pop state there: its cursor and its leases.
-Only an ack ends a pending reset, because the pop that a reset wakes may be that of a member that
-has left.
+that changes it, a reset and a deletion drop the group's pop state there: its cursor and its
+reservations. Only an ack ends a pending reset, because the pop that a reset wakes may be that of a
+member that has left.
 
 A group that has started at another broker gets tentative offsets here (peer_starts.py). The first
 consumer that comes may still choose an earlier start, so until then all messages count as waiting.
@@ -145,7 +145,7 @@ class ConsumerOffsets:
             # one, and what it has read before `offset` counts as delivered.
             self.tallies.count_read(key, queue_id, offset)
         if offset != before and key in self.popped.groups:
-            self.popped.drop(key, queue_id)  # The cursor and the leases belong to the old offset.
+            self.popped.drop(key, queue_id)  # Cursor and reservations belong to the old offset.
         if offset < before and not was_tentative:
             self._note_backwards(key, queue_id, before, offset)
         return True
@@ -203,7 +203,7 @@ class ConsumerOffsets:
         self.popped.drop(key, queue_id)
 
     def _move(self, group: str, topic: str, queue_id: int, offset: int) -> None:
-        """Store an offset that an operator has chosen, and drop the leases. Raises `Refused`."""
+        """Store an offset that an operator has chosen, and drop reservations. Raises `Refused`."""
         key = f"{topic}@{group}"
         if self.query(group, topic, queue_id) == NONE:
             self.tallies.forget_reads(key, queue_id)

@@ -6,6 +6,5 @@ status.py      `pair status`; work.py adds the progress of long-running work to 
 adopt.py       `pair adopt`
 pause.py       `pair pause` and `pair resume`
 
-client/admin/pairs/__init__.py defines the terms of a pair's statuses, such as established and
-promised.
+client/admin/pairs/__init__.py defines the terms of a pair's statuses, such as view and verdict.
 """

@@ -1,6 +1,6 @@
 """Counts, lists and cancels the timers that wait at the masters; it is `mq.admin.timers`.
 
-client/produce/timers.py defines timers and their recall. Apache's brokers do not list their timers.
+Apache's brokers do not list their timers.
 """
 
 from collections.abc import Awaitable, Callable

@@ -4,5 +4,5 @@ running.py   running brokers, which verify and repair their own stores
 stopped.py   a stopped store, and backup.py a backup; both only read, through log_check.py
 texts.py     says what was found, also for `pair status`, `doctor` and the console
 
-client/admin/integrity/ defines a broker's pass through its store.
+store/ defines a broker's pass through its store.
 """

@@ -2,7 +2,7 @@
 """Reads the secrets that the playbooks have put on a host.
 
 The playbook recover_secrets runs it when an operator has lost the inventory's Ansible vault.
-`inner` is the cluster secret, and module_utils/rmq_secured.py defines a pair key.
+`inner` is the cluster secret, and module_utils/rmq_secured.py describes the pair key.
 """
 
 DOCUMENTATION = r"""

@@ -1,8 +1,8 @@
 """Compares what the brokers' devices hold with what was written, and with each other.
 
 The simulated damage scenarios use this to see whether every damaged file was repaired.
-sim/checkers/stored.py defines a unit. Each `compare_` function yields the differences as sentences.
-None asks a broker or reads the page cache, which could hide damage on the device.
+store/ defines a unit. Each `compare_` function yields the differences as sentences. None asks a
+broker or reads the page cache, which could hide damage on the device.
 """
 
 import json

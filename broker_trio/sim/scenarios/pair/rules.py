@@ -10,7 +10,7 @@ The scripts assert almost nothing themselves. `trouble` keeps clients sending, a
 time that at most one replica may acknowledge alone. After the script it repairs everything, and
 checks that no acknowledged message is lost beyond what the mode allows.
 
-sim/cluster/pair_watch.py defines a store id.
+broker/pair/ defines a store id.
 
 `send_action` sends one of these commands to a replica, without the command line's safety checks:
 

@@ -8,7 +8,7 @@ preflight.yml calls it before a playbook changes anything. Mistakes are reported
 This module checks groups, pairs, stores, addresses and keys, and collects the checks of the other
 modules. Each check returns lines for the operator.
 
-plugins/module_utils/rmq_secured.py defines a pair's key.
+plugins/module_utils/rmq_secured.py describes the pair key.
 """
 
 import difflib
