@@ -77,7 +77,7 @@ LOSS_TESTS: Final = (
 class Group:
     """What one command runs. The node ids of slow tests begin with `paths`; `mark` narrows them.
 
-    So many `workers` take a file each, in the order of `paths`. A group that judges time has one.
+    Each of the `workers` takes a file, in the order of `paths`. A group that judges time has one.
     """
 
     name: str

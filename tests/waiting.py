@@ -31,8 +31,8 @@ def wait_for(
 ) -> Found:
     """Polls until the condition gives a true value, and returns that value.
 
-    After so many seconds it fails with `what`, which may be a function that describes the state.
-    Without `pause_s` a slow condition is polled less often, or the waiting would take a whole core.
+    After `seconds` it fails with `what`, which may be a function that describes the state. Without
+    `pause_s` a slow condition is polled less often, or the waiting would take a whole core.
     """
     end = time.monotonic() + seconds
     while True:

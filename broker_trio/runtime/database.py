@@ -3,8 +3,8 @@
 `Disk.open_database` returns one. The simulator's version runs the same statements in memory.
 
 A thread needs the GIL again for each row that it reads or writes, and waits for it
-while the event loop is busy. So many rows should travel as one JSON text: into a statement through
-`json_each`, and out of it through `json_group_array`.
+while the event loop is busy. So a large number of rows should travel as one JSON text: into a
+statement through `json_each`, and out of it through `json_group_array`.
 """
 
 from collections.abc import Mapping, Sequence

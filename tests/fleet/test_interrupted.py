@@ -27,7 +27,7 @@ SEED = int(os.environ.get("BROKER_TRIO_SEED", "6"))
 
 
 def killed_after(fleet: Fleet, changes: int, book: str = "site") -> bool:
-    """Kill a playbook when so many tasks have changed a host; False: it was over first."""
+    """Kill a playbook when `changes` tasks have changed a host; False: it was over first."""
     command, environment = fleet.command(book, "--diff")  # which names each change
     run = subprocess.Popen(
         command, env=environment, cwd=fleet.directory, stdout=subprocess.PIPE,

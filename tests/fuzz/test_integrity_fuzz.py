@@ -230,7 +230,7 @@ async def test_forged_request_gets_nothing_but_the_log(autojump_clock, filled, s
 
 
 def make_forging_peer(rng, store, forgeries):
-    """Return the other replica, of whose responses so many are forged."""
+    """Return the other replica, of whose responses `forgeries` are forged."""
 
     async def respond(request, _kind):
         nonlocal forgeries

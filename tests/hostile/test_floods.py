@@ -23,12 +23,12 @@ from tests.waiting import until
 pytestmark = pytest.mark.medium
 
 
-STEP_S = 0.5  # CPU time that one task step of a server may take: all others wait for so long
+STEP_S = 0.5  # CPU time that one task step of a server may take: all others wait meanwhile
 QUICK = {"broker": RequestCode.GET_MAX_OFFSET, "nameserver": RequestCode.GET_ROUTEINFO_BY_TOPIC}
 
 
 async def answers(peer, count):
-    """Take so many responses."""
+    """Take `count` responses."""
     return [await peer.next_response() for _ in range(count)]
 
 

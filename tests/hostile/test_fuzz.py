@@ -84,7 +84,7 @@ class Fuzzer:
 
 
 async def fuzz(target: Target, server: str, seed: int, bursts: int) -> Fuzzer:
-    """So many bursts, each on a connection of its own; the world ends with whatever escapes."""
+    """Send `bursts`, each on a connection of its own; the world ends with whatever escapes."""
     fuzzer = Fuzzer(target, server, seed)
     for number in range(bursts):
         sent = fuzzer.burst()

@@ -75,7 +75,7 @@ async def ask_all(peer: Peer, burst: Sequence[Hostile], codes: dict[int, int]) -
             assert "Traceback" not in (response.remark or "")
 
 
-STEP_S = 0.5  # CPU time that one task step may take: others wait for so long
+STEP_S = 0.5  # CPU time that one task step may take: others wait meanwhile
 MEMORY_MAX = 5 << 20  # bytes that a storm may leave behind
 ALL_GONE_S = 130.0  # until held pulls, members and idle connections have gone
 

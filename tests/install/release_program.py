@@ -19,7 +19,7 @@ DELAY_S = 10  # This is one of the delay levels, and 11 is none.
 
 
 async def receive(mq, topic, count, *, may_repeat=False, **options):
-    """Acknowledge so many messages, and return their bodies."""
+    """Acknowledge `count` messages, and return their bodies."""
     bodies = []
     async with mq.subscribe(topic, group=f"{topic}-readers", start="first", **options) as messages:
         async for message in messages:
@@ -33,7 +33,7 @@ async def receive(mq, topic, count, *, may_repeat=False, **options):
 
 
 async def receive_chat(mq, count):
-    """Acknowledge so many messages of a lite topic, and return their offsets and bodies."""
+    """Acknowledge `count` messages of a lite topic, and return their offsets and bodies."""
     received = []
     async with mq.subscribe_lite("chats", group="bots", lite_topics=["ada"]) as messages:
         async for message in messages:

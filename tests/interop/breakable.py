@@ -7,7 +7,7 @@
 
 The small disks live in a namespace of their own, which a holder keeps open; replicas join it, so
 that their stores outlive them. A disk that hangs is made inside the process: fsync waits as long
-as a file is there, or each time so many seconds as the file says. For that, the commit log's fsync
+as a file is there, or each time as many seconds as the file says. For that, the commit log's fsync
 runs in Python instead of C. A version and a step of the clock are made there as well. Everything
 else is the product as it is.
 """

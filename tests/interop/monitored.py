@@ -352,7 +352,7 @@ def monitored(
     exporter_options: tuple[str, ...] = (),
     tested: Tested | None = None,
 ) -> Iterator[Monitored]:
-    """Everything, with so much history behind it; `stand_in`: figures of drills that never ran.
+    """Everything, with `history_s` of history; `stand_in`: figures of drills that never ran.
 
     `more`: further words of `up`.
     """

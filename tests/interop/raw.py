@@ -87,7 +87,7 @@ def count_stored(broker: str, topic: str, queues: int = 4) -> int:
 
 
 def wait_for_messages(broker: str, topic: str, count: int, seconds: float = WAIT_S) -> None:
-    """Waits until the broker has stored so many more messages of the topic than it has now."""
+    """Waits until the broker has stored `count` more messages of the topic than it has now."""
     wanted = count_stored(broker, topic) + count
     wait_for(lambda: count_stored(broker, topic) >= wanted, f"{count} sends to {topic}", seconds)
 

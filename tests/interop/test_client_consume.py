@@ -71,7 +71,7 @@ async def until(condition: Callable[[], object]) -> None:
 
 
 async def wait_for_commits(mq: Client, topic: str, group: str, count: int) -> None:
-    """Waits until the group's offsets at the broker cover so many messages."""
+    """Waits until the group's offsets at the broker cover `count` messages."""
     puller = mq.pull(group)
     queues = await puller.queues(topic)
 
@@ -86,7 +86,7 @@ def numbered(count: int, word: str = "m") -> list[str]:
 
 
 async def take(sub: Subscription, count: int, got: list[Delivered]) -> None:
-    """Handle so many messages and acknowledge them."""
+    """Handle `count` messages and acknowledge them."""
     async for message in sub:
         async with message:
             got.append(message)

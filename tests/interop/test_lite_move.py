@@ -91,7 +91,7 @@ def subscribe(connection: raw.Connection, *names: str) -> None:
 
 
 def consume(connection: raw.Connection, count: int) -> list[tuple[str, int]]:
-    """Pop and acknowledge so many messages, one by one; returns their names and lite offsets."""
+    """Pop and acknowledge `count` messages, one by one; returns their names and lite offsets."""
     consumed: list[tuple[str, int]] = []
 
     def consume_one() -> bool:

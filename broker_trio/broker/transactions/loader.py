@@ -44,7 +44,10 @@ class TransactionLoader:
         return len(self.table.by_key) + end - self._read_to.halves
 
     async def read(self, halves_end: int, apache: OpenFrom) -> None:
-        """Make a pass up to a visible queue offset. `apache` is for `history.open_from`.
+        """Make a pass up to a visible queue offset.
+
+        `apache` has the offsets up to which Apache's broker has read half messages and op records.
+        The pass needs them if the last op record is Apache's, which does not say where to begin.
 
         A pass usually goes on where the last one ended. It starts over, with an empty table, if
         there was none or it failed (`_read_to` is None), or if the log was cut since (`openings`).

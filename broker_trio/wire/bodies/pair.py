@@ -60,8 +60,8 @@ ProbedAddress = Annotated[str, msgspec.Meta(max_length=TEXT_CHARS_MAX + len("[]:
 class ProbeRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Asks a nameserver to test whether it can connect to the client ports of both replicas.
 
-    A master adds it to its `ConfirmRequest`. The results are for `pair status`, for alerts, and for
-    the automatic failover of a replica of a release before 0.13.
+    A master adds it to its `ConfirmRequest`. The results are used by `pair status`, by alerts, and
+    by the automatic failover of a replica of a release before 0.13.
     """
 
     address: ProbedAddress  # host:port of the master

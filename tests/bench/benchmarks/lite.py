@@ -126,7 +126,7 @@ def take_figures(
 
 
 async def fill_store(directory: Path, count: int) -> None:
-    """Append a message to each of so many lite topics, in their order, which is the fastest."""
+    """Append a message to each of `count` lite topics, in their order, which is the fastest."""
     all_names = sorted(name_of(number).decode() for number in range(count))
     disk = RealDisk(str(directory))
     store = Store(disk, RealClock(), random.Random(1), StoreConfig(), HOST)

@@ -6,7 +6,7 @@ from tests.waiting import WAIT_S, wait_for
 
 
 def take(consumer, count, *, ack=True):
-    """Receive at least so many messages with a simple consumer."""
+    """Receive at least `count` messages with a simple consumer."""
     got, end = [], time.monotonic() + WAIT_S
     while len(got) < count:
         assert time.monotonic() < end, f"{count} messages expected: {got}"

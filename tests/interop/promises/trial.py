@@ -47,7 +47,7 @@ def until(holds: Callable[[], Any], what: str | Callable[[], object]) -> Any:
 
 
 def wait_for_deliveries(consumer: Any, count: int) -> list[Delivery]:
-    """All deliveries so far, once there are at least so many."""
+    """All deliveries so far, once there are at least `count`."""
     until(lambda: len(consumer.seen()) >= count, lambda: f"{count} deliveries: {consumer.seen()}")
     return list(consumer.seen())
 

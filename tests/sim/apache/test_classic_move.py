@@ -232,7 +232,7 @@ async def test_stale_tables_refuse_the_promotion(world: World, monkeypatch) -> N
 
 
 async def with_closed_port(world: World, monkeypatch, seconds: float) -> Move:
-    """The master has refused the slave's requests for so long, and goes on replicating."""
+    """The master has refused the slave's requests for `seconds`, and goes on replicating."""
     move = Move(world)
     await move.up("ns0", "a", "b")
     await trio.sleep(3)

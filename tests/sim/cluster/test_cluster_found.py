@@ -20,7 +20,7 @@ DRAFT = Draft("t", 0, b"x" * 100, b"", 0, 0, 0, HOST, 0)
 
 
 async def opened(disk: SimDisk, append: int = 0) -> int:
-    """Open the store, append and write out so many messages, die; how many there were before."""
+    """Open the store, store and write out `append` messages, die; how many there were before."""
     disk.restart()
     store = Store(disk, SimClock(), random.Random(0), SMALL, HOST)
     store.attach(NoBroker())

@@ -16,7 +16,7 @@ LOG = "commitlog/00000000000000000000"
 
 
 async def written(world: World, count: int) -> Pair:
-    """A healthy pair with so many messages."""
+    """A healthy pair with `count` messages."""
     pair = Pair(world, MODES[1])
     await pair.wait_healthy()
     producer = SimProducer(pair, "p", "t", pause_s=0.0)

@@ -65,7 +65,7 @@ class RawConnection:
         await self.stream.send(b"".join(map(encode, commands)))
 
     async def read(self, count=1, within_s=15):
-        """So many responses in the order of their opaques; fewer at the end of the connection or of
+        """`count` responses in the order of their opaques; fewer at the end of the connection or of
         the time.
         """
         found = []

@@ -212,7 +212,7 @@ def test_after_a_gap_in_the_samples_only_what_happened_in_it_is_new(tmp_path: Pa
 @pytest.mark.parametrize("limit", [85, 60])
 @pytest.mark.parametrize("minutes", [3, 10, 30])
 def test_a_filling_disk_pages_before_its_limit(minutes: int, limit: int, tmp_path: Path) -> None:
-    """After five calm minutes, 30 points are filled in so many. The page is a minute early."""
+    """After five calm minutes, 30 points are filled in `minutes`. The page is a minute early."""
     free = 100 - limit + 30
     series = store_case(f"{free}x19 {free}-{30 / (4 * minutes)}x{4 * minutes}")
     series[f"brokertrio_store_disk_limit_ratio{{{BROKER}}}"] = f"{limit / 100}x150"

@@ -187,7 +187,7 @@ async def test_a_killed_write_may_be_short(autojump_clock: MockClock) -> None:
 async def test_errors_strike_once_or_for_ever(
     autojump_clock: MockClock, disk: SimDisk, kind: Kind
 ) -> None:
-    """An armed EIO hits the calls of its kind and path, so many times as told."""
+    """An armed EIO hits the calls of its kind and path, as many times as told."""
     file, other = disk.open("log", create=True), disk.open("other", create=True)
 
     async def call(target: object) -> None:

@@ -11,7 +11,7 @@ from tests.unit.store.log.appender_rig import Rig
 
 
 def appended(rig: Rig, count: int) -> list[int]:
-    """Physical ends of so many small messages."""
+    """Physical ends of `count` small messages."""
     ends = [rig.appender.append(draft(f"m{n:031d}")).next_physical_offset for n in range(count)]
     rig.log.write_out()
     return ends
@@ -47,7 +47,7 @@ def test_listeners_are_notified_once_per_batch() -> None:
 
 
 class Full:
-    """Consume queues that fail with an error number, so many times."""
+    """Consume queues that fail with an error number on their first `times` calls."""
 
     def __init__(self, number: int, times: int) -> None:
         self.number, self.times = number, times

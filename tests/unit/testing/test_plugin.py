@@ -217,7 +217,7 @@ async def test_a_full_disk_refuses_by_name_and_ends(tmp_path: Path, storage: str
 
 
 async def test_a_slow_broker_answers_later(rocketmq: RocketMQ) -> None:
-    """Each response waits at least so long, until the fault ends."""
+    """Each response waits at least the given delay, until the fault ends."""
     async with talk_to(rocketmq.nameservers) as talk:
         await talk.send("orders", b"before")
         with rocketmq.slow(0.03):

@@ -78,7 +78,7 @@ class Replica(NamedTuple):
 class Replicas(NamedTuple):
     each: tuple[Replica, ...]
     is_acknowledged: bool = False
-    era: int = 0  # the epoch counters are above so many leaps
+    era: int = 0  # the epoch counters are above this number of leaps
     was_forced: bool = False
 
 

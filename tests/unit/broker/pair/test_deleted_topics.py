@@ -19,7 +19,7 @@ GONE, STAYS = "gone", "stays"
 
 
 def put(server: RigBroker, topic: str, count: int = 5) -> None:
-    """So many messages into two queues of a topic."""
+    """Put `count` messages into two queues of a topic."""
     for number in range(count):
         server.store.appender.append(draft(f"{topic}{number}", topic, number % 2))
     server.store.write_out()

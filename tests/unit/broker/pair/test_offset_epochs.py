@@ -65,7 +65,7 @@ async def test_epoch_and_resets_survive_a_restart(autojump_clock: trio.abc.Clock
 
 
 def put(server: RigBroker, count: int) -> None:
-    """So many messages into one queue."""
+    """Put `count` messages into one queue."""
     for number in range(count):
         server.store.appender.append(draft(f"m{number}", "orders", 0))
     server.store.write_out()

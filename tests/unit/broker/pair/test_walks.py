@@ -11,7 +11,7 @@ SETTINGS = [("sync", 3), ("sync", 2), ("mem", 3), ("async", 3), ("async", 1)]
 
 
 def walks(mode: str, nodes: int, seeds: range) -> int:
-    """So many walks; gives how many messages were acknowledged in all."""
+    """Walk once for each seed; return how many messages were acknowledged in all."""
     acked = 0
     for seed in seeds:
         rng = random.Random(f"{mode} {nodes} {seed}")

@@ -32,7 +32,7 @@ def test_each_attempt_waits_longer_unless_the_client_says_how_long(times, wanted
     ("times", "limit", "wanted", "dead"), [(15, 16, 0, False), (16, 16, 0, True), (0, 16, -1, True)]
 )
 def test_attempts_end(times, limit, wanted, dead):
-    """After so many, or when the client gives up at once."""
+    """At the limit, or when the client gives up at once."""
     assert is_dead(times, limit, wanted) is dead
 
 

@@ -50,7 +50,7 @@ async def test_others_have_their_turn_while_a_table_is_printed(autojump_clock):
 
 
 def table_of(count):
-    """So many entries, and their printer."""
+    """`count` entries, and their printer."""
     table = {f"T{number}": number for number in range(count)}
     printed = Printed(table, lambda name, value: f"{name}={value}".encode())
     printed.changed.update(table)

@@ -43,7 +43,7 @@ def test_only_the_holder_gives_a_lock_back():
 
 
 def test_a_is_orderly_only_while_they_are_young():
-    """Its plain sends to the retry topic are dead letters just so long."""
+    """Its plain sends to the retry topic are dead letters only that long."""
     clock = ManualClock()
     locks = Locks(clock, is_member)
     assert not locks.is_orderly("G")

@@ -68,7 +68,7 @@ async def list_undecided(shop, **fields):
 
 
 def fail_reads(monkeypatch, name, times=10**6):
-    """Let a method of the history fail so many times."""
+    """Let a method of the history fail on its first `times` calls."""
     method, failures = getattr(history.TransactionHistory, name), iter(range(times))
 
     async def fail(*arguments):

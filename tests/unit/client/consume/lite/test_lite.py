@@ -49,7 +49,7 @@ async def send(mq, lite_topic, *bodies):
 
 
 async def drain(chats, quiet_s=2.0):
-    """Acknowledge messages until none comes for so long, and return their bodies."""
+    """Acknowledge messages until none comes for `quiet_s`, and return their bodies."""
     bodies = []
     while True:
         with trio.move_on_after(quiet_s) as waiting:

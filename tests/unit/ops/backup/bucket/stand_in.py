@@ -33,7 +33,7 @@ class Provider:
     refusals: dict = field(default_factory=dict)  # By method, or LIST.
     busy_requests: int = 0
     lists_without_end: bool = False
-    step_s: float = 0.0  # The link pauses so long after each `STEP_BYTES`.
+    step_s: float = 0.0  # The link pauses this long after each `STEP_BYTES`.
     objects: dict = field(default_factory=dict)
 
 

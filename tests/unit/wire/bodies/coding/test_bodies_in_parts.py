@@ -24,7 +24,7 @@ STATS = ConsumeStats({MessageQueue("T", "b", 0): OffsetWrapper(1, 2)}, 0.5)
 
 
 def bodies(count: int):
-    """Each kind that brokers respond with, with so many entries; and whether keys are bare."""
+    """Each kind that brokers respond with, with `count` entries; and whether keys are bare."""
     names = [f"n{number}" for number in range(count)]
     attributes = {"a": "null", 'b"': "ö"}
     topics = {name: TopicConfig(name, attributes=attributes) for name in names}
@@ -41,7 +41,7 @@ def bodies(count: int):
 @pytest.mark.parametrize("count", [0, 1, 3, 4, 23, 24, 255, 256, 300])
 @pytest.mark.parametrize("serialize", [Serialize.JSON, Serialize.CBOR])
 def test_parts_make_the_same_bytes(count: int, serialize: Serialize) -> None:
-    """Whatever stands before so many entries, and whichever dialect the body is written in."""
+    """Whatever stands before `count` entries, and whichever dialect the body is written in."""
     for value, bare in bodies(count):
 
         def work(value=value, bare=bare):
