@@ -269,7 +269,7 @@ def a_reset_does_nothing(patch):
 
 
 def a_lite_topic_ignores_its_reservations(patch):
-    patch.setattr(QueueReservations, "has_running_lease", property(lambda _: False))
+    patch.setattr(QueueReservations, "has_running_reservation", property(lambda _: False))
     take_from = PopTaker.take_from
 
     def impatient(taker, batch, queues):
