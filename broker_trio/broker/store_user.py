@@ -81,6 +81,6 @@ class BrokerStoreUser:
         if self._role.is_master():  # A slave gets its offsets from the master.
             self._offsets.restart_topic(topic)
 
-    def find_leased_end(self, parent: str, name: str) -> int:
+    def find_reserved_end(self, parent: str, name: str) -> int:
         """Return the offset behind all messages that groups have popped from a lite topic."""
-        return self._lite.find_leased_end(parent, name)
+        return self._lite.find_reserved_end(parent, name)

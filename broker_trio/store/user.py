@@ -54,7 +54,7 @@ class StoreUser(Protocol):
         """Take note that the queues of an expired topic begin at offset 0 again."""
         ...
 
-    def find_leased_end(self, parent: str, name: str, /) -> int:
+    def find_reserved_end(self, parent: str, name: str, /) -> int:
         """Return the offset after the last message that any group has popped from a lite topic.
 
         The lite topic is `name` in the topic `parent`. Raises `Refused`.
@@ -85,7 +85,7 @@ class NoBroker:
     def restart_topic(self, _topic: str, /) -> None:
         """No group has an offset."""
 
-    def find_leased_end(self, _parent: str, _name: str, /) -> int:
+    def find_reserved_end(self, _parent: str, _name: str, /) -> int:
         return 0
 
 
@@ -96,5 +96,5 @@ class UnknownUser(NoBroker):
     async def list_holds(self) -> list[int]:
         return [0]
 
-    def find_leased_end(self, _parent: str, _name: str, /) -> int:
+    def find_reserved_end(self, _parent: str, _name: str, /) -> int:
         raise AssertionError("a lite message was sent before Store.attach")

@@ -63,7 +63,7 @@ def test_lite_topics_outlast_a_rollback_in_which_the_parent_is_a_plain_topic(
         run(new.nameserver, "topic", "create", "chats", *LITE)
         run(new.nameserver, "topic", "create", "recreated", *LITE)
         run(new.nameserver, "group", "create", "bots", "--lite-parent", "chats")
-        for body in (b"acknowledged", b"leased", b"unread"):
+        for body in (b"acknowledged", b"reserved", b"unread"):
             send(new.broker, "a", body)
         send(new.broker, "a", b"deleted", "recreated")
         subscribe(new.broker)
@@ -73,12 +73,12 @@ def test_lite_topics_outlast_a_rollback_in_which_the_parent_is_a_plain_topic(
             "extraInfo": f"0 {times['popTime']} 1000 999 0 broker 0 0",
         }  # fmt: skip
         assert raw.ask(new.broker, RequestCode.ACK_MESSAGE, ack).code == 0
-        assert [one.body for one in decode_records(pop(new.broker, 1).body)] == [b"leased"]
+        assert [one.body for one in decode_records(pop(new.broker, 1).body)] == [b"reserved"]
         wait_for(lambda: b'["chats","a","bots",1,' in read_log(data), "the busy name's cursor")
     with running("0.8.0", data) as old:
         assert pop(old.broker, 1).code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED
         send(old.broker, "a", b"only in the parent")
-        expected = [b"acknowledged", b"leased", b"unread", b"only in the parent"]
+        expected = [b"acknowledged", b"reserved", b"unread", b"only in the parent"]
         assert expected == read_parent(old.broker)
         run(old.nameserver, "topic", "delete", "recreated", "--yes")
         run(old.nameserver, "topic", "create", "recreated", "--queues", "1")
@@ -87,6 +87,6 @@ def test_lite_topics_outlast_a_rollback_in_which_the_parent_is_a_plain_topic(
         subscribe(new.broker)
         popped = decode_records(pop(new.broker, 32).body)
         found = [(lite_position(one), one.body) for one in popped]
-        assert found == [(("a", 1), b"leased"), (("a", 2), b"unread"), (("a", 3), b"new")]
+        assert found == [(("a", 1), b"reserved"), (("a", 2), b"unread"), (("a", 3), b"new")]
         info = json.loads(raw.ask(new.broker, RequestCode.GET_BROKER_LITE_INFO).body)
         assert info["currentLmqNum"] == 1

@@ -166,7 +166,7 @@ class GroupAdmin:
             self._groups.delete(group)
         self._stats.forget_groups({group})
         for topic in self._offsets.topics_of(group):
-            self._offsets.drop_leases(f"{topic}@{group}")
+            self._offsets.drop_reservations(f"{topic}@{group}")
 
     async def _respond_after_registration(self) -> Response:
         await wait_for_registration(self._registrar)

@@ -195,11 +195,11 @@ class ConsumerOffsets:
             runs = []
             begin = max(self.query(group, topic, queue_id), 0)
         else:
-            runs = runs_of(self.popped.leased(f"{topic}@{group}", queue_id, end))
+            runs = runs_of(self.popped.list_reserved(f"{topic}@{group}", queue_id, end))
             begin = popped.cursor
         return [*runs, (begin, end)] if begin < end else runs
 
-    def drop_leases(self, key: str, queue_id: int | None = None) -> None:
+    def drop_reservations(self, key: str, queue_id: int | None = None) -> None:
         self.popped.drop(key, queue_id)
 
     def _move(self, group: str, topic: str, queue_id: int, offset: int) -> None:
@@ -211,7 +211,7 @@ class ConsumerOffsets:
             self._store(key, queue_id, min(offset, self._queues.min_offset(topic, queue_id)))
         self.tallies.reset(key, queue_id, offset, self.unconsumed(group, topic, queue_id, offset))
         self._store(key, queue_id, offset)
-        self.drop_leases(key, queue_id)
+        self.drop_reservations(key, queue_id)
 
     def _store(self, key: str, queue_id: int, offset: int) -> int:
         """Store an offset and return the previous one, or -1."""
@@ -442,7 +442,7 @@ class ConsumerOffsets:
                 self.stored.deleted.add(key)
             self._reset_notices.pop(key, None)
             self.stored.save_at_once()
-            self.drop_leases(key)
+            self.drop_reservations(key)
             self.tallies.forget(key)
             self.starts.forget(key)
             self.stored.touch(key)

@@ -66,7 +66,7 @@ class LiteCursors:
         reservations = self._table.lite.get((parent, group))
         return None if reservations is None else reservations.queues.get(name)
 
-    def find_leased_end(self, parent: str, name: str) -> int:
+    def find_reserved_end(self, parent: str, name: str) -> int:
         """Return a name's highest cursor in work. Raises `Refused` until the table is read."""
         self._journal.check_leads()
         cursors = [

@@ -109,8 +109,8 @@ class BrokerLite:
     def notify(self, request: Request, header: NotificationRequestHeader) -> Response | Parked:
         return self._popping.notify(request, header)
 
-    def find_leased_end(self, parent: str, name: str) -> int:
-        return self._cursors.find_leased_end(parent, name)
+    def find_reserved_end(self, parent: str, name: str) -> int:
+        return self._cursors.find_reserved_end(parent, name)
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (*self._subscribing.routes(), *self._popping.routes())

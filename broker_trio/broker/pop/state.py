@@ -76,7 +76,7 @@ class PoppedReservations:
             return None
         return PopProgress(queue.cursor, queue.count - queue.waiting, queue.waiting)
 
-    def leased(self, key: str, queue_id: int, end: int) -> Iterator[int]:
+    def list_reserved(self, key: str, queue_id: int, end: int) -> Iterator[int]:
         queue = self._table.find(key, queue_id)
         if queue is None:
             return

@@ -287,7 +287,7 @@ class TimerService:
         if self._may_append():
             await trio.lowlevel.checkpoint()
             worked = await self._deliver() or await self._move()
-            await self._settle()
+            await self._catch_up_progress()
         return worked or self.tracker.pending.end < visible_end
 
     def _close_seconds(self) -> None:
@@ -409,7 +409,7 @@ class TimerService:
                 store.write_out()
         return True
 
-    async def _settle(self) -> None:
+    async def _catch_up_progress(self) -> None:
         """Log the progress that no delivery has logged, then drop Apache's copy of it."""
         tracker = self.tracker
         store = self._store

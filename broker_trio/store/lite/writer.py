@@ -118,7 +118,7 @@ class LiteWriter:
         follower = self._index.follower
         if follower is None or not follower.table.state.has_read_placeholder:
             return end
-        return max(end, self._user.find_leased_end(*key))
+        return max(end, self._user.find_reserved_end(*key))
 
     def cursor_drafts(self, changes: Iterable[CursorChange]) -> list[Draft]:
         """Return the records for these cursors. Each takes effect when the index applies it."""

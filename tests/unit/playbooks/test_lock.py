@@ -19,7 +19,7 @@ from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 
-LEASE_S = 6
+LOCK_S = 6
 
 
 @contextmanager
@@ -28,7 +28,7 @@ def running(directory: Path, controller: str) -> Iterator[subprocess.Popen[str]]
     home = directory / controller
     home.mkdir(exist_ok=True)
     tasks = [
-        {"broker_trio.cluster.rmq_lock": {"path": str(directory / "lock"), "seconds": LEASE_S}},
+        {"broker_trio.cluster.rmq_lock": {"path": str(directory / "lock"), "seconds": LOCK_S}},
         {"shell": f"touch {home}/working; until [ -e {directory}/go ]; do sleep 0.1; done"},
         {"command": f"touch {home}/done"},
     ]
@@ -58,7 +58,7 @@ def test_lock_is_renewed_during_a_long_task_and_freed_after_a_kill(tmp_path: Pat
     with running(tmp_path, "first") as first:
         wait_until_working(tmp_path, "first")
         expiry = int(lock.read_text().split()[1])
-        wait_for(lambda: expiry_of(lock) > expiry + LEASE_S, "renewals beyond the first lease", 60)
+        wait_for(lambda: expiry_of(lock) > expiry + LOCK_S, "renewals beyond the first expiry", 60)
         with running(tmp_path, "second") as second:
             output = " ".join(second.communicate(timeout=60)[0].split())
             assert second.returncode == 3, output

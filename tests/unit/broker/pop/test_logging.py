@@ -185,7 +185,7 @@ async def test_slave_reports_no_reservations_that_the_offsets_have_left_behind(
         offsets.adopt("T@G", {0: offset}, resets)
         popped = offsets.popped
         assert (popped.progress("T@G", 0), popped.progress("T@G", 1)) == (progress, None)
-        assert [list(popped.leased("T@G", *one)) for one in ((0, 1), (0, 9), (1, 9))] == [
+        assert [list(popped.list_reserved("T@G", *one)) for one in ((0, 1), (0, 9), (1, 9))] == [
             [0],
             [0, 1],
             [],
