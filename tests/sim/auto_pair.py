@@ -99,7 +99,7 @@ class OldRoute:
         await self.stream.send_all(b"".join(encode(send_of(one, flag)) for one in numbers))
 
     async def read_responses(self, count: int) -> list[Command]:
-        """Return `count` responses in the order of their sends, or fewer at the connection's end."""
+        """Return `count` responses in the order of their sends; fewer if the connection ends."""
         found = []
         with trio.fail_after(15):
             while len(found) < count:

@@ -8,6 +8,6 @@ application. `GroupCalls` sends the requests that both need.
 A *member* is one client in a consumer group. A message is *handed out* when the application gets
 it.
 
-The *inbox* has a subscription's fetched messages. A pulled message is *resolved* when the committed
-offset may pass it: it is acknowledged, or stored by the broker for a retry.
+The *inbox* has a subscription's fetched messages. A pulled message is *committable* when the
+committed offset may pass it: it is acknowledged, or stored by the broker for a retry.
 """

@@ -154,7 +154,7 @@ class Subscription:
 
     @property
     def positions(self) -> dict[MessageQueue, int]:
-        """The smallest unresolved offset of each queue: a broadcast member may resume there."""
+        """The smallest outstanding offset of each queue: a broadcast member may resume there."""
         return {held.queue: held.commit_offset for held in self._member.inbox}
 
     @property

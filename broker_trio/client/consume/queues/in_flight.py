@@ -1,8 +1,8 @@
 """Hands messages to the program, and tracks each one until it is settled or overdue.
 
     inbox ──next()──▶ in flight (at most `concurrency`)
-                          ├─ acknowledged ──────────────────────────────▶ resolved
-                          └─ failed, or overdue ─┬─ broadcast ──────────▶ resolved, with no retry
+                          ├─ acknowledged ──────────────────────────────▶ committable
+                          └─ failed, or overdue ─┬─ broadcast ──────────▶ committable, with no retry
                              (handle_timeout_s)  ├─ ordered, may retry ─▶ put back, after a pause
                                                  └─ else ───────────────▶ `Returns`: to the broker
 
@@ -12,7 +12,7 @@ In mode pop, `HeldReservations` is the inbox and gets every outcome. A message t
 an earlier process passes `CrashGuard` first.
 
 A message whose handler is cancelled counts as failed and is sent back. If the whole subscription is
-cancelled, it cannot be sent back: it stays unresolved, and another member gets it. So a
+cancelled, it cannot be sent back: it stays outstanding, and another member gets it. So a
 cancellation is logged a moment later, and only if the subscription has outlived it.
 """
 
@@ -79,7 +79,7 @@ class InFlightMessages:
         self._member = member
         self._poke = poke
         self._reservations = reservations
-        self._returns = Returns(member, self._resolve_sent_back)
+        self._returns = Returns(member, self._mark_sent_back)
         self._inbox = member.inbox if reservations is None else reservations
         self._outbox = self._returns if reservations is None else reservations
         self._gate = gate
@@ -266,7 +266,7 @@ class InFlightMessages:
             is_plain = outcome is PLAIN_ACK and not self._traced and not message.held.is_repeat
             if is_plain and isinstance(source, ProcessQueue):
                 if self._handed_out.pop(id(message), None) is not None:  # else it was overdue
-                    source.resolve(message.record.queue_offset)
+                    source.mark_committable(message.record.queue_offset)
                     changed[source] = None
                 dropped = False
             else:
@@ -288,10 +288,10 @@ class InFlightMessages:
             self._settle_reservation(message, source, outcome)
             return
         if outcome.verdict is Verdict.ACKNOWLEDGED:
-            source.resolve(offset)
+            source.mark_committable(offset)
         elif source.dropped:
             # The handler failed after its queue was given up or reset. The message stays
-            # unresolved and is not sent back: whoever reads the queue next gets it.
+            # outstanding and is not sent back: whoever reads the queue next gets it.
             source.put_back(offset, 0.0)
         else:
             self._retry_or_send_back(message, source, outcome)
@@ -363,7 +363,7 @@ class InFlightMessages:
         self._report_failure(message, outcome)
         if options.broadcast:
             member.emit(MessageDropped(member.group, message.topic, message.message_id))
-            source.resolve(message.queue_offset)
+            source.mark_committable(message.queue_offset)
         elif options.ordered and not rejected and not options.spent(message.attempt):
             if outcome.delay_s is not None:
                 rest_s = outcome.delay_s
@@ -378,9 +378,9 @@ class InFlightMessages:
             assert held is not None, f"{message} is out and not handed out"
             self._returns.put(Return(source, held, level, outcome.cause, outcome.delay_s))
 
-    def _resolve_sent_back(self, source: ProcessQueue, offset: int) -> None:
-        """Resolve a failed message, now that a broker has stored it."""
-        source.resolve(offset)
+    def _mark_sent_back(self, source: ProcessQueue, offset: int) -> None:
+        """Mark a failed message committable, now that a broker has stored it."""
+        source.mark_committable(offset)
         self._wake_after_change(source)
         self._member.changed()
 

@@ -1,16 +1,16 @@
-"""Tracks the fetched messages of one queue, and the offset up to which all of them are resolved.
+"""Tracks the fetched messages of one queue, and the offset up to which all of them are committable.
 
     offsets   3   4        5   6   7   8         │ 9
               ✓   handed   ✓   ✓   ✓   waiting   │ next_offset: where the next pull begins
-                  ▲ commit_offset: the smallest unresolved offset, so a crash loses no message
+                  ▲ commit_offset: the smallest outstanding offset, so a crash loses no message
 
-A message is *waiting*, then *handed* to a handler, then either put back or resolved. A failed
-message is *returning* until the broker has it. Only resolved messages are removed; `commit_offset`
-is that of the first one left, or `next_offset`.
+A message is *waiting*, then *handed* to a handler, then either put back or committable. A failed
+message is *returning* until the broker has it. Only committable messages are removed;
+`commit_offset` is that of the first one left, or `next_offset`.
 
 There is no I/O and no clock: `now` is an argument, in seconds. `Limits` bounds the messages, their
-bytes, and the span between the oldest unresolved message and the next pull. The span matters when a
-handler hangs: the committed offset then stands still, and a crash would redeliver everything
+bytes, and the span between the oldest outstanding message and the next pull. The span matters when
+a handler hangs: the committed offset then stands still, and a crash would redeliver everything
 handled since.
 """
 
@@ -29,7 +29,7 @@ PULL_MAX: Final = 32  # messages in one pull; brokers send no more than this
 class Limits(NamedTuple):
     """How much a subscription may fetch ahead: `messages`, and `size` in bytes.
 
-    `span` limits each queue by itself: the offsets between its oldest unresolved message and the
+    `span` limits each queue by itself: the offsets between its oldest outstanding message and the
     next pull.
     """
 
@@ -44,7 +44,7 @@ class Limits(NamedTuple):
 
 
 class Stage(Enum):
-    """The state of an unresolved message."""
+    """The state of an outstanding message."""
 
     WAITING = "waiting"
     HANDED = "handed"
@@ -53,7 +53,7 @@ class Stage(Enum):
 
 @dataclass(slots=True)
 class HeldMessage:
-    """An unresolved message. `since`: when a handler got it; `failed`: how often one failed.
+    """An outstanding message. `since`: when a handler got it; `failed`: how often one failed.
 
     `is_repeat`: the broker has delivered it before, to a process that may have died.
     """
@@ -67,15 +67,15 @@ class HeldMessage:
 
 @final
 class ProcessQueue:
-    """The unresolved messages of a queue, in order. `dropped`: the queue was given up."""
+    """The outstanding messages of a queue, in order. `dropped`: the queue was given up."""
 
     def __init__(self, queue: MessageQueue, offset: int, *, ordered: bool = False) -> None:
-        """`ordered`: handlers get one message at a time, and the next one after it was resolved."""
+        """`ordered`: handlers get one message at a time, the next once it is committable."""
         assert offset >= 0, f"{queue} cannot begin at {offset}"
         self.queue = queue
         self.next_offset = offset
         self.ordered = ordered
-        self.size = self.handed = self.resolved = 0
+        self.size = self.handed = self.committable = 0
         self.dropped = self.sealed = False
         self.repeats_below = 0  # the offset up to which an earlier member has pulled
         self.resume = 0.0  # the end of an ordered queue's pause
@@ -87,7 +87,7 @@ class ProcessQueue:
 
     @property
     def commit_offset(self) -> int:
-        """The offset below which every message is resolved."""
+        """The offset below which every message is committable."""
         return next(iter(self._held), self.next_offset)
 
     @property
@@ -110,7 +110,7 @@ class ProcessQueue:
     def arrived(self, messages: Iterable[MessageExt], next_offset: int) -> int:
         """Add the messages of a pull from `next_offset`; returns how many are new.
 
-        Messages that the filter removed count as resolved, because `next_offset` is behind them.
+        Messages that the filter removed count as committable, because `next_offset` is behind them.
         """
         count = 0
         for message in messages:
@@ -147,7 +147,7 @@ class ProcessQueue:
         if not self.dropped and not self.sealed:
             self._waiting.appendleft(held)
 
-    def resolve(self, offset: int) -> bool:
+    def mark_committable(self, offset: int) -> bool:
         """Remove a message that was handled or stored for a retry; False if it was not held."""
         held = self._held.pop(offset, None)
         if held is None:
@@ -155,7 +155,7 @@ class ProcessQueue:
         assert held.stage is not Stage.WAITING, f"{self.queue} at {offset} was never handed out"
         self.handed -= held.stage is Stage.HANDED
         self.size -= held.message.size
-        self.resolved += 1
+        self.committable += 1
         return True
 
     def give_back(self, offset: int) -> HeldMessage | None:

@@ -214,7 +214,7 @@ class QueuePuller:
         if member.options.broadcast and offset < held.next_offset:
             offset = min(offset, held.commit_offset)
         # The event names the offset that was left. A reset to exactly `next_offset` still skips the
-        # fetched messages, and is reported as a move from the first unresolved one.
+        # fetched messages, and is reported as a move from the first outstanding one.
         before = held.commit_offset if offset == held.next_offset else held.next_offset
         if offset != before:
             member.emit(OffsetMoved(member.group, self.queue, before, offset))

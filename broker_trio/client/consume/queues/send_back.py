@@ -1,16 +1,16 @@
 """Sends failed messages back to their broker for a retry, until it has stored them.
 
-    handler failed ──▶ put ──▶ CONSUMER_SEND_MSG_BACK to its broker ── yes ──▶ resolved
+    handler failed ──▶ put ──▶ CONSUMER_SEND_MSG_BACK to its broker ── yes ──▶ committable
                                         │ refused, or not reachable
                                         ▼
-                                      a send to %RETRY%<group> on any broker ── yes ──▶ resolved
+                                      a send to %RETRY%<group> on any broker ── yes ──▶ committable
                                         │ no
                                         └──▶ again after a pause; one event reports it
 
-A subscription that pulls puts each failed message into its `Returns`. The message is resolved once
-a broker has stored it. Until then the committed offset does not pass it: if this process exited,
-another member would get the message. Unresolved messages count against the option `prefetch`, which
-so bounds those that wait here.
+A subscription that pulls puts each failed message into its `Returns`. The message is committable
+once a broker has stored it. Until then the committed offset does not pass it: if this process
+exited, another member would get the message. Outstanding messages count against the option
+`prefetch`, which so bounds those that wait here.
 """
 
 from collections import deque
@@ -45,7 +45,7 @@ WORKERS: Final = 4
 FIRST_RETRY_LEVEL: Final = 3
 SILENT_S: Final = 5.0  # how long no message is sent back to a broker that did not respond
 
-Resolved = Callable[[ProcessQueue, int], None]
+OnStored = Callable[[ProcessQueue, int], None]
 """Called with the queue and offset of each message that a broker has stored."""
 
 
@@ -63,9 +63,9 @@ class Return(NamedTuple):
 class Returns:
     """The queue of failed messages, and the tasks that send them back."""
 
-    def __init__(self, member: Membership, resolved: Resolved) -> None:
+    def __init__(self, member: Membership, on_stored: OnStored) -> None:
         self._member = member
-        self._resolved = resolved
+        self._on_stored = on_stored
         self._waiting: deque[Return] = deque()
         self._busy = 0
         self._failing = False
@@ -100,7 +100,7 @@ class Returns:
                 self._busy -= 1
             backoff.reset()
             if given:
-                self._resolved(one.source, one.held.message.queue_offset)
+                self._on_stored(one.source, one.held.message.queue_offset)
 
     async def _retry_send_back(self, one: Return, backoff: Backoff) -> bool:
         """Retry until a broker has stored the message, and return True.

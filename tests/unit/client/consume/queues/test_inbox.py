@@ -31,14 +31,14 @@ def test_queues_take_turns() -> None:
     assert inbox.handed == 6
 
 
-def test_an_ordered_queue_goes_on_when_its_message_is_resolved() -> None:
+def test_an_ordered_queue_goes_on_when_its_message_is_committable() -> None:
     """The other queues do not wait for it."""
     inbox = Inbox(Limits())
     first, second = held(0, 2, ordered=True), held(1, 2, ordered=True)
     inbox.add(first)
     inbox.add(second)
     assert [take(inbox) for _ in range(3)] == [(0, 0), (1, 0), None]
-    first.resolve(0)
+    first.mark_committable(0)
     inbox.mark(first)
     assert [take(inbox) for _ in range(2)] == [(0, 1), None]
 
@@ -53,7 +53,7 @@ def test_a_rest_ends_by_itself_and_once() -> None:
     inbox.mark(queue)
     assert (take(inbox, 4.9), inbox.wake_at()) == (None, 5.0)
     assert (take(inbox, 5.0), inbox.wake_at()) == ((0, 0), None)
-    queue.resolve(0)
+    queue.mark_committable(0)
     inbox.mark(queue)
     assert (take(inbox, 5.1), inbox.wake_at()) == ((0, 1), None)
 

@@ -1,4 +1,4 @@
-"""Tests that a process queue's commit offset never passes an unresolved message."""
+"""Tests that a process queue's commit offset never passes an outstanding message."""
 
 import pytest
 from hypothesis import given
@@ -26,21 +26,21 @@ def taken(held: ProcessQueue, now: float = 0.0) -> int | None:
     return None if found is None else found.message.queue_offset
 
 
-def test_commit_offset_is_the_smallest_unresolved_one() -> None:
+def test_commit_offset_is_the_smallest_outstanding_one() -> None:
     """Later messages that are done wait for the earlier one that is not."""
     held = filled(3, 4, 5)
     assert [taken(held) for _ in range(4)] == [3, 4, 5, None]
-    assert held.resolve(4)
+    assert held.mark_committable(4)
     assert held.commit_offset == 3
-    assert held.resolve(3)
+    assert held.mark_committable(3)
     assert held.commit_offset == 5
-    assert held.resolve(5)
+    assert held.mark_committable(5)
     assert held.commit_offset == held.next_offset == 6
-    assert not held.resolve(5), "twice"
-    assert (len(held), held.size, held.resolved) == (0, 0, 3)
+    assert not held.mark_committable(5), "twice"
+    assert (len(held), held.size, held.committable) == (0, 0, 3)
 
 
-def test_filtered_messages_count_as_resolved() -> None:
+def test_filtered_messages_count_as_committable() -> None:
     """A response without messages for us moves the commit offset on."""
     held = ProcessQueue(QUEUE, 3)
     assert held.arrived([], 40) == 0
@@ -56,7 +56,7 @@ def test_a_response_that_comes_twice_adds_nothing() -> None:
     assert [taken(held) for _ in range(4)] == [3, 4, 5, None]
 
 
-def test_a_failed_message_stays_unresolved_until_the_broker_has_it() -> None:
+def test_a_failed_message_stays_outstanding_until_the_broker_has_it() -> None:
     """Returning: it is neither handed out again nor passed by the commit offset."""
     held = filled(3, 4)
     assert taken(held) == 3
@@ -65,21 +65,21 @@ def test_a_failed_message_stays_unresolved_until_the_broker_has_it() -> None:
     assert (returning.stage, returning.failed, held.handed) == (Stage.RETURNING, 1, 0)
     assert held.give_back(3) is None, "once is enough"
     assert taken(held) == 4
-    assert held.resolve(4)
+    assert held.mark_committable(4)
     assert held.commit_offset == 3
-    assert held.resolve(3)
+    assert held.mark_committable(3)
     assert held.commit_offset == 5
 
 
 def test_an_ordered_queue_hands_out_one_at_a_time() -> None:
-    """The next follows only a resolved one; a failed one comes again first, after its rest."""
+    """The next follows only a committable one; a failed one comes again first, after its rest."""
     held = filled(3, 4, ordered=True)
     assert (taken(held), taken(held)) == (3, None)
     assert held.put_back(3, resume=7.0)
     assert (taken(held, 6.9), taken(held, 7.0)) == (None, 3)
     held.give_back(3)
     assert taken(held, 8.0) is None, "not before the dead letters have it"
-    held.resolve(3)
+    held.mark_committable(3)
     assert taken(held, 8.0) == 4
 
 
@@ -104,19 +104,19 @@ def test_room_ends_at_each_limit() -> None:
 
 
 def test_overdue_messages_are_those_still_out() -> None:
-    """Handed out before the given time, unresolved, not returning."""
+    """Handed out before the given time, outstanding, not returning."""
     held = filled(0, 1, 2)
     for now in (1.0, 2.0, 3.0):
         held.take(now)
-    held.resolve(0)
+    held.mark_committable(0)
     assert [each.message.queue_offset for each in held.overdue(2.5)] == [1]
 
 
 def test_a_dropped_queue_gives_nothing_and_keeps_its_offset() -> None:
-    """What may be committed at the end is the first message that was not resolved."""
+    """What may be committed at the end is the first message that was not committable."""
     held = filled(3, 4, 5)
     assert taken(held) == 3
-    held.resolve(3)
+    held.mark_committable(3)
     held.drop()
     assert (taken(held), held.commit_offset) == (None, 4)
 
@@ -130,26 +130,26 @@ def test_a_dropped_queue_gives_nothing_and_keeps_its_offset() -> None:
     ordered=st.booleans(),
 )
 def test_commit_offset_against_a_model(steps: list[tuple[str, int]], ordered: bool) -> None:
-    """It only grows, nothing unresolved lies below it, and hand-outs are in order when asked."""
-    held, unresolved, out, last = ProcessQueue(QUEUE, 0, ordered=ordered), set(), [], 0
+    """It only grows, nothing outstanding lies below it, and hand-outs are in order when asked."""
+    held, outstanding, out, last = ProcessQueue(QUEUE, 0, ordered=ordered), set(), [], 0
     for step, number in steps:
         if step == "pull":
             new = range(held.next_offset, held.next_offset + number)
             held.arrived(map(message, new), new.stop)
-            unresolved |= set(new)
+            outstanding |= set(new)
         elif step == "skip":
             held.arrived([], held.next_offset + number)
         elif step == "take" and (offset := taken(held)) is not None:
-            assert not ordered or offset == min(unresolved)
+            assert not ordered or offset == min(outstanding)
             out.append(offset)
         elif step == "done" and out:
             offset = out.pop(number % len(out))
-            assert held.resolve(offset)
-            unresolved.discard(offset)
+            assert held.mark_committable(offset)
+            outstanding.discard(offset)
         elif step == "back" and out:
             assert held.put_back(out.pop(number % len(out)), 0.0)
-        assert held.commit_offset == min(unresolved, default=held.next_offset) >= last
-        assert len(held) == len(unresolved)
+        assert held.commit_offset == min(outstanding, default=held.next_offset) >= last
+        assert len(held) == len(outstanding)
         assert held.handed == len(out)
-        assert held.size == 100 * len(unresolved)
+        assert held.size == 100 * len(outstanding)
         last = held.commit_offset
