@@ -3,8 +3,8 @@
    Each FUNCTION is the C version of the Python function of that name in store/log/, wire/records/
    or model/sql/matching.py. Where it gets that function as `plainly`, it calls it for unusual or
    damaged records. wire/records/record.py has the layout, and so the offsets used here.
+   store/queues/consume_queue.py has that of a unit.
 
-   unit      20 bytes of a consume queue: a record's offset in the log, its size and its tags code
    window    the bytes of one read of the log, from the offset `base` on
    pair      one property of a message: its name, 0x01 and its value
    label     the name of a property that an SQL filter uses, followed by 0x01

@@ -3,10 +3,8 @@
    Each FUNCTION is the C version of the Python function of that name in wire/records/record.py,
    wire/records/burst_records.py, store/entry.py or store/queues/adding.py.
 
-   record   a message as the commit log holds it; `text` is its properties
-   burst    messages that are appended together, given as one sequence (column) for each field
-   entry    a tuple that describes a stored record, without its body
-   unit     20 bytes of a consume queue: a record's offset in the log, its size and its tags code
+   store/__init__.py defines the terms. Here a record's properties are its `text`, an entry is a
+   tuple, and a burst is given as one sequence (column) for each field.
 
    A record with the sysFlag bit HIDDEN (PREPARED or ROLLBACK) gets no ordinary unit. With
    a negative queue id it is a placeholder (store/log/placeholders.py), which may use up an offset

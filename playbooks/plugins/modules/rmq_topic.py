@@ -173,9 +173,9 @@ class Topic(Declared):
         """
         hours = self.params["retention_hours"]
         brokers = brokers.difference(self.params["excluded"]).union(before)
-        is_settled = before == dict.fromkeys(brokers, self.wanted())
+        is_as_wanted = before == dict.fromkeys(brokers, self.wanted())
         is_everywhere = hours is None and not self.params["excluded"]
-        if not before or is_settled or is_everywhere:
+        if not before or is_as_wanted or is_everywhere:
             return before, brokers
         rows = self.read_retentions()
         if rows is None:
