@@ -148,6 +148,20 @@ class Chores:
             await self._wait_for(
                 f"{new.label} to be the master", lambda view: verdict(view).owner == new.label
             )
+            await self._wait_until_readable()
+
+    async def _wait_until_readable(self):
+        """A new master hides its last messages until it has confirmed them again.
+
+        With three replicas that takes until the learner has stepped in. A ledger that was read
+        before would lack them.
+        """
+        view = await self._wait_for("a master", lambda view: view.owner is not None)
+        end = view.owner.log_end
+        await self._wait_for(
+            f"the master to confirm its log up to {end}",
+            lambda view: view.owner is not None and view.owner.confirm_offset >= end,
+        )
 
     async def _back_up(self, roles):
         backups = self._directory / "backups"
@@ -197,6 +211,7 @@ class Chores:
             await self._wait_for(
                 "a new master", lambda view: verdict(view).owner not in {"", killed.label}
             )
+            await self._wait_until_readable()
         self._count("failovers after a kill")
         if roles.learner:
             await self._wait_for_member(roles.learner)
