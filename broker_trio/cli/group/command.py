@@ -28,6 +28,7 @@ from broker_trio.model.names import is_retry
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms, one_line, span_text
 from broker_trio.ops.views import balances as view
+from broker_trio.ops.views.attributes import attribute_lines, attributes_to_json
 from broker_trio.ops.views.groups import configs_to_json, lag_to_json
 from broker_trio.ops.views.lite import with_lite_backlogs
 
@@ -82,15 +83,19 @@ def list_groups(*, system: bool, target: ClusterTarget, as_json: bool) -> None:
 @click.argument("name", type=GroupName())
 @cluster_command
 def describe(*, name: str, target: ClusterTarget, as_json: bool) -> None:
-    """Show the group's settings on each broker.
+    """Show the group's settings and attributes on each broker.
 
     Brokers do not synchronise these settings, so check any difference.
     """
     asked = run(target, lambda cluster: cluster.admin.groups.asked(name))
     problems = reasons(asked.problems)
-    tree = {**configs_to_json(name, asked.answers), **({"problems": problems} if problems else {})}
+    tree = configs_to_json(name, asked.answers) | {"attributes": attributes_to_json(asked.answers)}
+    if problems:
+        tree["problems"] = problems
     print_result(tree, lambda: print_configs(name, asked.answers), as_json=as_json)
     if not as_json:
+        for line in attribute_lines(asked.answers):
+            click.echo(line)
         say_problems(problems)
 
 
@@ -191,7 +196,8 @@ def lag_table(lags: Mapping[str, Lag], moved: Moved, *, show_all: bool = True) -
     rows = [tuple(row[at] for at in shown) for row in rows]
     columns = tuple(columns[at] for at in shown)
     problems = next((each.problems for each in lags.values()), {})
-    table = make_table("", columns, rows, empty="no group has consumed anything")
+    empty = f"{next(iter(lags))} has not" if len(lags) == 1 else "no group has"
+    table = make_table("", columns, rows, empty=f"{empty} consumed anything")
     return Group(table, *pause_lines(lags), *problem_lines(problems))
 
 

@@ -24,6 +24,7 @@ from broker_trio.model.errors import ClientError
 from broker_trio.model.route import MASTER_ID, TopicRouteData
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import age_text, now_ms
+from broker_trio.ops.views.attributes import attribute_lines, attributes_to_json
 from broker_trio.ops.views.topics import (
     TopicSettings,
     counters_of,
@@ -106,7 +107,7 @@ def overview_table(rows: list[dict[str, Any]], moved: Moved) -> RenderableType:
 def describe(*, name: str, options: WatchOptions) -> None:
     """Show each queue: bounds, rate, last message.
 
-    Also shows the topic's retention, and names its attributes that have no effect.
+    Also shows the topic's retention and attributes, and names those that have no effect.
     """
     watch = Watch(
         lambda cluster: read_description(cluster, name),
@@ -138,6 +139,7 @@ def description_to_json(name: str, found: TopicDescription) -> dict[str, Any]:
     settings = found.settings
     return {
         **state_to_json(name, found.state),
+        "attributes": None if settings is None else attributes_to_json(settings.configs),
         "no_effect": None if settings is None else list_ignored(name, settings),
         "retention": None if settings is None else retention_to_json(settings),
     }
@@ -154,9 +156,11 @@ def state_table(name: str, found: TopicDescription, moved: Moved) -> RenderableT
     if found.settings is None:
         notes = ["its attributes were not checked"]
     else:
-        notes = retention_lines(retention_to_json(found.settings)) + list_ignored(
-            name, found.settings
-        )
+        notes = [
+            *retention_lines(retention_to_json(found.settings)),
+            *attribute_lines(found.settings.configs),
+            *list_ignored(name, found.settings),
+        ]
     now = now_ms()
     rows: list[tuple[object, ...]] = [
         (
