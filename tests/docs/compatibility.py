@@ -120,6 +120,7 @@ The official gRPC clients connect to [our proxy](clients.md).
 ## Attributes of topics and groups
 
 These are all attributes and settings that Apache RocketMQ 5.5.1 has for a topic or a group.
+The names with a dot are attributes.
 `topic describe`, `group describe`, `doctor` and `migrate check` name each value that has no effect.
 `migrate check` counts those marked `weaker` as weaker settings.
 Creating a static, `BatchCQ` or `COMPACTION` topic is refused, and so is an unknown attribute: those

@@ -52,7 +52,7 @@ TOPIC_EFFECTS: Final[dict[str, str | NoEffect]] = {
     ),
     RESERVE_TIME: "the topic's retention in hours. "
     "There is no tiered storage: above `store.retention_hours` it has no effect, and is `weaker`",
-    lite.LITE_EXPIRATION: "idle lite topics are deleted",
+    lite.LITE_EXPIRATION: "lite topics are deleted after this many idle minutes",
     STATIC: NoEffect(None, "a static topic becomes an ordinary one, with other queues and offsets"),
     "readQueueNums": "the queues that consumers read",
     "writeQueueNums": "the queues that producers send to",
