@@ -233,9 +233,8 @@ class Faults:
             self._freeze(host, frozen=False)
         if units := self._list_stalled_units(host.name):
             for unit in units:
-                self._signal(
-                    host.name, unit, "CONT", check=False
-                )  # It may have been stopped since.
+                # The unit may have been stopped since.
+                self._signal(host.name, unit, "CONT", check=False)
             self._note_stalled_units(host.name, set())
         self.limit(host.name, "none")
         for filled in self._fill_files(host):
