@@ -26,7 +26,7 @@ class SameAsKey(NamedTuple):
     is_replaced: bool = True
 
 
-class KeyValues(NamedTuple):
+class PossibleValues(NamedTuple):
     """The `values` of a key that agree with all that was read so far, and their first `source`."""
 
     values: list[object]
@@ -86,7 +86,7 @@ def read_declared(kind: Kind, entry: Mapping[str, Any]) -> DeclaredEntry:
     still apply. It is no error, because inventories for 0.12.0 could have anything there.
     """
     attributes = {}
-    possible = {key: KeyValues([value], f"{key}: {value}") for key, value in entry.items()}
+    possible = {key: PossibleValues([value], f"{key}: {value}") for key, value in entry.items()}
     replacing = set()
     ignored = []
     for name, written in entry["attributes"].items():
@@ -110,7 +110,7 @@ def read_declared(kind: Kind, entry: Mapping[str, Any]) -> DeclaredEntry:
     return DeclaredEntry({**entry, **keys, "attributes": attributes}, ignored)
 
 
-def _narrow(known: KeyValues | None, same: SameAsKey, attribute: str) -> KeyValues:
+def _narrow(known: PossibleValues | None, same: SameAsKey, attribute: str) -> PossibleValues:
     """Keep the values of a key that agree with one more attribute. Raises `ValueError`."""
     values, source = known or (list(same.agreeing), attribute)
     try:
@@ -120,7 +120,7 @@ def _narrow(known: KeyValues | None, same: SameAsKey, attribute: str) -> KeyValu
         raise ValueError(f"{attribute}: {error}") from None
     if known and not values:
         raise ValueError(f"{attribute} contradicts {source}; delete one")
-    return KeyValues(values, source)
+    return PossibleValues(values, source)
 
 
 def _read_key(key: str, value: object) -> object:
