@@ -72,8 +72,8 @@ groups:
           description: "A queue has used {{ $value | humanizePercentage }} of the group's filter wait."
           next: "broker-trio group why {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-lag
-          panel: "Different subscriptions"
-          panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=571956{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
+          panel: "Filter wait"
+          panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=559638{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook ConsumerFilterWaitLong
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}ConsumerFilterWaitLong{{ end }}"
           symptoms: broker-trio runbook Symptoms

@@ -123,17 +123,25 @@ def _balances(board: Dashboard) -> None:
         "Messages by state",
         "The balance of the chosen groups, as `broker-trio group lag` prints it. A figure that a master does not know is left out.",
         q(f"sum by (state) (brokertrio_consumer_messages{{{GROUPS}}})" + or_none("state", "no balance"), "{{state}}"),
+        width=6,
     )  # fmt: skip
     board.graph(
         "Skipped messages",
         "Messages that a group has passed without getting them, by cause. A step up is a new skip.",
         q(f"sum by (topic, consumer_group, cause) (brokertrio_consumer_skipped_messages{{{GROUPS}}})" + or_none("cause"), "{{consumer_group}} {{topic}} {{cause}}"),
+        width=6,
     )  # fmt: skip
     board.graph(
         "Different subscriptions",
-        "Sets of topics and filters among the members of a group that do not agree, and the used share of its filter wait. From 1 on, that wait is over.",
+        "Sets of topics and filters among the members of a group that do not agree.",
         q('max by (consumer_group) (brokertrio_consumer_subscriptions{[n],consumer_group=~"$group"})' + or_none("consumer_group"), "{{consumer_group}}"),
-        q('max by (consumer_group) (brokertrio_consumer_filter_wait_ratio{[n],consumer_group=~"$group"})' + or_none("consumer_group"), "{{consumer_group}} wait"),
+        width=6,
+    )  # fmt: skip
+    board.graph(
+        "Filter wait",
+        "The share of a group's filter wait that a queue has used. At 100% that wait is over.",
+        q('max by (consumer_group) (brokertrio_consumer_filter_wait_ratio{[n],consumer_group=~"$group"})' + or_none("consumer_group"), "{{consumer_group}}"),
+        unit="percentunit", width=6,
     )  # fmt: skip
 
 
