@@ -47,13 +47,15 @@ def count_threads():
 async def test_limit_is_announced_for_as_long_as_the_worker_runs(
     system, monkeypatch, is_supervised, is_signal_free
 ):
-    monkeypatch.setattr(signal, "getsignal", lambda _: signal.SIG_DFL if is_signal_free else print)
     monkeypatch.setattr(os, "cpu_count", lambda: 4)
     monkeypatch.setattr(watchdog, "TICK_S", 60)
     reading, writing = os.pipe()
-    dog = Watchdog([make_group("g", 0, 25)], pytest.fail, writing if is_supervised else None)
-    async with dog.watching(None):
-        assert count_threads() == 1
+    # Trio asks `getsignal` at its end, and would leave its handler of Ctrl-C to later tests.
+    with monkeypatch.context() as patch:
+        patch.setattr(signal, "getsignal", lambda _: signal.SIG_DFL if is_signal_free else print)
+        dog = Watchdog([make_group("g", 0, 25)], pytest.fail, writing if is_supervised else None)
+        async with dog.watching(None):
+            assert count_threads() == 1
     os.close(writing)
     with os.fdopen(reading, "rb") as pipe:
         limits = [float(line.removeprefix(PULSE)) for line in pipe]
