@@ -22,6 +22,9 @@ TOPIC = "orders"
 REMOTING = [(client, mode) for client in (JAVA_4, JAVA_5, GO) for mode in ("sync", "async")]
 # What Flood.java and go/flood report of a send that has returned normally without SEND_OK.
 RETURNED_A_STATUS = ("IllegalStateException: FLUSH_", "IllegalStateException: SLAVE_", "status ")
+# A send must arrive within the timeout, or it is refused. On a busy machine, a JVM needs seconds
+# for its first one. Go's client is quick, but waits only 3 s for the response.
+SLAVE_TIMEOUTS_MS = {JAVA_4: 12_000, JAVA_5: 12_000, GO: 2_000}
 
 
 @pytest.fixture
@@ -79,8 +82,10 @@ def test_send_returns_normally_only_if_the_new_master_has_its_message(cables, pa
     assert failures.count or raw.count_stored(pair.b.address, TOPIC)
 
 
-@pytest.mark.parametrize("slave_timeout_ms", [2_000])
-@pytest.mark.parametrize(("client", "mode"), REMOTING)
+@pytest.mark.parametrize(
+    ("client", "mode", "slave_timeout_ms"),
+    [(client, mode, SLAVE_TIMEOUTS_MS[client]) for client, mode in REMOTING],
+)
 def test_only_its_status_shows_that_a_send_has_one_copy(cables, pair, sender):
     """This is why the production checklist tells the users of these clients to check it."""
     cables.cut("a", "b")
