@@ -36,6 +36,7 @@ POMS: Final = {
 PATIENT: Final = "-Dcom.rocketmq.remoting.client.connect.timeout=20000"
 KEEPS_SOCKET: Final = "-Dcom.rocketmq.remoting.client.closeSocketIfTimeout=false"
 RETRIES_BUSY: Final = "-DretriesBusy=true"
+ONE_SENDING_THREAD: Final = "-XX:ActiveProcessorCount=1"  # Java has one for each core.
 MORE_RETRIES: Final = "-retries=4"
 FREQUENT_HEARTBEATS: Final = "-DheartbeatMs=500"
 FREQUENT_LOCKS: Final = "-Drocketmq.client.rebalance.lockInterval=300"

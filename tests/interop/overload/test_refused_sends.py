@@ -27,7 +27,14 @@ from tests.interop.overload.refusals import (
     ROWS,
     WITH_RETRY,
 )
-from tests.interop.overload.senders import MORE_RETRIES, RETRIES_BUSY, Job, sender_of
+from tests.interop.overload.senders import (
+    GO,
+    MORE_RETRIES,
+    ONE_SENDING_THREAD,
+    RETRIES_BUSY,
+    Job,
+    sender_of,
+)
 from tests.interop.pairs import PROBE, Pair, Probe
 from tests.ports import take_port
 from tests.waiting import wait_for
@@ -93,9 +100,12 @@ class Site:
             driver = self._grpc_driver(GRPC_LANGUAGES[job.client])
             with closing(GrpcClient(driver, "producer", options)) as client:
                 return count_errors(lambda: client.send(topic, "hello"), ClientError)
+        if job.client != GO:
+            # Each thread begins at a random queue, so two would not send once to every queue.
+            job = job._replace(options=(*job.options, ONE_SENDING_THREAD))
         with sender_of(job, self.nameserver, topic, self._directory) as sender:
             failed = sender.send_all().count
-            wait_for(lambda: raw.count_stored(self._sound, topic) >= 3, "the one-way sends")
+            wait_for(lambda: raw.count_stored(self._sound, topic) >= SENDS // 2, "half the sends")
             sender.shut_down()
         return failed
 
