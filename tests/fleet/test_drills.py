@@ -1,8 +1,8 @@
 """One drill on hosts for each way of injecting a fault, watched by the deployed Prometheus.
 
-`kill` and `restart` run in test_journey.py and test_drill_safety.py, and `mute` here beside Java.
-The other drills differ only in their targets and times, and tests/interop/test_drill.py runs them
-on one machine.
+`kill` and `restart` run in test_journey.py and test_drill_safety.py, `step_in` in
+test_three_replicas.py, and `mute` here beside Java. The other drills differ only in their targets
+and times, and tests/interop/test_drill.py runs them on one machine.
 """
 
 import os
@@ -48,7 +48,13 @@ PAGES: Final = {
     "overload": frozenset(),
 }
 """The drills that run here, with the pages that each fault may raise; any other is a false one."""
-ELSEWHERE: Final = ("kill_master", "rolling_restart", "lose_nameserver", "cut_from_nameservers")
+ELSEWHERE: Final = (
+    "kill_master",
+    "kill_two_masters",
+    "rolling_restart",
+    "lose_nameserver",
+    "cut_from_nameservers",
+)
 
 
 def test_every_way_of_injecting_a_fault_runs_on_hosts() -> None:
