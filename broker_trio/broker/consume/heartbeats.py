@@ -123,10 +123,7 @@ class HeartbeatRequests:
             )
             self._sessions.leave(member, request.session)
         if header.consumer_group:
-            member = GroupMembership(
-                is_consumer=True, group=header.consumer_group, client_id=client_id
-            )
-            self._sessions.leave(member, request.session)
+            self._sessions.unregister_consumer(header.consumer_group, client_id, request.session)
         return Response()
 
     def consumer_list(

@@ -88,6 +88,7 @@ class Sessions:
         self.channels = 0
         self.subscription_bytes = 0
         self.on_change: list[Callable[[str], None]] = []  # after a consumer's heartbeat or leaving
+        self.on_unregister: list[Callable[[Session, str], None]] = []  # with the consumer group
         self.each_second: list[Callable[[], Slices[None]]] = []
         self._held = held
         self._offsets: ConsumerOffsets
@@ -433,6 +434,12 @@ class Sessions:
             self._finish_leaving(group)
         elif not channels:
             del self.producers[name]
+
+    def unregister_consumer(self, group: str, client_id: str, session: Session) -> None:
+        """Remove a consumer at its own request. Its connection may stay open."""
+        self.leave(GroupMembership(is_consumer=True, group=group, client_id=client_id), session)
+        for hook in self.on_unregister:
+            hook(session, group)
 
     def _finish_leaving(self, group: OnlineGroup) -> None:
         """Tell the remaining consumers to rebalance, or forget a group that has none."""

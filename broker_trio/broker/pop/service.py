@@ -79,6 +79,7 @@ class BrokerPop:
         self.acks = AckRequests(state, self.dead_letters, groups)
         self._proxies = ProxyRoster(state.table, sessions)
         groups.on_resume.append(state.waiting.wake_all)
+        sessions.on_unregister.append(state.waiting.consumer_unregistered)
         waits.on_recheck.append(state.waiting.wake)
 
     def routes(self) -> tuple[Route[Any], ...]:

@@ -178,6 +178,12 @@ class WaitingPops:
         for poll in list(self._by_session.get(session.id, {}).values()):
             self._finish(poll, PARKED)
 
+    def consumer_unregistered(self, session: Session, group: str) -> None:
+        """Respond to its waiting requests, or its filter would still skip the group's messages."""
+        for poll in list(self._by_session.get(session.id, {}).values()):
+            if poll.group == group:
+                self._finish(poll, poll.respond_empty(False))
+
     def end_polls(self, group: str, topic: str, client_id: str) -> None:
         """Respond to the waiting requests of a client that has left, so they reserve nothing."""
         line = self._find_line(group, topic)

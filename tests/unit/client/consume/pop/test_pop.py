@@ -154,12 +154,44 @@ async def test_leaving_gives_messages_back_uncounted(rocketmq, is_cancelled):
 
 
 async def test_a_pop_that_outlives_its_subscription_keeps_no_message(rocketmq):
+    rocketmq.parts().sessions.on_unregister.clear()  # as in 0.12.0, where the pop goes on waiting
     async with rocketmq.connect() as mq:
         async with mq.subscribe("jobs", **POP) as jobs:
             assert await next_within(jobs, 0.5) is None
         await send(rocketmq, "a")
         async with member(rocketmq) as jobs:
             assert (await next_within(jobs, 0.5)).attempt == 1
+
+
+async def test_a_member_that_has_left_skips_no_message_by_its_filter(rocketmq):
+    async with rocketmq.connect() as mq:
+        async with mq.subscribe("jobs", filter="old", **POP) as jobs:
+            assert await next_within(jobs, 0.5) is None  # now its pop waits at the broker
+        await mq.send("jobs", "a", tag="new")
+        async with mq.subscribe("jobs", filter="new", **POP) as jobs:
+            message = await next_within(jobs, 3)
+    assert message is not None
+    assert message.body == b"a"
+
+
+async def test_leaving_ends_no_pop_of_another_member_or_group(rocketmq):
+    lines = rocketmq.parts().pop.state.waiting.lines
+
+    def find_waiting():
+        return {poll for line in lines["jobs"].values() for poll in line.pops.values()}
+
+    async with (
+        member(rocketmq) as other_member,
+        rocketmq.connect() as mq,
+        mq.subscribe("jobs", **POP | {"group": "other"}) as other_group,
+    ):
+        assert await next_within(other_member, 0.5) is None
+        assert await next_within(other_group, 0.5) is None
+        of_others = find_waiting()
+        async with mq.subscribe("jobs", **POP) as leaving:
+            assert await next_within(leaving, 0.5) is None
+            assert len(find_waiting()) == 3
+        assert find_waiting() == of_others
 
 
 async def test_an_ack_is_repeated_until_the_broker_is_back(rocketmq, caplog):
