@@ -373,8 +373,4 @@ class Ledger:
 
 def warm_up(fleet: Fleet, java: Driver) -> None:
     """The first sends of a cold JVM may time out on a busy machine, so no test counts them."""
-    before = fleet.stored()
-    load = java.start(fleet, "send", "until", TOPIC, 0, pause=80)
-    wait_for(lambda: fleet.stored() > before, "Java's first sends", 120)
-    java.ask(fleet, "enough", TOPIC)
-    load.result(60)
+    java.start(fleet, "send", "until", TOPIC, 0, once="yes").result(180)

@@ -252,6 +252,7 @@ public class Scenarios {
      * Send from eight threads until "enough TOPIC"; what was acknowledged is reported, failures are counted. pause= is
      * what a thread waits after an acknowledgement, gap the longest time without one, both in milliseconds.
      * stock= keeps the client's own retries and timeout; doubted counts the results other than SEND_OK.
+     * once= ends at the first acknowledgement.
      */
     static Object until(String topic, Map<String, String> opt) throws Exception {
         DefaultMQProducer p = new DefaultMQProducer("interop_until", Account.HOOK);
@@ -277,6 +278,7 @@ public class Scenarios {
                         SendResult r = p.send(new Message(topic, body.getBytes(StandardCharsets.UTF_8)));
                         if (r.getSendStatus() == SendStatus.SEND_OK) {
                             acked.add(body);
+                            if (opt.containsKey("once")) enough.set(true);
                             long now = System.currentTimeMillis(), before = last.getAndSet(now);
                             if (before > 0) gap.accumulateAndGet(now - before, Math::max);
                         } else doubted.incrementAndGet();
