@@ -49,14 +49,18 @@ async def clogged_pair(network: Network, address: str) -> Pair:
 
 
 async def fill(end: trio.abc.Stream) -> bool:
-    """Send until one send waits; whether any was completed."""
+    """Send until one send waits; whether there was room."""
     has_sent = False
-    while True:
-        with trio.move_on_after(0.02) as scope:
-            await end.send_all(CHUNK)
-        if scope.cancelled_caught:
-            return has_sent
+    while await sends_at_once(end, CHUNK):
         has_sent = True
+    # Where Python lacks TCP_NOTSENT_LOWAT, a waiting send is not woken for a little room.
+    return await sends_at_once(end, b"x") or has_sent
+
+
+async def sends_at_once(end: trio.abc.Stream, data: bytes) -> bool:
+    with trio.move_on_after(0.02) as scope:
+        await end.send_all(data)
+    return not scope.cancelled_caught
 
 
 def peer_address(stream: trio.abc.Stream) -> str:
