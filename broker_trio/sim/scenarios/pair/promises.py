@@ -223,7 +223,7 @@ async def power(cell: Cell) -> None:
         await cell.run.up(cell.master)  # it lacks acknowledged messages, a loss that C allows
         return
     if not both:
-        await _back_or_promoted(cell)
+        await _back_or_promoted(cell, is_back_empty=cell.run.mode.letter == "C")
         return
     await cell.pair.end(cell.slave, power=True)
     await trio.sleep(SLACK_S)
@@ -233,7 +233,8 @@ async def power(cell: Cell) -> None:
         await cell.acknowledged()
 
 
-async def _back_or_promoted(cell: Cell) -> None:
+async def _back_or_promoted(cell: Cell, *, is_back_empty: bool = False) -> None:
+    """A master that lost power with ASYNC_FLUSH counts as empty: its return ends no refusal."""
     if cell.degraded:
         await cell.only_by_an_accepted_loss()
     elif cell.rng.random() < 0.5:
@@ -241,6 +242,11 @@ async def _back_or_promoted(cell: Cell) -> None:
         await cell.promote()
         took = trio.current_time() - begun
         cell.claim(cell.two or took >= WAIT_S, f"two masters: it wrote after {took:.3f} s")
+    elif is_back_empty:
+        await cell.run.up(cell.master)
+        await cell.never_writes(cell.master, WAIT_S + SLACK_S)
+        await cell.promote()
+        return
     await cell.run.up(cell.master)
     await cell.acknowledged()
 
