@@ -54,7 +54,8 @@ async def fill(end: trio.abc.Stream) -> bool:
     while await sends_at_once(end, CHUNK):
         has_sent = True
     # Where Python lacks TCP_NOTSENT_LOWAT, a waiting send is not woken for a little room.
-    return await sends_at_once(end, b"x") or has_sent
+    has_room_left = await sends_at_once(end, b"x")
+    return has_sent or has_room_left
 
 
 async def sends_at_once(end: trio.abc.Stream, data: bytes) -> bool:

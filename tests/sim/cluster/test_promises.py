@@ -18,7 +18,7 @@ from broker_trio.model.errors import Refused
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.promises import BETWEEN, BOTH, FAULTS, NAMESERVERS, SLAVE, Cells, Reached
 from broker_trio.sim.scenarios.catalogue import run
-from broker_trio.sim.scenarios.pair.promises import ROWS, pair_promises
+from broker_trio.sim.scenarios.pair.promises import ROWS
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import Node, World
 from tests.docs.promise_tables import PROOF, named, table_of
@@ -231,4 +231,4 @@ def test_the_columns_are_the_faults() -> None:
 @pytest.mark.medium
 def test_master_that_lost_power_with_async_flush_waits_for_a_promotion() -> None:
     """In this seed of row C, the master returns before anybody promotes its slave."""
-    simulate(148_412_169, pair_promises)
+    run("pair_promises", 148_412_169)
