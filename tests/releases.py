@@ -25,8 +25,9 @@ COMMITS: Final = {
     "0.10.0": "0c58bc4e",
     "0.11.0": "cb9d8551",
     "0.12.0": "ba5dc1e1",
+    "0.13.0": "ab63a1b3",
 }
-PREVIOUS_VERSION: Final = "0.12.0"
+PREVIOUS_VERSION: Final = "0.13.0"
 
 
 @cache

@@ -31,7 +31,16 @@ from tests.unit.ops.backup.directory.backup_host import run_backup, run_restore
 from tests.waiting import until, wait_for
 
 pytestmark = pytest.mark.slow
-FORMATS = {"0.4.0": 1, "0.7.0": 2, "0.8.0": 3, "0.9.0": 4, "0.10.0": 5, "0.11.0": 6, "0.12.0": 6}
+FORMATS = {
+    "0.4.0": 1,
+    "0.7.0": 2,
+    "0.8.0": 3,
+    "0.9.0": 4,
+    "0.10.0": 5,
+    "0.11.0": 6,
+    "0.12.0": 6,
+    "0.13.0": 6,
+}
 PROGRAM = str(Path(__file__).with_name("release_program.py"))
 EXPECTED = {
     1: {"orders": ORDERS[5:], "later": ["delay level"]},

@@ -29,6 +29,7 @@ Since010 = Annotated[T, Since("0.10")]
 Since011 = Annotated[T, Since("0.11")]
 Since012 = Annotated[T, Since("0.12")]
 Since013 = Annotated[T, Since("0.13")]
+Since014 = Annotated[T, Since("0.14")]
 
 
 def split_since(kind: Any) -> tuple[Any, str]:
