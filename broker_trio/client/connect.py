@@ -278,8 +278,7 @@ class Client:
         without its durability. It may therefore be stored twice; the option `resend_unknown=False`
         prevents that.
 
-        If no attempt reaches that durability, the message may be lost. The send then logs a warning
-        and returns a receipt that is not `complete`; with `require_complete` it raises
+        If no attempt reaches that durability, the message may be lost. The send then raises
         `NotDurable`.
 
         Raises `InvalidArgument` before anything is sent. Raises `NoRoute`, `Unreachable` or
@@ -331,8 +330,7 @@ class Client:
         The other arguments are those of `send`, and apply to all messages.
 
         Raises `InvalidArgument` before anything is sent, later `BatchFailed` with the receipts of
-        the pieces that were stored. Its cause is `NotDurable` if a piece stayed incomplete, and
-        either `require_complete` is set or no time is left for the later pieces.
+        the pieces that were stored. Its cause is `NotDurable` if a piece stayed incomplete.
         """
         return await self._sender().send_batch(
             topic,

@@ -136,7 +136,7 @@ class NoAnswer(ClientError):
 
 
 class NotDurable(ClientError):
-    """No attempt of a send reached the broker's durability: see the option `require_complete`.
+    """No attempt of a send reached the broker's durability.
 
     The message is stored, and may be delivered or lost. `receipts` has its incomplete receipt, or
     one for each message of a batch's piece.

@@ -68,9 +68,9 @@ class Options:
     """The same for a message that was stored without the broker's durability, as when the slave
     did not confirm it in time. None: as `resend_unknown`.
     """
-    require_complete: bool = False
-    """Whether a send raises `NotDurable` if no attempt reached the broker's durability. Set it in
-    production. False: the send logs a warning, and returns a receipt that is not `complete`.
+    require_complete: bool = True
+    """Whether a send raises `NotDurable` if no attempt reached the broker's durability. False:
+    it logs a warning, and returns a receipt that is not `complete`, whose message may be lost.
     """
     fault_window_s: float = 1.0
     """How long sends avoid a failed broker. Doubles with each probe that takes longer to fail."""

@@ -276,7 +276,6 @@ def client_options(timeout_s: float) -> "OptionNames":
         "call_timeout_s": timeout_s,
         "send_timeout_s": timeout_s,
         "send_attempts_max": 1,
-        "require_complete": True,
         "tracing": False,
     }
 

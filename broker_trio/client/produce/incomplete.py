@@ -1,7 +1,8 @@
 """Ends a send of which no attempt reached the broker's durability: it raises, or is reported.
 
-Such a message is stored, but a failover or a power loss may still take it. By default the send
-returns its incomplete receipt. Few programs look at receipts, so that is also counted and logged.
+Such a message is stored, but a failover or a power loss may still take it. So the send raises,
+unless the program has set `require_complete=False`. It then returns its incomplete receipt. Few
+programs look at receipts, so that is also counted and logged.
 """
 
 import logging
@@ -16,7 +17,7 @@ from broker_trio.remoting.rate_limited_log import LogLimit
 if TYPE_CHECKING:
     from broker_trio.client.routes.session import ClientSession
 
-ADVICE: Final = "connect(…, require_complete=True) raises instead"
+ADVICE: Final = "without require_complete=False the send would raise"
 
 
 @final
@@ -29,7 +30,7 @@ class IncompleteSends:
         self.count = 0
 
     def accept(self, error: NotDurable) -> tuple[Receipt, ...]:
-        """Report the error and return its receipts. With `require_complete`, raise it."""
+        """Raise the error. With `require_complete=False`, report it and return its receipts."""
         session = self._session
         if session.options.require_complete:
             raise error

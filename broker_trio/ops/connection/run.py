@@ -126,7 +126,6 @@ def client_of(
         send_attempts_max=attempts_max,
         resend_unknown=resend_unknown,
         resend_incomplete=True,
-        require_complete=True,
         connect=target.connecting,
         user=target.identity.user,
         secret=target.identity.secret,

@@ -100,7 +100,6 @@ def options_of(plan: WritingPlan, timeout_s: float) -> OptionNames:
         "send_timeout_s": timeout_s,
         "send_attempts_max": plan.attempts,
         "resend_unknown": plan.resend,
-        "require_complete": True,  # the ledger records incomplete receipts, and needs no warning
         "fault_window_s": FAULT_WINDOW_S,
         "fault_window_max_s": FAULT_WINDOW_S,
         "tracing": False,

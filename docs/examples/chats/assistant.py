@@ -3,7 +3,7 @@
 from broker_trio import Client, Delivered
 from broker_trio.worker import Worker
 
-app = Worker(require_complete=True)
+app = Worker()
 
 
 class ModelBusy(Exception):

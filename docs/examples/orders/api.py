@@ -42,7 +42,7 @@ async def check_transaction(message: Received) -> bool | None:
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     await asyncio.to_thread(database.create_tables)
     nameservers = os.environ.get("BROKER_TRIO_NAMESERVER", "127.0.0.1:9876")
-    async with connect(nameservers, require_complete=True) as mq:
+    async with connect(nameservers) as mq:
         mq.answer_checks(Topic.ORDERS, check_transaction, group="orders-api")
         app.state.mq = mq
         yield

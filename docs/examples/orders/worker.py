@@ -12,7 +12,7 @@ import shipping
 from events import OrderPaid, OrderPlaced, Topic
 
 log = logging.getLogger("orders")
-app = Worker(require_complete=True)
+app = Worker()
 app.include(deadlines.app)
 app.include(shipping.app)
 

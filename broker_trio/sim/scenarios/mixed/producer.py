@@ -55,7 +55,7 @@ def _note_receipt(message: ModelMessage, receipt: Receipt, *, is_delayed: bool) 
 
 @final
 class MixedProducer:
-    """One client that sends every form of message. It needs the option `require_complete`."""
+    """One client that sends every form of message."""
 
     def __init__(self, client: Client, model: DeliveryModel, tasks: trio.Nursery) -> None:
         self._client = client

@@ -13,6 +13,7 @@ from tests.unit.client.fake_net import CLOSING, FakeNet
 
 LATE = ResponseCode.FLUSH_SLAVE_TIMEOUT
 ALWAYS = [LATE] * 1_000
+LENIENT = {"require_complete": False}
 
 
 class LateNet(FakeNet):
@@ -69,11 +70,11 @@ async def test_incomplete_send_is_repeated_with_its_id(
 
 
 @each_send
-async def test_send_that_never_completes_is_returned_logged_and_counted(
+async def test_lenient_send_that_never_completes_is_returned_logged_and_counted(
     autojump_clock, caplog, send
 ):
     net, events = LateNet(*ALWAYS), []
-    async with net.client(on_event=events.append, send_timeout_s=4) as mq:
+    async with net.client(on_event=events.append, send_timeout_s=4, **LENIENT) as mq:
         receipts = await send(mq)
         assert (trio.current_time(), mq.incomplete_sends) == (4, len(receipts))
     copies = len(net.stored) // len(receipts)
@@ -84,19 +85,19 @@ async def test_send_that_never_completes_is_returned_logged_and_counted(
     (line,) = caplog.messages
     assert f"{receipts[0].message_id} of topic t is stored at b0, but may be lost" in line
     assert ("the batch" in line) == (send is send_two)
-    assert "require_complete=True" in line
+    assert "require_complete=False" in line
 
 
 async def test_warning_comes_once_a_minute_with_the_count(autojump_clock, caplog):
-    async with LateNet(*ALWAYS).client(send_timeout_s=25) as mq:
+    async with LateNet(*ALWAYS).client(send_timeout_s=25, **LENIENT) as mq:
         for _ in range(5):
             await send_one(mq)
     assert [line.rpartition(" ")[2] for line in caplog.messages] == ["1)", "4)"]
 
 
 @each_send
-async def test_strict_send_that_never_completes_raises(autojump_clock, caplog, send):
-    async with LateNet(*ALWAYS).client(require_complete=True) as mq:
+async def test_send_that_never_completes_raises_by_default(autojump_clock, caplog, send):
+    async with LateNet(*ALWAYS).client() as mq:
         with pytest.raises(BatchFailed if send is send_two else NotDurable) as raised:
             await send(mq)
         assert (mq.incomplete_sends, caplog.messages) == (0, [])
@@ -112,7 +113,7 @@ async def test_strict_send_that_never_completes_raises(autojump_clock, caplog, s
 async def test_later_failures_do_not_hide_the_stored_copy(autojump_clock, mood):
     net = LateNet(LATE)
     net.after_store = lambda _name: net.mood.update({"b0:10911": mood})
-    async with net.client(send_attempts_max=3) as mq:
+    async with net.client(send_attempts_max=3, **LENIENT) as mq:
         (receipt,) = await send_timer(mq)
     attempts = 2 if mood == ResponseCode.MESSAGE_ILLEGAL else 3
     assert (receipt.status, receipt.attempts) == (LATE.name, attempts)
@@ -130,7 +131,7 @@ async def test_later_failures_do_not_hide_the_stored_copy(autojump_clock, mood):
 )
 async def test_options_forbid_a_second_copy(autojump_clock, options, copies):
     net = LateNet(LATE)
-    async with net.client(**options) as mq:
+    async with net.client(**options, **LENIENT) as mq:
         (receipt,) = await send_one(mq)
     assert (len(net.stored), receipt.attempts, receipt.complete) == (copies, copies, copies == 2)
 
@@ -169,14 +170,14 @@ async def test_later_pieces_wait_for_the_repetition_of_an_earlier_one(autojump_c
 
 async def test_piece_that_uses_up_the_time_fails_its_batch(autojump_clock):
     net = LateNet(ResponseCode.SUCCESS, *ALWAYS)
-    async with net.client(batch_messages_max=1) as mq:
+    async with net.client(batch_messages_max=1, **LENIENT) as mq:
         with pytest.raises(BatchFailed, match=r"2 of 3 messages .* may be lost"):
             await mq.send_batch("t", list("abc"))
     assert set(net.bodies) == {b"a", b"b"}
 
 
 async def test_batch_goes_on_behind_an_incomplete_piece_while_it_has_time():
-    async with LateNet(LATE).client(batch_messages_max=1, resend_unknown=False) as mq:
+    async with LateNet(LATE).client(batch_messages_max=1, resend_unknown=False, **LENIENT) as mq:
         receipts = await mq.send_batch("t", list("ab"))
         assert ([one.complete for one in receipts], mq.incomplete_sends) == ([False, True], 1)
 
@@ -198,5 +199,7 @@ def test_asyncio_and_blocking_clients_repeat_and_count():
     net = LateNet(LATE)
     assert anyio.run(main, backend="asyncio").attempts == 2
     net = LateNet(LATE, LATE)
-    with blocking.connect(net.nameservers, connect=net.connect, send_attempts_max=2) as mq:
+    with blocking.connect(
+        net.nameservers, connect=net.connect, send_attempts_max=2, **LENIENT
+    ) as mq:
         assert (mq.incomplete_sends, mq.send("t", "x").attempts, mq.incomplete_sends) == (0, 2, 1)
