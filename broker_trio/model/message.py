@@ -16,7 +16,7 @@ from broker_trio.model.names import group_of
 
 PROPERTY_KEYS: Final = "KEYS"  # index keys, separated by spaces
 PROPERTY_TAGS: Final = "TAGS"
-PROPERTY_WAIT: Final = "WAIT"  # "false": do not wait for disk and copies
+PROPERTY_WAIT: Final = "WAIT"  # At "false", Apache's broker waits for no disk and no copy.
 PROPERTY_UNIQ_KEY: Final = "UNIQ_KEY"  # the client's message id, indexed
 PROPERTY_DELAY: Final = "DELAY"  # delay level, 1 to 18
 PROPERTY_REAL_TOPIC: Final = "REAL_TOPIC"  # the destination of a delayed, timed or half message

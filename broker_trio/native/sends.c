@@ -1,7 +1,7 @@
 /* Recognises sends with plain properties, which the broker stores without parsing them.
 
-   Plain properties are well-formed, have an alphanumeric UNIQ_KEY, no WAIT but "true", and no pair
-   that the broker must act on, such as a delay. `noticed` has the prefixes of those pairs.
+   Plain properties are well-formed, have an alphanumeric UNIQ_KEY, and no pair that the broker
+   must act on, such as a delay. `noticed` has the prefixes of those pairs.
    `plain_properties` is the C version of that function in wire/sends/plain.py. */
 
 #include "common.h"
@@ -26,7 +26,6 @@ bool is_plain(Span rest, const Noticed *noticed, Span *key, Span *tags) {
     while (rest.size) {
         Span pair = split(&rest, 2), value = pair, name = split(&value, 1);
         if (!name.size || !value.size || memchr(value.at, 1, value.size)) return false;
-        if (is_same(name, TEXT("WAIT")) && !is_same(value, TEXT("true"))) return false;
         if (is_same(name, TEXT("UNIQ_KEY"))) *key = value;
         if (is_same(name, TEXT("TAGS"))) *tags = value;
         for (const Span *one = noticed->beginnings; one < noticed->beginnings + noticed->count; one++)

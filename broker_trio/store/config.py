@@ -32,7 +32,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     index_items: int = 20_000_000  # keys in a key index file
     message_size_max: Bytes = 4 * MIB  # the largest message, in bytes
     flush_interval_ms: Milliseconds = 500  # ASYNC_FLUSH: time between fsyncs of the commit log
-    # SYNC_FLUSH: how long a send waits for its fsync before it gets FLUSH_DISK_TIMEOUT
+    # SYNC_FLUSH: how long a send waits for its fsync before it gets an error
     flush_timeout_ms: Milliseconds = 5_000
     queue_flush_interval_ms: Milliseconds = 1_000  # time between flushes of the consume queues
     # the key index is flushed once in this number of consume queue flushes

@@ -57,7 +57,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Sends to {{ $labels.node_id }} in {{ $labels.cluster }} time out waiting for the slave"
-          description: "{{ $value | humanize }} sends per second get FLUSH_SLAVE_TIMEOUT. Next: broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          description: "{{ $value | humanize }} sends per second fail, because the slave is late. Next: broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           next: "broker-trio pair status {{ $labels.node_id | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-broker
           panel: "Sends by durability"

@@ -254,7 +254,7 @@ tests:
     interval: 15s
     input_series:
       - {series: "rocketmq_rpc_latency_milliseconds_count{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",request_code=\"send_message_v2\",response_code=\"success\"}", values: "0+90x60"}
-      - {series: "rocketmq_rpc_latency_milliseconds_count{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",request_code=\"send_message_v2\",response_code=\"flush_slave_timeout\"}", values: "0+10x60"}
+      - {series: "rocketmq_rpc_latency_milliseconds_count{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",request_code=\"send_message_v2\",response_code=\"system_error\"}", values: "0+10x60"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"SendErrorRatio\",alertstate=\"firing\"})"
         eval_time: 6m
@@ -263,7 +263,7 @@ tests:
     interval: 15s
     input_series:
       - {series: "rocketmq_rpc_latency_milliseconds_count{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",request_code=\"send_message_v2\",response_code=\"success\"}", values: "0+9990x60"}
-      - {series: "rocketmq_rpc_latency_milliseconds_count{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",request_code=\"send_message_v2\",response_code=\"flush_slave_timeout\"}", values: "0+10x60"}
+      - {series: "rocketmq_rpc_latency_milliseconds_count{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",request_code=\"send_message_v2\",response_code=\"system_error\"}", values: "0+10x60"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"SendErrorRatio\",alertstate=\"firing\"})"
         eval_time: 6m

@@ -8,7 +8,7 @@ from typing import Any, final
 
 from broker_trio.broker.balance.dismissals import DismissalRecord, Dismissals
 from broker_trio.broker.groups.returned_letters import ReturnedLetters
-from broker_trio.broker.pair.acks import REMARKS, AckOutcome
+from broker_trio.broker.pair.acks import AckOutcome, refuse_late
 from broker_trio.broker.role import BrokerRole
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
@@ -121,7 +121,7 @@ class ReturnedRequests:
                 request.notes.compare(subject, before={"waiting": before}, after={"waiting": after})
                 outcome = await self._role.confirmed(log_end)
                 if outcome is not AckOutcome.OK:
-                    raise Refused(ResponseCode(outcome), f"the dismissal is {REMARKS[outcome]}")
+                    raise refuse_late("the dismissal is", outcome)
                 await self._dismissals.catch_up()
             return Response(ext=to_ext(DismissResponseHeader(count=before - after)))
 

@@ -19,16 +19,15 @@ on with `min_copies` 1. Rule numbers are those of docs/internals/failover-rules.
 Waiters are in log order and have equal timeouts, so only the first one needs to be checked. A burst
 has one waiter. If an ack covers only a part of the burst, that part is resolved at once.
 
-A late send is stored but not known to be safe. It gets FLUSH_DISK_TIMEOUT (10) if this disk was
-slow, SLAVE_NOT_AVAILABLE (11) if no slave is in sync, and FLUSH_SLAVE_TIMEOUT (12) if the slave's
-ack came too late or this replica lost the right to confirm. One that has stepped down sends none of
-these to a producer: see broker/produce/receipts.py.
+A late send is stored but not known to be safe. Its outcome is NOT_FLUSHED if this disk was slow,
+NO_SLAVE if no slave is in sync, and SLAVE_LATE if the slave's ack came too late or this replica
+lost the right to confirm.
 """
 
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Sequence
-from enum import IntEnum
+from enum import Enum
 from itertools import groupby
 from typing import Final, Protocol, final
 
@@ -43,17 +42,26 @@ from broker_trio.runtime.histogram import PUT_SECONDS, Histogram
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.replica import NO_BOUND
+from broker_trio.wire.sends.reply import LATE
 
 WAITERS_MAX: Final = 200_000
 
 
-class AckOutcome(IntEnum):
-    """Says how a wait ended. Each value is the response code of the send."""
+class AckOutcome(Enum):
+    """Says how a wait ended. Each value is the code with which Apache's broker would respond.
+
+    An outcome is no integer, so that it cannot become a response code by mistake: Java's and Go's
+    clients take all four for success.
+    """
 
     OK = ResponseCode.SUCCESS
     NOT_FLUSHED = ResponseCode.FLUSH_DISK_TIMEOUT
     NO_SLAVE = ResponseCode.SLAVE_NOT_AVAILABLE
     SLAVE_LATE = ResponseCode.FLUSH_SLAVE_TIMEOUT
+
+    @property
+    def apache_name(self) -> str:
+        return self.value.name
 
 
 OK: Final = AckOutcome.OK  # Python 3.11 looks up the members of an enum slowly.
@@ -73,6 +81,12 @@ REMARKS: Final = {
         "this broker lost the right to acknowledge with one copy"
     ),
 }
+
+
+def refuse_late(what: str, outcome: AckOutcome) -> Refused:
+    """Return the error for a write that was not confirmed. `what` ends with its verb."""
+    text = f"{what} {REMARKS[outcome]}"
+    return Refused(ResponseCode.SYSTEM_ERROR, text, {LATE: outcome.apache_name})
 
 
 class MustForward(Refused):

@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple, final
 
 import trio
 
-from broker_trio.broker.pair.acks import REMARKS, AckOutcome
+from broker_trio.broker.pair.acks import REMARKS, AckOutcome, refuse_late
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
 from broker_trio.broker.pop.popping import limit_invisible_ms
 from broker_trio.broker.pop.reservations import (
@@ -350,7 +350,7 @@ class AckRequests:
                 state.journal.write_if_possible()
             outcome = await state.role.confirmed(state.store.log.max_offset)
             if outcome is not AckOutcome.OK:
-                raise Refused(ResponseCode(outcome), f"the dead letter is {REMARKS[outcome]}")
+                raise refuse_late("the dead letter is", outcome)
             return Response()
 
         return later

@@ -17,7 +17,7 @@ from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.consume.filter_waits import FilterWaits
 from broker_trio.broker.consume.reading import ConsumerReader, parse_subscription, wanted_by
 from broker_trio.broker.counters import BrokerStats
-from broker_trio.broker.pair.acks import REMARKS, AckOutcome
+from broker_trio.broker.pair.acks import AckOutcome, refuse_late
 from broker_trio.broker.pop.choosing import QueueChooser
 from broker_trio.broker.pop.reservations import UNCOUNTED, WAITING
 from broker_trio.broker.pop.responses import build_response, pop_fields
@@ -29,7 +29,15 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SubscriptionGroupConfig, is_paused
 from broker_trio.model.subscription import SubscriptionData
-from broker_trio.remoting.dispatch import PARKED, Later, Parked, Request, Response, Route
+from broker_trio.remoting.dispatch import (
+    PARKED,
+    Later,
+    Parked,
+    Request,
+    Response,
+    Route,
+    error_response,
+)
 from broker_trio.wire.access.rights import GET, SUB, named
 from broker_trio.wire.headers.base import to_ext
 from broker_trio.wire.pop.headers import (
@@ -196,9 +204,8 @@ class PopRequests:
     ) -> None:
         outcome = await self._state.role.confirmed(self._state.store.log.max_offset)
         if outcome is not AckOutcome.OK:
-            response = Response(
-                outcome, f"the reservations of an ordered pop are {REMARKS[outcome]}"
-            )
+            late = refuse_late("the reservations of an ordered pop are", outcome)
+            response = error_response(late)
         if outcome is not AckOutcome.OK or request.session.closed:
             self._give_back(batch)
         request.respond(response)

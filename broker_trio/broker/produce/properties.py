@@ -61,7 +61,6 @@ class Scanned(msgspec.Struct, gc=False):
     uniq_key: bytes = b""
     has_keys: bool = False
     diverted_to: str = ""  # A half message or a timer waits in this system topic.
-    wait: bool = True
     delay_level: int = 0
     lite_topic: str = ""  # the value of __LITE_TOPIC, not checked yet
     refusal: Refused | None = None
@@ -111,9 +110,9 @@ class Scanner:
             stored = shape.before + key + shape.after
             return Scanned(stored, shape.tags_code, key, shape.has_keys, shape.diverted_to)
         scanned = self._scan_by_parsing(raw)
-        # Cache only what a shape can reproduce: the sender's own simple UNIQ_KEY, and neither
-        # WAIT=false nor a delay level, for which a shape has no fields.
-        if scanned.uniq_key == key and scanned.wait and not scanned.delay_level and key.isalnum():
+        # Cache only what a shape can reproduce: the sender's own simple UNIQ_KEY, and no delay
+        # level, for which a shape has no field.
+        if scanned.uniq_key == key and not scanned.delay_level and key.isalnum():
             self._cache_shape(without_key, scanned)
         return scanned
 
@@ -182,7 +181,6 @@ class Scanner:
         # A sender's position in a lite topic is dropped, because only the master assigns one.
         pairs = without_lite_position(parse_properties(raw))
         scanned = Scanned(pairs=pairs, lite_topic=pairs.get(PROPERTY_LITE_TOPIC, ""))
-        scanned.wait = pairs.get("WAIT", "true").lower() != "false"
         # Our client has sent both a timer and, for other brokers, a delay level. The timer wins.
         if OUR_PREFER_TIMER in pairs:
             pairs.pop("DELAY", None)

@@ -7,13 +7,16 @@
 
 A pair's epoch record says whether a send needs one copy or two.
 
-A message with WAIT=false never waits. A response is built when the wait ends, because the epoch
-record, and with it the meaning of SEND_OK, may have changed meanwhile. In a pair each response
-carries the counter of its epoch, by which a client can order the responses of different masters.
+A response is built when the wait ends, because the epoch record, and with it the meaning of
+SEND_OK, may have changed meanwhile. In a pair each response carries the counter of its epoch, by
+which a client can order the responses of different masters.
 
-The sends of Java and Go return normally at the codes of a late send (10, 11 and 12). So a master
-that has stepped down, and whose log may be cut, gives its waiting sends SYSTEM_ERROR instead. The
-response keeps its fields, by which our clients recognise it (`read_code` in wire/sends/reply.py).
+A *late* send is stored, but was not confirmed in time, so a failover may lose it. It gets
+SYSTEM_ERROR, because the sends of Java and Go return normally at Apache's codes for that (10, 11
+and 12). The response still has the message's position and Apache's code as fields, which our
+clients read (`read_code` in wire/sends/reply.py).
+
+The property WAIT is ignored: Spring's starter sets it to false without being asked.
 """
 
 from collections import deque
@@ -42,6 +45,8 @@ from broker_trio.wire.sends.reply import (
 )
 
 OK: Final = AckOutcome.OK  # Python 3.11 looks up the members of an enum slowly.
+SUCCESS: Final = ResponseCode.SUCCESS
+SYSTEM_ERROR: Final = ResponseCode.SYSTEM_ERROR
 STEPPED_DOWN: Final = (
     "stored here, but this broker is no longer the master, and the new one may lack the message: "
     "send it again"
@@ -54,7 +59,6 @@ class StoredSend(msgspec.Struct, gc=False):
     reply: ReplyValues
     sizes: Sequence[int]  # the bytes of each record
     log_end: int  # the commit-log offset at which the last record ends
-    wait: bool  # False if the sender has set WAIT=false
 
 
 class StoredBatch(msgspec.Struct):
@@ -111,7 +115,7 @@ class SendReceipts:
 
     def respond_when_confirmed(self, request: Request, stored: StoredSend) -> Response | Parked:
         """Return the response to a single send or a batch, or park it until it is confirmed."""
-        if not stored.wait or (self._role.acks is None and not self._store.is_sync):
+        if self._role.acks is None and not self._store.is_sync:
             self._counts.memory += 1
             return Response(frame=SendReply(self._build_suffix("memory"), stored.reply))
         request.command.body = b""  # The commit log has the body, so it is freed for the wait.
@@ -127,10 +131,9 @@ class SendReceipts:
             reply = SendReply(self._count_confirmed(1), stored.reply)
             request.respond(Response(frame=reply))
         else:
-            self._counts.fail(outcome, 1)
-            code, remark = self._describe_late(outcome)
-            reply = SendReply(self._build_late_suffix(stored.log_end), stored.reply)
-            request.respond(Response(code, remark, reply.ext()))
+            self._counts.fail(outcome.value, 1)
+            reply = SendReply(self._build_late_suffix(stored.log_end, outcome), stored.reply)
+            request.respond(Response(SYSTEM_ERROR, self._describe_late(outcome), reply.ext()))
 
     def respond_to_batch_when_confirmed(self, stored: StoredBatch) -> None:
         """Respond to each of the sends as soon as it is confirmed, which may be now."""
@@ -149,23 +152,23 @@ class SendReceipts:
                 columns = stored.reply_columns(stored.responded, alike_end)
                 value_count = len(columns) - 1  # The opaque is no value of a header field.
                 template = reply_template(serialize, suffix, value_count)
-                stored.respond(outcome, encode_replies(template, self._id_prefix, columns))
+                stored.respond(SUCCESS, encode_replies(template, self._id_prefix, columns))
             return
-        self._counts.fail(outcome, count)
-        code, remark = self._describe_late(outcome)
+        self._counts.fail(outcome.value, count)
+        remark = self._describe_late(outcome)
         for index in range(begin, end):  # Some of them may be on this disk, and others not.
             serialize = Serialize(stored.serializations[index])
-            sample = Command(code, remark=remark, serialize=serialize)
-            suffix = self._build_late_suffix(stored.log_ends[index])
+            sample = Command(SYSTEM_ERROR, remark=remark, serialize=serialize)
+            suffix = self._build_late_suffix(stored.log_ends[index], outcome)
             columns = stored.reply_columns(index, index + 1)
-            stored.respond(code, encode_doubts(sample, suffix, self._id_prefix, columns))
+            stored.respond(SYSTEM_ERROR, encode_doubts(sample, suffix, self._id_prefix, columns))
 
-    def _describe_late(self, outcome: AckOutcome) -> tuple[int, str]:
-        """Return the code and the remark for a send that was stored, but not confirmed."""
+    def _describe_late(self, outcome: AckOutcome) -> str:
+        """Return the remark for a send that was stored, but not confirmed."""
         acks = self._role.acks
         if acks is not None and acks.has_stepped_down:
-            return ResponseCode.SYSTEM_ERROR, STEPPED_DOWN
-        return outcome, REMARKS[outcome]
+            return STEPPED_DOWN
+        return f"{outcome.apache_name}: {REMARKS[outcome]}: send it again"
 
     def _count_confirmed(self, count: int) -> SendSuffix:
         """Count confirmed sends, and return the fields that state their durability."""
@@ -173,12 +176,12 @@ class SendReceipts:
         self._counts.add(durability, count)
         return self._build_suffix(durability)
 
-    def _build_late_suffix(self, log_end: int) -> SendSuffix:
+    def _build_late_suffix(self, log_end: int, outcome: AckOutcome) -> SendSuffix:
         """Return the response fields for a send that timed out, with its local durability."""
         is_on_disk = self._store.is_sync and self._store.own_end >= log_end
-        return self._build_suffix("disk" if is_on_disk else "memory")
+        return self._build_suffix("disk" if is_on_disk else "memory", outcome.apache_name)
 
-    def _build_suffix(self, durability: str) -> SendSuffix:
+    def _build_suffix(self, durability: str, late: str = "") -> SendSuffix:
         acks = self._role.acks
         epoch = "" if acks is None else str(acks.epoch_counter)
-        return self._cached_suffix(durability, epoch)
+        return self._cached_suffix(durability, epoch, late)

@@ -309,7 +309,6 @@ class Send:
             reply=reply,
             sizes=(appended.size,),
             log_end=appended.next_physical_offset,
-            wait=scanned.wait,
         )
 
     def _rewrite_retry(
@@ -356,17 +355,14 @@ class Send:
             draft.body = encode_batch(
                 [BatchItem(item.flag, item.body, scanned.stored) for item, scanned in items]
             )
-            wait = all(scanned.wait for _, scanned in items)
         else:
             draft.properties = added
-            wait = True
         batch = appender.append_batch(draft)
         ids = message_ids(self._id_prefix_bytes, batch.units)
         return StoredSend(
             reply=(ids, draft.queue_id, batch.head.queue_offset),
             sizes=batch.sizes(),
             log_end=batch.end,
-            wait=wait,
         )
 
     def _scan_batch(self, target: SendTarget, body: bytes) -> list[ScannedItem]:
@@ -409,7 +405,6 @@ class Send:
             reply=(ids, draft.queue_id, appended.queue_offsets[0]),
             sizes=appended.sizes(),
             log_end=appended.bounds[-1],
-            wait=all(scanned.wait for _, scanned in items),
         )
 
 

@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple, final
 
 import trio
 
-from broker_trio.broker.pair.acks import REMARKS, MustForward
+from broker_trio.broker.pair.acks import REMARKS, AckOutcome, MustForward
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.transactions import records
 from broker_trio.broker.transactions.history import TransactionFate, TransactionHistory
@@ -73,6 +73,15 @@ def check_sender(header: EndTransactionRequestHeader, key: TransactionKey) -> No
     if not is_named or header.real_topic not in (None, key.topic):
         text = f"the half message at {header.commit_log_offset} is not {header.msg_id[:80]!r}"
         raise Refused(ResponseCode.SYSTEM_ERROR, text)
+
+
+def _report_outcome(request: Request, outcome: AckOutcome) -> None:
+    """Respond to a stored decision. Clients repeat a late one: SYSTEM_ERROR would be final."""
+    if outcome is AckOutcome.OK:
+        request.respond(Response())
+    else:
+        text = f"the decision is {REMARKS[outcome]}"
+        request.respond(Response(ResponseCode.SERVICE_NOT_AVAILABLE, text))
 
 
 @final
@@ -273,10 +282,7 @@ class TransactionRequests:
         """Respond once the commit log, up to its present end, is as durable as a send."""
         if request.command.is_oneway or (self._role.acks is None and not self._store.is_sync):
             return Response()
-        self._role.when_confirmed(
-            self._store.log.max_offset,
-            lambda outcome: request.respond(Response(outcome, REMARKS.get(outcome))),
-        )
+        self._role.when_confirmed(self._store.log.max_offset, partial(_report_outcome, request))
         return PARKED
 
     # -- waiting ----------------------------------------------------------------------------------

@@ -14,14 +14,9 @@ from typing import Final, NamedTuple, Self
 
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import ClientClosed, InvalidArgument
+from broker_trio.wire.sends.reply import LATE_CODES
 
-INCOMPLETE: Final = frozenset(
-    {
-        ResponseCode.FLUSH_DISK_TIMEOUT,
-        ResponseCode.SLAVE_NOT_AVAILABLE,
-        ResponseCode.FLUSH_SLAVE_TIMEOUT,
-    }
-)
+INCOMPLETE: Final = frozenset(LATE_CODES.values())
 """The codes of a write that the broker stored, but not as durably as it is configured for."""
 STORED: Final = INCOMPLETE | {ResponseCode.SUCCESS}
 """The codes with which a broker answers the send of a message that it stored."""

@@ -146,7 +146,7 @@ class Calls:
     def _raise_if_refused(
         self, address: str, code: RequestCode, response: Command, accept: Collection[int]
     ) -> None:
-        response.code = read_code(response)  # a replaced master hides a stored send in an error
+        response.code = read_code(response)  # our masters report a late send as an error
         if response.code in accept:
             return
         if response.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED and code in OF_NAMESERVERS:

@@ -14,6 +14,7 @@ from typing import Final, final
 import anyio
 import trio
 
+from broker_trio.client.produce.receipt import STORED
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import ClientError
 from broker_trio.ops.drill.catalogue import FLOOD_TOPIC
@@ -22,6 +23,7 @@ from broker_trio.runtime.ambient import wall_ms
 from broker_trio.wire.frames.command import Command, Ext
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
+from broker_trio.wire.sends.reply import read_code
 
 CONNECTIONS: Final = 8
 """Each gets an equal share of the master. With many, the ledger's share would be below its rate."""
@@ -30,10 +32,6 @@ QUEUES: Final = 4
 MESSAGE_BYTES: Final = 384  # an upper bound on disk use, with queue and index entries
 READ_BYTES: Final = 16 << 10  # Longer reads would delay the ledger, which shares the event loop.
 REFUSED_PAUSE_S: Final = 0.2
-# After both timeouts the message is in the master's log too, and so takes disk space.
-STORED: Final = frozenset(
-    {ResponseCode.SUCCESS, ResponseCode.FLUSH_DISK_TIMEOUT, ResponseCode.FLUSH_SLAVE_TIMEOUT}
-)
 BROKEN: Final = (OSError, anyio.EndOfStream, anyio.BrokenResourceError, ClientError)
 
 
@@ -113,7 +111,7 @@ class SendFlood:
         for _ in range(count):
             while (response := frames.next_command()) is None:
                 frames.receive_data(await stream.receive(READ_BYTES))
-            if response.code in STORED:
+            if read_code(response) in STORED:  # A late send takes disk space too.
                 self.stored += 1
             elif response.code == ResponseCode.SYSTEM_BUSY:
                 refused += 1

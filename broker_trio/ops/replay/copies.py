@@ -40,7 +40,7 @@ DROPPED: Final = frozenset(
 """The properties that a copy leaves out.
 
 The broker sets some of them anew. The others would make it treat the copy as delayed or as part of
-a transaction, or acknowledge it before it is durable.
+a transaction, or make Apache's broker acknowledge it before it is durable.
 """
 
 

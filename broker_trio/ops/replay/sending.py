@@ -18,6 +18,7 @@ from broker_trio.client.admin.asking import AT_ONCE
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.problems import NoSuchBroker
 from broker_trio.client.errors import BrokerRefused, NoAnswer
+from broker_trio.client.produce.receipt import INCOMPLETE
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.names import TBW102
 from broker_trio.ops.errors import Failure, OutcomeUnknown
@@ -33,14 +34,6 @@ WAITING_BYTES_MAX: Final = 4 << 20
 WAITING_MAX: Final = 2_000
 PATIENCE_S: Final = 30.0  # A failover or a quota refuses sends for less than this.
 RETRY_S: Final = 0.5
-# After these the batch is stored, but less durably than configured, so a retry would double it.
-STORED_UNCONFIRMED: Final = frozenset(
-    {
-        ResponseCode.FLUSH_DISK_TIMEOUT,
-        ResponseCode.SLAVE_NOT_AVAILABLE,
-        ResponseCode.FLUSH_SLAVE_TIMEOUT,
-    }
-)
 RESUME: Final = "once the broker is healthy, run the same command: it sends only what is missing"
 
 
@@ -118,7 +111,7 @@ class CopySender:
             except NoAnswer as error:
                 raise OutcomeUnknown(f"the replay has stopped: {error}", RESUME) from error
             except BrokerRefused as refusal:
-                if refusal.code in STORED_UNCONFIRMED:
+                if refusal.code in INCOMPLETE:  # Apache's broker would store a retry too.
                     raise OutcomeUnknown(f"the replay has stopped: {refusal}", RESUME) from refusal
                 if refusal.code == ResponseCode.MESSAGE_ILLEGAL:
                     await self._send_halves(queue_id, batch, refusal)

@@ -51,6 +51,7 @@ from broker_trio.wire.pop.headers import (
     PopMessageRequestHeader,
     PopMessageResponseHeader,
 )
+from broker_trio.wire.sends.reply import read_code
 
 INVISIBLE_MS_MIN: Final = 1_000
 HELD_MS: Final = 60_000  # a push consumer's reservation, until the proxy has reported that consumer
@@ -310,7 +311,7 @@ def _has_messages(broker: str, response: Command) -> bool:
     """Whether a pop has found any. Raises `MasterAway`, or `CallRefused`."""
     if response.code == ResponseCode.POLLING_TIMEOUT:
         return False
-    if response.code in NOT_DURABLE:
+    if read_code(response) in NOT_DURABLE:
         raise MasterAway(broker, response.remark or "the pop is not durable", is_unknown=True)
     if response.code:
         raise refusal_of(broker, response)

@@ -35,6 +35,7 @@ from broker_trio.remoting.waiters import running_loop
 from broker_trio.wire.access.signing import REFUSAL
 from broker_trio.wire.frames.command import Command, Ext
 from broker_trio.wire.headers.base import Header
+from broker_trio.wire.sends.reply import LATE_CODES
 
 POLL_S: Final = 1.0
 SEARCH_S: Final = 0.1
@@ -47,13 +48,7 @@ DOUBT_S: Final = 0.25  # for the nameservers to say whether a refusing broker is
 AVOIDED_S_MAX: Final = 0.4
 AWAY: Final = frozenset({ResponseCode.SERVICE_NOT_AVAILABLE, ResponseCode.GO_AWAY})
 MAYBE_AWAY: Final = frozenset({ResponseCode.NO_PERMISSION, ResponseCode.SLAVE_NOT_AVAILABLE})
-NOT_DURABLE: Final = frozenset(
-    {
-        ResponseCode.FLUSH_DISK_TIMEOUT,
-        ResponseCode.SLAVE_NOT_AVAILABLE,
-        ResponseCode.FLUSH_SLAVE_TIMEOUT,
-    }
-)
+NOT_DURABLE: Final = frozenset(LATE_CODES.values())
 
 T = TypeVar("T")
 

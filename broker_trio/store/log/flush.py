@@ -15,8 +15,8 @@ failed: Linux marks the lost pages as clean, and a second fsync would report suc
     ASYNC_FLUSH   every flush_interval_ms, earlier when half of unflushed_bytes_max is reached
 
 A waiter gets `done(False)` after `flush_timeout_ms`: its message is in the log and may become
-durable later, which is the meaning of FLUSH_DISK_TIMEOUT. Waiters are added in the order of their
-deadlines and of their offsets, so a deque keeps them sorted.
+durable later. Waiters are added in the order of their deadlines and of their offsets, so a deque
+keeps them sorted.
 """
 
 from collections import deque

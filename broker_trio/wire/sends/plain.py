@@ -2,10 +2,9 @@
 
     name 0x01 value 0x02 name 0x01 value 0x02 …      (the last 0x02 may be missing)
 
-Plain properties are well-formed, have an alphanumeric UNIQ_KEY, no WAIT but "true", and no name
-that the broker must act on (`noticed`). Such sends take the fast path, on which properties are not
-parsed into a dict. The rule is the same for a single send, a batch (one request with many messages)
-and a burst.
+Plain properties are well-formed, have an alphanumeric UNIQ_KEY, and no name that the broker must
+act on (`noticed`). Such sends take the fast path, on which properties are not parsed into a dict.
+The rule is the same for a single send, a batch (one request with many messages) and a burst.
 
 `@compiled` replaces a function with its C version, if the optional C module is built.
 """
@@ -32,7 +31,7 @@ class PlainProperties(NamedTuple):
 
 @lru_cache(4)
 def _pairs(noticed: tuple[bytes, ...]) -> re.Pattern[bytes]:
-    beginnings = b"|".join([*map(re.escape, noticed), b"WAIT\x01(?!true\x02)"])
+    beginnings = b"|".join(map(re.escape, noticed))
     return re.compile(b"(?:(?!%b)[^\x01\x02]++\x01[^\x01\x02]++\x02)++" % beginnings)
 
 

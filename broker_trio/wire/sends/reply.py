@@ -1,6 +1,6 @@
 """Encodes a broker's responses to sends, which state the durability that each send has reached.
 
-    msgId  queueId  queueOffset | MSG_REGION  TRACE_ON  durability  epoch | transactionId …
+    msgId  queueId  queueOffset | MSG_REGION  TRACE_ON  durability  epoch  late | transactionId …
 
 Replies of one serialisation and durability differ only in a few values, which are filled into a
 pre-encoded header, the *template* (`wire/response_templates.py`).
@@ -22,6 +22,16 @@ from broker_trio.wire.response_templates import ResponseTemplate, fill_head, res
 
 _TEMPLATES_MAX: Final = 64  # Each epoch has a few of its own, and only the latest are used.
 _NAMES: Final = ("msgId", "queueId", "queueOffset", "transactionId", "recallHandle")
+LATE: Final = "late"  # This field of a response has the name of one of `LATE_CODES`.
+LATE_CODES: Final = {
+    code.name: code
+    for code in (
+        ResponseCode.FLUSH_DISK_TIMEOUT,
+        ResponseCode.SLAVE_NOT_AVAILABLE,
+        ResponseCode.FLUSH_SLAVE_TIMEOUT,
+    )
+}
+"""Apache's codes for a send that is stored, but not as durably as the broker is configured for."""
 
 Columns = tuple[Sequence[Any], ...]
 """The values of many replies, as one sequence for each field.
@@ -37,11 +47,18 @@ class SendSuffix:
 
     __slots__ = ("ext",)
 
-    def __init__(self, region: str, trace_on: str, durability: str, epoch: str = "") -> None:
-        """A broker in a pair passes the `epoch` in which it responds."""
+    def __init__(
+        self, region: str, trace_on: str, durability: str, epoch: str = "", late: str = ""
+    ) -> None:
+        """A broker in a pair passes the `epoch` in which it responds.
+
+        `late` is one of `LATE_CODES` if the send is stored, but was not confirmed.
+        """
         self.ext: Ext = {"MSG_REGION": region, "TRACE_ON": trace_on, "durability": durability}
         if epoch:
             self.ext["epoch"] = epoch
+        if late:
+            self.ext[LATE] = late
 
 
 ReplyValues = tuple[int | str, ...]
@@ -82,7 +99,7 @@ def encode_replies(template: ResponseTemplate, prefix: bytes, columns: Columns) 
 def encode_doubts(
     sample: Command, suffix: SendSuffix, prefix: bytes, columns: Columns
 ) -> list[bytes]:
-    """Encode the replies to sends that are stored but not confirmed, such as FLUSH_DISK_TIMEOUT.
+    """Encode the replies to sends that are stored but not confirmed.
 
     They get the code, the remark and the serialisation of `sample`.
     """
@@ -94,13 +111,15 @@ def encode_doubts(
 
 
 def read_code(response: Command) -> int:
-    """The code of a response, but FLUSH_SLAVE_TIMEOUT for a send that a replaced master has stored.
+    """The code of a response, but one of `LATE_CODES` for a write that is stored, not confirmed.
 
-    That master responds with SYSTEM_ERROR and the message's position, so that the sends of Java and
-    Go fail. Our clients can handle it as any other send whose copy was not confirmed.
+    Our masters respond to such a write with SYSTEM_ERROR, so that the sends of Java and Go fail.
+    Our clients handle it as they do the response of Apache's broker. A send that has a position
+    is stored, even if the response names no cause.
     """
-    if response.code == ResponseCode.SYSTEM_ERROR and "queueOffset" in response.ext:
-        return ResponseCode.FLUSH_SLAVE_TIMEOUT
+    ext = response.ext
+    if response.code == ResponseCode.SYSTEM_ERROR and (LATE in ext or "queueOffset" in ext):
+        return LATE_CODES.get(str(ext.get(LATE)), ResponseCode.FLUSH_SLAVE_TIMEOUT)
     return response.code
 
 

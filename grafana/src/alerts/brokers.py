@@ -413,12 +413,12 @@ BROKERS = (
         fires=[
             {
                 f'rocketmq_rpc_latency_milliseconds_count{{{BROKER},request_code="send_message_v2",response_code="success"}}': "0+90x60",
-                f'rocketmq_rpc_latency_milliseconds_count{{{BROKER},request_code="send_message_v2",response_code="flush_slave_timeout"}}': "0+10x60",
+                f'rocketmq_rpc_latency_milliseconds_count{{{BROKER},request_code="send_message_v2",response_code="system_error"}}': "0+10x60",
             }
         ],
         silent={
             f'rocketmq_rpc_latency_milliseconds_count{{{BROKER},request_code="send_message_v2",response_code="success"}}': "0+9990x60",
-            f'rocketmq_rpc_latency_milliseconds_count{{{BROKER},request_code="send_message_v2",response_code="flush_slave_timeout"}}': "0+10x60",
+            f'rocketmq_rpc_latency_milliseconds_count{{{BROKER},request_code="send_message_v2",response_code="system_error"}}': "0+10x60",
         },
     ),
     AlertRule(

@@ -182,10 +182,11 @@ PAIRS = (
         expr=f"sum by (cluster, node_id) {TIMEOUTS} > 0",
         wait="1m",
         summary="Sends to {{ $labels.node_id }} in {{ $labels.cluster }} time out waiting for the slave",
-        description="{{ $value | humanize }} sends per second get FLUSH_SLAVE_TIMEOUT. " + ASK_PAIR,
+        description="{{ $value | humanize }} sends per second fail, because the slave is late. "
+        + ASK_PAIR,
         dashboard="bt-broker",
         panel="Sends by durability",
-        meaning="The slave is connected, but does not acknowledge messages in time, so sends get FLUSH_SLAVE_TIMEOUT.",
+        meaning="The slave is connected, but does not acknowledge messages in time, so sends get an error that begins with FLUSH_SLAVE_TIMEOUT.",
         affected="Producers wait for the full timeout, and their retries create duplicates.",
         steps=[PAIR, "Check the slave's disk with the panel *Flush latency*."],
         remedy="If the slave stays slow, stop it and degrade the pair to one copy, as [BrokerSlaveDown](BrokerSlaveDown.md) describes.",
@@ -305,7 +306,7 @@ PAIRS = (
         dashboard="bt-ha",
         panel="Role changes and reconnects",
         meaning="A replica, usually the former master, rejoined as the slave with messages that the new master never received. The rule ignores this for 20 minutes after an automatic failover (`takeover`) of a synchronous pair (`brokertrio_copies_wanted` above 1). Of acknowledged messages, such a failover loses only those sent with `WAIT=false`.",
-        affected="Acknowledged messages may be lost if they were sent with `WAIT=false`, or the pair is asynchronous or was degraded (acknowledging without its slave). Otherwise no producer received SEND_OK for them, and you need not send them again.",
+        affected="Acknowledged messages may be lost if the pair is asynchronous or was degraded (acknowledging without its slave). Otherwise no producer received SEND_OK for them, and you need not send them again.",
         steps=[
             PAIR,
             "On that replica's host, find the files `divergent/BEGIN-END.log` in its data directory, by default below `/var/lib/broker-trio`. Each is the truncated part of the commit log between these two offsets, in RocketMQ's binary format.",

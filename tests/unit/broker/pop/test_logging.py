@@ -21,6 +21,7 @@ from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.pop.bodies import BatchAck, BatchAckRequest
 from broker_trio.wire.pop.headers import FROM_LAST
+from broker_trio.wire.sends.reply import read_code
 from tests.unit.broker.fakes import SMALL, request
 from tests.unit.broker.pop.rig import opened, seen
 
@@ -102,7 +103,7 @@ async def test_ordered_request_fails_unless_its_record_is_durable(
         else:
             code = (await rig.call(RequestCode.POP_DEAD_LETTER, QUEUE | {"offset": 0})).code
         rig.broker.disk.resume()
-        of_dead_letter = 14 if obstacle == "refused" else ResponseCode.FLUSH_DISK_TIMEOUT
+        of_dead_letter = 14 if obstacle == "refused" else ResponseCode.SYSTEM_ERROR
         assert code == (of_dead_letter if request_kind == "dead letter" else 2)
 
 
@@ -120,7 +121,11 @@ async def test_ordered_pop_that_nobody_gets_costs_no_attempt(autojump_clock, obs
         response = await rig.ask_pop(order=True, holder="c")
         rig.parts.role.confirmed = confirmed
         rig.session.closed = False
-        assert response.code == (0 if obstacle == "closed" else ResponseCode.FLUSH_DISK_TIMEOUT)
+        if obstacle == "closed":
+            assert response.code == ResponseCode.SUCCESS
+        else:
+            assert response.code == ResponseCode.SYSTEM_ERROR
+            assert read_code(response) == ResponseCode.FLUSH_DISK_TIMEOUT
         assert seen(await rig.pop(order=True)) == [(0, 1), (1, 1)]
 
 

@@ -32,22 +32,12 @@ def test_a_plain_message_is_stored_as_it_came():
         "UNIQ_KEY": "U1", "WAIT": "true", "TAGS": "TagA", "KEYS": "k1 k2", **ADDED
     }  # fmt: skip
     assert (found.tags_code, found.uniq_key, found.has_keys) == (2598919, b"U1", True)
-    assert (found.wait, found.delay_level, found.refusal) == (True, 0, None)
+    assert (found.delay_level, found.refusal) == (0, None)
 
 
-def test_wait_false_is_noticed_and_kept():
-    """Consumers read the wish of a sender that did not want to wait for the disk, as they do of
-    Apache's broker."""
+def test_wait_false_is_stored_like_any_property():
     found = scanned(UNIQ_KEY="U1", WAIT="false")
-    assert found.wait is False
     assert stored(found) == {"UNIQ_KEY": "U1", "WAIT": "false", **ADDED}
-
-
-def test_of_two_wishes_to_wait_the_last_one_counts():
-    """As of all equal names."""
-    for first, last in (("true", "false"), ("false", "true")):
-        raw = f"WAIT\x01{first}\x02UNIQ_KEY\x01U1\x02WAIT\x01{last}\x02".encode()
-        assert SCANNER.scan(raw).wait is (last == "true")
 
 
 def test_a_missing_unique_key_is_made():
@@ -118,7 +108,7 @@ def test_lookalike_property_names_are_ordinary(name):
     """A user's property is stored and never acted on, whatever it contains."""
     found = scanned(UNIQ_KEY="U1", **{name: "DELAY WAIT"})
     assert stored(found) == {"UNIQ_KEY": "U1", name: "DELAY WAIT", **ADDED}
-    assert (found.delay_level, found.tags_code, found.wait, found.uniq_key) == (0, 0, True, b"U1")
+    assert (found.delay_level, found.tags_code, found.uniq_key) == (0, 0, b"U1")
 
 
 @given(
@@ -160,6 +150,6 @@ def test_cached_property_layout_matches_parsing(pairs):
         if b"UNIQ_KEY\x01" in one.removeprefix(b"XUNIQ_KEY\x01") and slow.uniq_key in one:
             assert stored(quick) == stored(slow)
             assert quick.uniq_key == slow.uniq_key
-        assert (quick.tags_code, quick.wait, quick.delay_level, quick.has_keys) == (
-            slow.tags_code, slow.wait, slow.delay_level, slow.has_keys,
+        assert (quick.tags_code, quick.delay_level, quick.has_keys) == (
+            slow.tags_code, slow.delay_level, slow.has_keys,
         )  # fmt: skip

@@ -1,4 +1,4 @@
-"""The receipt of a late send claims only what this copy has of it."""
+"""A late send gets an error, which claims only what this copy has of it."""
 
 import pytest
 import trio
@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from broker_trio.broker.pair.acks import Acks
 from broker_trio.model.codes import ResponseCode
+from broker_trio.wire.sends.reply import read_code
 from tests.unit.broker.fakes import SMALL, running
 from tests.unit.broker.pair.master_role import MasterRole
 from tests.unit.broker.produce.ways import message
@@ -15,13 +16,10 @@ from tests.unit.broker.produce.ways import message
     ("flush", "after_s", "durability"),
     [("SYNC_FLUSH", 0.1, "disk"), ("SYNC_FLUSH", 1e-6, "memory"), ("ASYNC_FLUSH", 0.1, "memory")],
 )
-@pytest.mark.parametrize(
-    ("leads", "code"),
-    [(True, ResponseCode.SLAVE_NOT_AVAILABLE), (False, ResponseCode.SYSTEM_ERROR)],
-    ids=["master", "replaced"],
-)
-async def test_send_without_a_second_copy(
-    autojump_clock, way, flush, after_s, durability, leads, code
+@pytest.mark.parametrize("leads", [True, False], ids=["master", "replaced"])
+@pytest.mark.parametrize("more", ["", "WAIT\x01false\x02"], ids=["plain", "WAIT=false"])
+async def test_send_without_a_second_copy_gets_an_error(
+    autojump_clock, way, flush, after_s, durability, leads, more
 ):
     async with running(store=replace(SMALL, flush_disk_type=flush)) as broker:
         way.connect(broker)
@@ -35,11 +33,12 @@ async def test_send_without_a_second_copy(
             slave_timeout_s=after_s,
             flush_timeout_s=9,
         )
-        assert (way.send(message(), 3), way.producer.stats.parked) == (3, 3)
+        assert (way.send(message(more=more), 3), way.producer.stats.parked) == (3, 3)
         await trio.sleep(after_s)
         role.leads = leads
         acks.expire()
         receipts = [(one.code, one.ext["durability"], one.ext["epoch"]) for one in way.responses()]
-        assert receipts == [(code, durability, "7")] * 3
+        assert receipts == [(ResponseCode.SYSTEM_ERROR, durability, "7")] * 3
+        assert set(map(read_code, way.responses())) == {ResponseCode.SLAVE_NOT_AVAILABLE}
         assert [one.ext["queueOffset"] for one in way.responses()] == ["0", "1", "2"]
         assert (broker.parts.stats.receipts.no_slave, way.producer.stats.parked) == (3, 0)

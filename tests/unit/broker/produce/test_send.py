@@ -145,16 +145,16 @@ async def test_retry_is_not_diverted_by_the_properties_of_its_first_send(
     assert way.producer.batches == []
 
 
-async def test_batch_waits_for_the_disk_unless_an_item_says_otherwise(autojump_clock, way):
+async def test_batch_waits_for_the_disk_whatever_its_items_say(autojump_clock, way):
     async with running("lite_parents", store=SYNC) as broker:
         connect(way, broker)
         await broker.nursery.start(broker.parts.send.lite_queue.run)
         for topic, name in (("T", ""), ("compacted", KEYS), ("chats", LITE)):
-            for offset, more, durability in ((0, "", "disk"), (2, NO_WAIT, "memory")):
+            for offset, more in ((0, ""), (2, NO_WAIT)):
                 way.producer.send(batch(topic, name, name + more))
                 await trio.sleep(0.1)
                 ext = way.responses()[-1].ext
-                assert (ext["durability"], ext["queueOffset"]) == (durability, str(offset))
+                assert (ext["durability"], ext["queueOffset"]) == ("disk", str(offset))
                 stored = [one.physical_offset for one in broker.messages(topic)[offset:]]
                 assert [int(one[-16:], 16) for one in ext["msgId"].split(",")] == stored
         assert way.offered == 0

@@ -242,7 +242,7 @@ async def test_decision_is_confirmed_only_once_it_is_on_the_disk(autojump_clock)
         shop.broker.disk.hang()
         code = await shop.end(half, COMMIT)
         shop.broker.disk.resume()
-        assert code == ResponseCode.FLUSH_DISK_TIMEOUT
+        assert code == ResponseCode.SERVICE_NOT_AVAILABLE
 
 
 @pytest.mark.parametrize("field", ["msgId", "transactionId"])
