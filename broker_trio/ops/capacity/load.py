@@ -15,10 +15,11 @@ from typing import Final, final
 
 import trio
 
+from broker_trio.client.produce.receipt import INCOMPLETE
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.message import PullSysFlag
 from broker_trio.ops.capacity.steps import LoadFigures
-from broker_trio.ops.drill.flood import BROKEN, MESSAGE_BYTES, STORED, build_send
+from broker_trio.ops.drill.flood import BROKEN, MESSAGE_BYTES, build_send
 from broker_trio.ops.errors import Failure, sole_error
 from broker_trio.ops.latency import Latency
 from broker_trio.ops.pace import Pace
@@ -27,6 +28,7 @@ from broker_trio.runtime.host import process_use
 from broker_trio.wire.frames.command import RESPONSE, Command, Ext
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
+from broker_trio.wire.sends.reply import read_code
 
 NAME: Final = "broker-trio-capacity"  # The topic and its consumer group have this name.
 PRODUCERS: Final = 8
@@ -43,7 +45,7 @@ CONNECT_S: Final = 10.0
 DRAIN_S: Final = 10.0
 # Responses that show overload: a flush or the slave timed out, or the broker is busy. They fail the
 # step. Any other error ends the run.
-TOO_SLOW: Final = (STORED - {ResponseCode.SUCCESS}) | {ResponseCode.SYSTEM_BUSY}
+TOO_SLOW: Final = INCOMPLETE | {ResponseCode.SYSTEM_BUSY}
 PULL_RESULTS: Final = frozenset(
     {
         ResponseCode.SUCCESS,
@@ -214,7 +216,7 @@ class PacedLoad:
         if response.code == ResponseCode.SUCCESS:
             self._meter.acknowledged += 1
             self._ends[int(response.ext["queueId"])] = int(response.ext["queueOffset"]) + 1
-        elif response.code in TOO_SLOW:
+        elif read_code(response) in TOO_SLOW:
             self._meter.failed += 1
         else:
             raise Failure(f"a send to {self._address} got code {response.code}: {response.remark}")
