@@ -497,10 +497,11 @@ class BrokerApp:
             yield from lite_index_samples(
                 parts.store.lite,
                 parts.lite_parents,
-                parts.send.lite_queue,
+                parts.send.waiting,
                 self._config.store.lite_topics_max,
                 is_master=parts.role.is_master(),
             )
+            yield from parts.send.repeats.samples()
             held = {"offset": parts.forwarder.waiting_count} if parts.forwarder else None
             yield from remoting_samples(server.stats, server.dispatcher, held)
             if parts.pairing is not None:

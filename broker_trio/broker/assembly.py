@@ -217,7 +217,7 @@ class BrokerParts(BrokerCore):
             role=self.role,
             diversions={TIMER_TOPIC: intake, TRANS_HALF_TOPIC: self._transaction_writer},
         )
-        self.congestion = Congestion(store, config.store, self.role, self.send.lite_queue)
+        self.congestion = Congestion(store, config.store, self.role, self.send.waiting)
         return (self.send, self.retry)
 
     def _for_consumers(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
@@ -506,7 +506,7 @@ class BrokerParts(BrokerCore):
             self._freeing_follower.run,
             self.schedule.run,
             self.timers.run,
-            self.send.lite_queue.run,
+            self.send.waiting.run,
             self.lite_parents.run,
             self.sessions.run,
             self.held.run,

@@ -254,7 +254,7 @@ static bool split_cbor(Span rest, Header *header) {
 enum {
     F_GROUP, F_TOPIC, F_DEFAULT_TOPIC, F_DEFAULT_QUEUES, F_QUEUE_ID, F_SYS_FLAG, F_BORN_MS, F_FLAG,
     F_PROPERTIES, F_RECONSUMED, F_UNIT_MODE, F_RECONSUMED_MAX, F_BATCH, F_BROKER,
-    F_ACCOUNT, F_BY, F_SIGNATURE, KNOWN_FIELDS
+    F_ACCOUNT, F_BY, F_SIGNATURE, F_REPEAT, KNOWN_FIELDS
 };
 enum { IS_TEXT, IS_INT32, IS_INT64, IS_BOOLEAN };
 #define NAME(literal) {(const uint8_t *)literal, sizeof literal - 1}
@@ -280,6 +280,7 @@ static const struct {
     {NAME("AccessKey"), IS_TEXT, false},
     {NAME("by"), IS_TEXT, false},
     {NAME("Signature"), IS_TEXT, false},
+    {NAME("repeat"), IS_BOOLEAN, false},
 };
 
 /* The values of a send's fields, by their index in `known`. A missing field is empty, or 0. */
@@ -304,8 +305,12 @@ static bool has_type(const Field *field, int type, Number *number) {
     return take_decimal(&digits, number) && !digits.size && (type == IS_INT64 || is_int32(*number));
 }
 
+static bool is_false(Span text) {
+    return !text.size || is_same(text, TEXT("false")) || is_same(text, TEXT("0"));
+}
+
 /* Fills `send` from the header. False unless it is a single send that wants a response, is no
-   retry, names its queue and has properties.
+   retry and no marked repeat, names its queue and has properties.
 
    A Java client that signs writes every field twice. The last one counts. */
 static bool pick_send(const Header *header, Send *send) {
@@ -319,9 +324,8 @@ static bool pick_send(const Header *header, Send *send) {
         if (found[n] ? !has_type(found[n], known[n].type, &send->numbers[n]) : known[n].is_required)
             return false;
     }
-    Span batch = send->texts[F_BATCH];
-    bool is_single = !batch.size || is_same(batch, TEXT("false")) || is_same(batch, TEXT("0"));
-    return is_single && !send->numbers[F_RECONSUMED] && send->numbers[F_QUEUE_ID] >= 0
+    bool is_usual = is_false(send->texts[F_BATCH]) && is_false(send->texts[F_REPEAT]);
+    return is_usual && !send->numbers[F_RECONSUMED] && send->numbers[F_QUEUE_ID] >= 0
         && send->texts[F_PROPERTIES].size;
 }
 

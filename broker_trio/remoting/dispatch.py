@@ -53,6 +53,9 @@ class Response(msgspec.Struct, gc=False):
     backlog_count: int = 0  # Messages in the body that lie far behind the end of their queue.
 
 
+FORWARDED_SESSION_ID: Final = 0  # The ids of connections begin at 1.
+
+
 class Session(Protocol):
     """A connection as handlers see it: its id and address, and requests to the peer."""
 
@@ -406,3 +409,10 @@ async def await_later(later: Later) -> Response | Parked:
     except OSError as error:
         log.exception("request.read_failed", path=error.filename)
         return Response(ResponseCode.SYSTEM_ERROR, f"the store cannot read: {error}")
+
+
+async def respond_later(request: Request, later: Later) -> None:
+    """Await a `Later` outside a connection, and respond unless it has parked the request."""
+    result = await await_later(later)
+    if isinstance(result, Response):
+        request.respond(result)

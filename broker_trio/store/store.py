@@ -16,7 +16,7 @@ Once the store has opened, tables with offsets of their own (consumer groups, de
 limit them by `recovered.truncated_to` and by the queues' max offsets.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import AbstractAsyncContextManager, nullcontext
 from functools import partial
 from typing import final
@@ -29,6 +29,7 @@ from broker_trio.runtime.seams import Clock, Disk, Entropy
 from broker_trio.store.cancellations import Cancellations
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.dispatcher import Arrival, LogDispatcher
+from broker_trio.store.entry import Entry
 from broker_trio.store.index.index import Index
 from broker_trio.store.index.repair import IndexRepair
 from broker_trio.store.integrity.findings import Findings
@@ -288,6 +289,11 @@ class Store:
         if not self._dispatcher.pending and not self.index.behind_count:
             return self.log.written_offset
         return min(self._dispatcher.dispatched_offset, self.index.indexed_offset)
+
+    @property
+    def undispatched(self) -> Iterable[Entry]:
+        """The entries of the records that the consume queues and the key index do not have yet."""
+        return self._dispatcher.pending
 
     @property
     def undispatched_bytes(self) -> int:

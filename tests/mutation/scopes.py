@@ -29,6 +29,7 @@ def _tests(directory: str, names: str) -> tuple[str, ...]:
 
 ADMIT = (
     *_modules("broker/produce", "admission burst congestion lite_sends quotas send"),
+    *_modules("broker/produce", "repeats unanswered waiting_sends"),
     *_modules("store", "space"),
 )
 CONFIRM = (

@@ -11,6 +11,7 @@ import trio
 
 from broker_trio.model.errors import LocalProtocolError, RemoteProtocolError
 from broker_trio.model.hosts import encode_host
+from broker_trio.remoting.dispatch import FORWARDED_SESSION_ID
 from broker_trio.remoting.turns.scheduler import FairShare
 from broker_trio.wire.frames.command import Command
 
@@ -19,7 +20,7 @@ from broker_trio.wire.frames.command import Command
 class DistantSession:
     """Implements `Session` for a client of the other replica, to which no connection leads."""
 
-    id = 0  # The ids of connections begin at 1.
+    id = FORWARDED_SESSION_ID
     closed = True
     parked_full = False
     is_tls = False

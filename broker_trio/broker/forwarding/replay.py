@@ -26,7 +26,7 @@ from broker_trio.remoting.dispatch import (
     Request,
     Response,
     Route,
-    await_later,
+    respond_later,
 )
 from broker_trio.store.store import Store
 
@@ -68,7 +68,7 @@ class SendReplay(Dispatcher):
             if isinstance(result, Response):
                 request.respond(result)
             elif not isinstance(result, Parked):
-                self._nursery.start_soon(_respond_later, request, result)
+                self._nursery.start_soon(respond_later, request, result)
         self._store.write_out()
 
     def handle_request(
@@ -80,9 +80,3 @@ class SendReplay(Dispatcher):
             return self._router.call_handler(request, route, header)
         except MustForward:
             return self._role.queue_for_forwarding(request)
-
-
-async def _respond_later(request: Request, later: Later) -> None:
-    result = await await_later(later)
-    if isinstance(result, Response):
-        request.respond(result)

@@ -6,7 +6,7 @@ A broker may have millions of lite topics, so series are labelled only by their 
 from collections.abc import Iterator
 
 from broker_trio.broker.lite.parents import LiteParents
-from broker_trio.broker.produce.lite_sends import LiteSendQueue
+from broker_trio.broker.produce.waiting_sends import WaitingSends
 from broker_trio.metrics.collector import Sample, sample
 from broker_trio.store.lite.index import LiteIndex
 
@@ -14,7 +14,7 @@ from broker_trio.store.lite.index import LiteIndex
 def lite_index_samples(
     index: LiteIndex,
     parents: LiteParents,
-    sends: LiteSendQueue,
+    sends: WaitingSends,
     topics_max: int,
     *,
     is_master: bool,
@@ -30,7 +30,7 @@ def lite_index_samples(
         yield sample("brokertrio_lite_topics_expired_total", expired.names, parent)
         yield sample("brokertrio_lite_expired_unread_messages_total", expired.unread, parent)
     yield sample("brokertrio_lite_topics_used_ratio", index.count / max(topics_max, 1))
-    yield sample("brokertrio_lite_waiting_sends", sends.waiting_count)
+    yield sample("brokertrio_lite_waiting_sends", sends.lite_count)
     yield sample("brokertrio_lite_index_behind_bytes", index.behind_bytes)
     yield sample("brokertrio_lite_index_events_total", index.rebuild_count, "rebuilt")
     yield sample("brokertrio_lite_index_events_total", index.unreadable_count, "unreadable")

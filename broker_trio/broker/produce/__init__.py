@@ -7,7 +7,9 @@ admission.py      has the limits and permissions that all messages pass
 properties.py     scans the properties of a send
 quotas.py         limits the rates of accounts and topics
 congestion.py     slows senders down while the broker is behind
-lite_sends.py     checks and queues the sends to lite topics
+lite_sends.py     checks the sends to lite topics
+repeats.py        finds the first copy of a repeated send; unanswered.py: the likely ones
+waiting_sends.py  queues the sends that wait for a lite topic or for a search of their first copy
 diversion.py      is the interface by which half messages and timers go to their system topics
 replies.py        relays the replies of request-reply
 send_back.py      stores retries and dead letters; retry_placement.py: on which broker

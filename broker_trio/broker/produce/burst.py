@@ -110,7 +110,7 @@ class Bursts:
             accounts += [burst.account] * burst.waiting
         columns = SendColumns(*zip(*sends, strict=True))
         scanned = self._send.scanner.scan_burst(columns.properties)
-        if scanned is None:
+        if scanned is None or self._send.may_have_repeat(bursts, scanned.uniq_keys):
             return False
         targets = self._find_targets(columns, scanned.diverted_to)
         if targets is None:
@@ -145,6 +145,7 @@ class Bursts:
             queue_offsets=appended.queue_offsets,
             uniq_keys=scanned.uniq_keys,
             recall_handles=recall_handles,
+            received=bursts[0].received,
         )
         if self._gate is not None:
             self._gate.count_bursts(bursts)

@@ -5,7 +5,7 @@ A send that was taken from its connection waits in one of four places, each of w
     unconfirmed   for its fsync, or for the slave's ack
     unflushed     for the disk; with ASYNC_FLUSH it has its response by then
     forwarded     for a master, at a replica that may not write
-    lite          for the index of lite topics
+    waiting       for its lite topic, or for the search of its first copy
 
 A send that met such a limit would be refused, and most clients do not repeat it. So the scheduler
 acts long before that: it leaves further sends in their connections, those of heavy senders first.
@@ -15,7 +15,7 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.broker.produce.lite_sends import LiteSendQueue
+from broker_trio.broker.produce.waiting_sends import WaitingSends
 from broker_trio.broker.role import BrokerRole
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.store import Store
@@ -43,13 +43,13 @@ class Congestion:
     """Computes one measure of back pressure from the four places where sends wait."""
 
     def __init__(
-        self, store: Store, config: StoreConfig, role: BrokerRole, lite_queue: LiteSendQueue
+        self, store: Store, config: StoreConfig, role: BrokerRole, waiting: WaitingSends
     ) -> None:
         self._store = store
         self._unflushed_bytes_max = config.unflushed_bytes_max
         self._flush_timeout_s = config.flush_timeout_ms / 1_000
         self._role = role
-        self._lite_queue = lite_queue
+        self._waiting = waiting
 
     @property
     def _unflushed_fill(self) -> float:
@@ -67,9 +67,9 @@ class Congestion:
         forwarding = self._role.forwarding
         if forwarding is not None and forwarding.is_queueing:
             congestion = max(congestion, _scale(forwarding.fill, QUEUE_SLOWS_AT, QUEUE_STOPS_AT))
-        if self._lite_queue.waiting_count:
-            lite = self._lite_queue.fill
-            congestion = max(congestion, _scale(lite, QUEUE_SLOWS_AT, QUEUE_STOPS_AT))
+        if self._waiting.waiting_count:
+            fill = self._waiting.fill
+            congestion = max(congestion, _scale(fill, QUEUE_SLOWS_AT, QUEUE_STOPS_AT))
         return congestion
 
     def is_disk_overdue(self) -> bool:
@@ -84,7 +84,7 @@ class Congestion:
 
     def count_refused(self) -> int:
         """Return the number of sends that a full queue has refused despite the back pressure."""
-        count = self._lite_queue.refused_full
+        count = self._waiting.refused_full
         if self._role.acks is not None:
             count += self._role.acks.refused_busy
         if self._role.forwarding is not None:

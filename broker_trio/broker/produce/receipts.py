@@ -20,15 +20,21 @@ The property WAIT is ignored: Spring's starter sets it to false without being as
 """
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import lru_cache, partial
-from itertools import groupby
+from itertools import groupby, islice
 from typing import Final, final
 
 import msgspec
 
 from broker_trio.broker.counters import Receipts
 from broker_trio.broker.pair.acks import REMARKS, AckOutcome
+from broker_trio.broker.produce.unanswered import (
+    StoredSends,
+    UnansweredSend,
+    UnansweredSends,
+    find_sender,
+)
 from broker_trio.broker.role import BrokerRole
 from broker_trio.model.codes import ResponseCode
 from broker_trio.remoting.dispatch import PARKED, Burst, Parked, Request, Response
@@ -59,10 +65,31 @@ class StoredSend(msgspec.Struct, gc=False):
     reply: ReplyValues
     sizes: Sequence[int]  # the bytes of each record
     log_end: int  # the commit-log offset at which the last record ends
+    log_offset: int  # of the first record
+    message_id: bytes  # of the first record
 
 
-class StoredBatch(msgspec.Struct):
-    """The sends that were appended together. Each sequence has one item for each send."""
+class WaitingReceipt(msgspec.Struct, eq=False):
+    """A request whose send is stored, and waits to be confirmed. Implements `StoredSends`."""
+
+    request: Request
+    stored: StoredSend
+    received: float
+    is_listed: bool
+
+    def describe_waiting(self) -> Iterator[UnansweredSend]:
+        if not self.request.command.is_oneway:  # Its sender never learns of a failure.
+            sender = find_sender(self.request.session)
+            yield UnansweredSend(
+                self.stored.message_id, self.stored.log_offset, self.received, sender
+            )
+
+
+class StoredBatch(msgspec.Struct, eq=False):
+    """The sends that were appended together. Implements `StoredSends`.
+
+    Each sequence has one item for each send.
+    """
 
     bursts: deque[Burst]  # the bursts that still wait for responses
     serializations: Sequence[int]
@@ -73,7 +100,18 @@ class StoredBatch(msgspec.Struct):
     queue_offsets: Sequence[int]
     uniq_keys: Sequence[bytes]
     recall_handles: Sequence[bytes]  # empty unless the sends are timers
+    received: float
     responded: int = 0  # the number of sends that have their responses
+    is_listed: bool = False
+
+    def describe_waiting(self) -> Iterator[UnansweredSend]:
+        index = self.responded
+        for burst in self.bursts:
+            sender = find_sender(burst.session)
+            for at in range(index, index + burst.waiting):
+                message_id = self.uniq_keys[at]
+                yield UnansweredSend(message_id, self.log_offsets[at], burst.received, sender)
+            index += burst.waiting
 
     def reply_columns(self, begin: int, end: int) -> Columns:
         """Return the fields of these sends in the order in which the encoders expect them."""
@@ -110,23 +148,35 @@ class SendReceipts:
         self._role = role
         self._store = store
         self._counts = counts
+        self.unanswered = UnansweredSends()
         self._id_prefix = store.store_host.hex().upper().encode()
         self._cached_suffix = lru_cache(8)(partial(SendSuffix, region, trace))
 
-    def respond_when_confirmed(self, request: Request, stored: StoredSend) -> Response | Parked:
-        """Return the response to a single send or a batch, or park it until it is confirmed."""
+    def respond_when_confirmed(
+        self, request: Request, stored: StoredSend, *, is_repeat: bool = False
+    ) -> Response | Parked:
+        """Return the response to a single send or a batch, or park it until it is confirmed.
+
+        With `is_repeat`, `stored` is the first copy of the request's send.
+        """
         if self._role.acks is None and not self._store.is_sync:
             self._counts.memory += 1
             return Response(frame=SendReply(self._build_suffix("memory"), stored.reply))
         request.command.body = b""  # The commit log has the body, so it is freed for the wait.
-        respond = partial(self._respond_to_send, request, stored)
-        self._role.when_each_confirmed((stored.log_end,), respond)
+        waiting = WaitingReceipt(request, stored, request.received, is_listed=is_repeat)
+        if not is_repeat:
+            self.unanswered.unlisted.append(waiting)
+        self._role.when_each_confirmed((stored.log_end,), partial(self._respond_to_send, waiting))
         return PARKED
 
-    def _respond_to_send(
-        self, request: Request, stored: StoredSend, outcome: AckOutcome, _count: int
-    ) -> None:
+    def _respond_to_send(self, waiting: WaitingReceipt, outcome: AckOutcome, _count: int) -> None:
         """Respond to a send that has waited. `Acks` calls this in a pair, or else the flusher."""
+        request = waiting.request
+        stored = waiting.stored
+        if outcome is OK and not waiting.is_listed:
+            self.unanswered.unlisted.remove(waiting)
+        else:
+            self._note_responses(waiting, outcome, 1)
         if outcome is OK:
             reply = SendReply(self._count_confirmed(1), stored.reply)
             request.respond(Response(frame=reply))
@@ -137,6 +187,7 @@ class SendReceipts:
 
     def respond_to_batch_when_confirmed(self, stored: StoredBatch) -> None:
         """Respond to each of the sends as soon as it is confirmed, which may be now."""
+        self.unanswered.unlisted.append(stored)
         self._role.when_each_confirmed(stored.log_ends, partial(self._respond_to_batch, stored))
         for burst in stored.bursts:
             burst.session.park_burst(burst)
@@ -145,6 +196,10 @@ class SendReceipts:
         """Respond to the next `count` sends, which have the same outcome."""
         begin = stored.responded
         end = begin + count
+        if outcome is not OK or stored.is_listed:
+            self._note_responses(stored, outcome, count)
+        elif end == len(stored.log_ends):
+            self.unanswered.unlisted.remove(stored)
         if outcome is OK:
             suffix = self._count_confirmed(count)
             for serialize, alike in groupby(stored.serializations[begin:end]):
@@ -162,6 +217,13 @@ class SendReceipts:
             suffix = self._build_late_suffix(stored.log_ends[index], outcome)
             columns = stored.reply_columns(index, index + 1)
             stored.respond(SYSTEM_ERROR, encode_doubts(sample, suffix, self._id_prefix, columns))
+
+    def _note_responses(self, stored: StoredSends, outcome: AckOutcome, count: int) -> None:
+        """Note whether the next `count` sends are answered with success, for their repeats."""
+        if not stored.is_listed:
+            self.unanswered.list_waiting()
+        for send in islice(stored.describe_waiting(), count):
+            self.unanswered.note_response(send, is_success=outcome is OK)
 
     def _describe_late(self, outcome: AckOutcome) -> str:
         """Return the remark for a send that was stored, but not confirmed."""

@@ -3,13 +3,14 @@
 The order of the checks decides which refusal a client gets. Facts about the topic are cached in a
 `SendTarget`, so a send to a known topic costs one dict look-up. A plain message (properties.py) is
 stored as it was sent. The others are rewritten (delays, retries), diverted to a system topic
-(timers, transactions), or given an offset in a lite topic (`lite_sends.py`).
+(timers, transactions), or given an offset in a lite topic (`lite_sends.py`). A send that may
+repeat a stored one first waits for a search of the log (`repeats.py`).
 
 Ordinary sends are appended together by `burst.py`. This module gets the unusual and the refused
 ones, and clients' batches. Both share `Admission` and `SendReceipts`.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final, NamedTuple, final
 
@@ -19,11 +20,18 @@ from broker_trio.broker.pair.acks import MustForward
 from broker_trio.broker.produce.admission import Admission, SendTarget
 from broker_trio.broker.produce.delays import to_schedule
 from broker_trio.broker.produce.diversion import Diversion, divert_one
-from broker_trio.broker.produce.lite_sends import LiteSendQueue, NameNotLoaded, choose_lite_topic
+from broker_trio.broker.produce.lite_sends import choose_lite_topic, find_lite_key
 from broker_trio.broker.produce.properties import NO_DELAYED_HALF, Scanned, Scanner, checked
 from broker_trio.broker.produce.receipts import SendReceipts, StoredSend
+from broker_trio.broker.produce.repeats import (
+    CopySearch,
+    Repeats,
+    begin_search,
+    read_leading_properties,
+)
 from broker_trio.broker.produce.retry_placement import PlacementUnknown, RetriedTopic
 from broker_trio.broker.produce.send_back import SendBackHandler
+from broker_trio.broker.produce.waiting_sends import NameNotLoaded, WaitingSends
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -33,6 +41,7 @@ from broker_trio.model.message import SysFlag
 from broker_trio.model.names import NOT_SENDABLE, TRANS_HALF_TOPIC, check_topic, is_dlq, is_retry
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.dispatch import (
+    Burst,
     Later,
     Parked,
     Request,
@@ -48,6 +57,7 @@ from broker_trio.wire.access.rights import send_message
 from broker_trio.wire.headers.send import SendMessageRequestHeader, SendMessageV2RequestHeader
 from broker_trio.wire.records.batch import BatchItem, decode_batch, encode_batch
 from broker_trio.wire.records.burst_records import BurstMessages
+from broker_trio.wire.records.properties import find_property
 from broker_trio.wire.sends.reply import ReplyValues
 
 SEND_HEADERS: Final[dict[RequestCode, type[SendMessageRequestHeader]]] = {
@@ -101,7 +111,11 @@ class Send:
         trace = "true" if config.trace_on else "false"
         self.receipts = SendReceipts(role, store, stats.receipts, config.region_id, trace)
         self.scanner = Scanner(entropy, config.region_id, trace, config.cluster_name)
-        self.lite_queue = LiteSendQueue(store, role, self.handle_send, self.session_closed)
+        self.unanswered = self.receipts.unanswered
+        self.repeats = Repeats(store, role, self.scanner, self.unanswered, config.broker_name)
+        self.waiting = WaitingSends(
+            store, role, self.repeats, self._handle_waiting, self.session_closed
+        )
         topics.on_change.append(self._drop_targets)
 
     def routes(self) -> tuple[Route[SendMessageRequestHeader], ...]:
@@ -121,7 +135,9 @@ class Send:
 
     def session_closed(self, session: Session) -> None:
         """Forget what was cached for this connection."""
-        self._born_hosts.pop(session.id, None)
+        has_sent = self._born_hosts.pop(session.id, None) is not None
+        if has_sent and session.closed:  # Its waiting sends will get no response.
+            self.unanswered.list_waiting()
 
     def _drop_targets(self, changed: list[TopicConfig]) -> None:
         for config in changed:
@@ -130,6 +146,47 @@ class Send:
     # -- a single send or a batch -----------------------------------------------------------------
 
     def handle_send(
+        self, request: Request, header: SendMessageRequestHeader
+    ) -> Response | Parked | Later:
+        """Store a send unless it repeats a stored one, and respond. Raises `Refused`."""
+        self.find_born_host(request.session)
+        is_held = request.session.peer_address in self.waiting.held_senders
+        if is_held or header.repeat or self.unanswered.has_any(request.received):
+            search = begin_search(request, header)
+            if self.repeats.must_search(search) or is_held:
+                config = self._topics.get(header.topic)
+                lite_key = find_lite_key(config, read_leading_properties(request, header))
+                return self.waiting.add(search, lite_key, holds_sender=True)
+        return self._store_send(request, header)
+
+    def may_have_repeat(self, bursts: Sequence[Burst], message_ids: Sequence[bytes]) -> bool:
+        """Return whether one of these sends may be a repeat, or must wait behind one."""
+        held = self.waiting.held_senders
+        if held and any(burst.session.peer_address in held for burst in bursts):
+            return True
+        received = max([burst.received for burst in bursts])
+        return self.unanswered.has_any(received) and self.unanswered.knows_any(message_ids)
+
+    def _handle_waiting(self, search: CopySearch) -> Response | Parked | Later:
+        """Go on with a send that has waited for the disk. Raises `Refused`.
+
+        A repeat stores nothing, so no limit refuses it, and it waits for a missing slave too.
+        """
+        if search.refusal is not None:
+            raise search.refusal
+        if not self.repeats.has_usable_copy(search):
+            return self._store_send(search.request, search.header)
+        last = search.copy[-1]
+        first_copy = StoredSend(
+            reply=self.repeats.build_reply(search),
+            sizes=(),
+            log_end=last.physical_offset + last.size,
+            log_offset=search.copy[0].physical_offset,
+            message_id=search.message_id,
+        )
+        return self.receipts.respond_when_confirmed(search.request, first_copy, is_repeat=True)
+
+    def _store_send(
         self, request: Request, header: SendMessageRequestHeader
     ) -> Response | Parked | Later:
         """Check a send, append it, and respond now or when it is confirmed. Raises `Refused`."""
@@ -171,7 +228,7 @@ class Send:
                 stored = self._append_message(request, target, draft, header, appender)
         # In both cases nothing is stored yet, and the send is handled again after a wait.
         except NameNotLoaded as missing:  # Its lite topic must first be loaded from the index.
-            return self.lite_queue.add(request, header, missing.key)
+            return self.waiting.add(begin_search(request, header), missing.key, holds_sender=False)
         except PlacementUnknown as unknown:  # A retry may belong on a broker with longer retention.
             return partial(self._handle_after_lookup, request, header, unknown.key)
         self.admission.count_stored(target, account, stored.sizes)
@@ -236,6 +293,7 @@ class Send:
         if born_host is None:
             born_host = encode_host(session.peer_address)
             self._born_hosts[session.id] = born_host
+            self.unanswered.list_waiting()  # It may have connected again to repeat one of them.
         return born_host
 
     def _refuse_transaction_bits(self, header: SendMessageRequestHeader) -> None:
@@ -294,7 +352,7 @@ class Send:
             diversion = self.diversions[scanned.diverted_to]
             appended, recall_handle = divert_one(diversion, appender, draft, scanned.uniq_key)
         elif scanned.lite_topic:
-            self.lite_queue.check_turn((draft.topic, scanned.lite_topic))
+            self.waiting.check_turn((draft.topic, scanned.lite_topic))
             appended = self._store.lite_writer.append(appender, draft, scanned.lite_topic)
         else:
             appended = appender.append(draft)
@@ -309,6 +367,8 @@ class Send:
             reply=reply,
             sizes=(appended.size,),
             log_end=appended.next_physical_offset,
+            log_offset=appended.physical_offset,
+            message_id=scanned.uniq_key,
         )
 
     def _rewrite_retry(
@@ -363,6 +423,8 @@ class Send:
             reply=(ids, draft.queue_id, batch.head.queue_offset),
             sizes=batch.sizes(),
             log_end=batch.end,
+            log_offset=batch.head.physical_offset,
+            message_id=find_property(batch.properties[0], b"UNIQ_KEY") or b"",
         )
 
     def _scan_batch(self, target: SendTarget, body: bytes) -> list[ScannedItem]:
@@ -386,7 +448,7 @@ class Send:
         if any(scanned.lite_topic != name for _, scanned in items):
             remark = "all messages of a batch must have the same lite topic, or none"
             raise Refused(ResponseCode.MESSAGE_ILLEGAL, remark)
-        self.lite_queue.check_turn((draft.topic, name))
+        self.waiting.check_turn((draft.topic, name))
         messages = BurstMessages(
             topics=(draft.topic,) * len(items),
             queue_ids=(draft.queue_id,) * len(items),
@@ -405,6 +467,8 @@ class Send:
             reply=(ids, draft.queue_id, appended.queue_offsets[0]),
             sizes=appended.sizes(),
             log_end=appended.bounds[-1],
+            log_offset=appended.bounds[0],
+            message_id=items[0].scanned.uniq_key,
         )
 
 

@@ -390,6 +390,7 @@ class DeadLetters:
             properties=format_properties(properties).decode() or None,
             reconsume_times=0,
             bname=dead.queue.broker_name,
+            repeat=False,  # It has the id of a send that the broker may know as unanswered.
         )
         # Only SEND_OK will do, because the letter stops waiting once this returns.
         await self._calls.ask(

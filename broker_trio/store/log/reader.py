@@ -31,6 +31,7 @@ import msgspec
 import structlog
 import trio
 
+from broker_trio.model.message import MessageExt
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.index.index import Index
 from broker_trio.store.index.rows import TAGS_KEY
@@ -61,13 +62,20 @@ from broker_trio.store.queues.units import (
 )
 from broker_trio.store.stats import StoreStats
 from broker_trio.wire.records.properties import find_property
-from broker_trio.wire.records.record import RECORD_SIZE_MIN, Damage, RecordInfo, check_record
+from broker_trio.wire.records.record import (
+    RECORD_SIZE_MIN,
+    Damage,
+    RecordInfo,
+    check_record,
+    decode_record,
+)
 
 __all__ = ["GetResult", "GetStatus", "StoreReader"]
 
 RECORD_SIZE_MAX: Final = 16 << 20  # the largest frame
 QUERY_BYTES_MAX: Final = 8 << 20
 QUERY_ROUNDS_MAX: Final = 8  # index queries for one key, repeated if records have other keys
+RECORDS_AT_ONCE: Final = 32  # decoded before other tasks run
 TIME_AT: Final = 36  # the bytes from sysFlag to storeTimestamp
 TIME_BYTES: Final = 40
 UNKNOWN: Final = -1
@@ -431,13 +439,9 @@ class StoreReader:
         await trio.lowlevel.checkpoint()
         if not self._log.min_offset <= physical_offset < self.visible_end():
             return None
-        head = await self._read(physical_offset, _INT.size)
-        if len(head) < _INT.size:
+        data = await self._read_sized(physical_offset)
+        if not data:
             return None
-        (size,) = _INT.unpack(head)
-        if not RECORD_SIZE_MIN <= size <= RECORD_SIZE_MAX:
-            return None
-        data = await self._read(physical_offset, size)
         info = check_record(data, 0, physical_offset)
         # Invalid bytes may only mean that the offset is wrong. If a queue refers to them, they are
         # a damaged record: wait for its repair, and read it again.
@@ -446,9 +450,36 @@ class StoreReader:
             and await self._is_queued(data, physical_offset)
             and await self._have_repaired(physical_offset, info)
         ):
-            data = await self._read(physical_offset, size)
+            data = await self._read_sized(physical_offset)
             info = check_record(data, 0, physical_offset)
         return (data, info) if isinstance(info, RecordInfo) and not is_placeholder(info) else None
+
+    async def read_appended(self, physical_offset: int, count: int) -> list[MessageExt]:
+        """Up to `count` consecutive messages, even unconfirmed ones. Raises `OSError`, `Refused`.
+
+        They end before the first record that is missing or damaged.
+        """
+        messages: list[MessageExt] = []
+        while len(messages) < count:
+            data = await self._read_sized(physical_offset)
+            info = check_record(data, 0, physical_offset)
+            if not isinstance(info, RecordInfo) or is_placeholder(info):
+                break
+            messages.append(decode_record(data))
+            physical_offset += len(data)
+            if len(messages) % RECORDS_AT_ONCE == 0:
+                await trio.lowlevel.checkpoint()
+        return messages
+
+    async def _read_sized(self, physical_offset: int) -> bytes:
+        """The bytes that a record at this offset claims to have, or none if no record can."""
+        head = await self._read(physical_offset, _INT.size)
+        if len(head) < _INT.size:
+            return b""
+        (size,) = _INT.unpack(head)
+        if not RECORD_SIZE_MIN <= size <= RECORD_SIZE_MAX:
+            return b""
+        return await self._read(physical_offset, size)
 
     async def _is_queued(self, data: bytes, position: int) -> bool:
         """Whether a queue refers to these bytes. A client's offset alone starts no repair."""

@@ -33,10 +33,15 @@ SEND_V2_KEYS: Final[dict[str, str]] = {
     "m": "batch",
     "n": "bname",
 }
+REPEAT: Final = "repeat"
 
 
 class SendMessageRequestHeader(Header, frozen=True, kw_only=True):
-    """SEND_MESSAGE: one message, or a batch if `batch` is true. Times in ms since 1970."""
+    """SEND_MESSAGE: one message, or a batch if `batch` is true. Times in ms since 1970.
+
+    `repeat` is ours. True: an earlier attempt may have stored this send. False: it is a new
+    message, even if an earlier one had its id.
+    """
 
     producer_group: str
     topic: str
@@ -52,6 +57,7 @@ class SendMessageRequestHeader(Header, frozen=True, kw_only=True):
     max_reconsume_times: I32 | None = None
     batch: bool = False
     bname: str | None = None
+    repeat: bool | None = None
 
 
 def _define_short_header() -> type[SendMessageRequestHeader]:
@@ -64,7 +70,7 @@ def _define_short_header() -> type[SendMessageRequestHeader]:
             [(f.name, f.type) if f.required else (f.name, f.type, f.default) for f in fields],
             bases=(SendMessageRequestHeader,),
             module=__name__,
-            rename={f.name: letters[f.encode_name] for f in fields},
+            rename={f.name: letters.get(f.encode_name, f.encode_name) for f in fields},
             frozen=True,
             kw_only=True,
             gc=False,

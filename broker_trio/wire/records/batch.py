@@ -53,6 +53,18 @@ def decode_batch(body: bytes, items_max: int = ITEMS_MAX) -> list[BatchItem]:
     return items
 
 
+def read_first_properties(body: bytes) -> bytes:
+    """The first item's properties, without the cost of the others; empty if it is malformed."""
+    if len(body) < ITEM_OVERHEAD:
+        return b""
+    _flag, body_size = _FLAG_AND_LENGTH.unpack_from(body)
+    begin = ITEM_OVERHEAD + body_size
+    if body_size < 0 or begin > len(body):
+        return b""
+    (properties_size,) = _SHORT.unpack_from(body, begin - _SHORT.size)
+    return body[begin : begin + max(properties_size, 0)]
+
+
 def encode_batch(items: Iterable[BatchItem]) -> bytes:
     """The body of these items. Raises LocalProtocolError for too long properties."""
     parts: list[bytes] = []

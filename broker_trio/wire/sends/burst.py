@@ -58,9 +58,9 @@ def read_burst(
 ) -> tuple[list[DecodedSend], int]:
     """Return the sends from `at` on that have one code and serialisation, and their bytes.
 
-    Each wants a response, names its queue, is no retry and no batch, has a body and properties,
-    and takes at most `size_max` bytes. The burst ends before the first frame that is incomplete or
-    no such send. That frame is left to the caller, so the list may be empty.
+    Each wants a response, names its queue, is no retry, no batch and no marked repeat, has a body
+    and properties, and takes at most `size_max` bytes. The burst ends before the first frame that
+    is incomplete or no such send. That frame is left to the caller, so the list may be empty.
     """
     sends: list[DecodedSend] = []
     begin = at
@@ -95,7 +95,8 @@ def _decode_send(serialize: int, header: bytes, body: bytes) -> DecodedSend | No
         properties = (fields.properties or "").encode()
     except (RemoteProtocolError, msgspec.ValidationError, UnicodeEncodeError):
         return None  # The general path meets the same error, and reports it.
-    if fields.batch or fields.reconsume_times or fields.queue_id < 0 or not properties:
+    is_unusual = fields.batch or fields.repeat or fields.reconsume_times
+    if is_unusual or fields.queue_id < 0 or not properties:
         return None
     account = str(command.ext.get(ACCESS_KEY, ""))
     by = ""

@@ -8,7 +8,7 @@ import trio
 
 from broker_trio.broker.config import QuotasSection
 from broker_trio.broker.forwarding import held
-from broker_trio.broker.produce import lite_sends
+from broker_trio.broker.produce import waiting_sends
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.connection import END_S_MAX
@@ -243,7 +243,7 @@ async def test_held_sends_of_go_are_stored_after_it_has_left(world):
 
 @simulated(9, store=SMALL)
 async def test_flood_of_new_lite_topics_waits_for_their_index(cluster, monkeypatch):
-    monkeypatch.setattr(lite_sends, "WAITING_MAX", 400)
+    monkeypatch.setattr(waiting_sends, "WAITING_MAX", 400)
     parts = cluster.parts("b0")
     parts.topics.put(TopicConfig(TOPIC, 4, 4, attributes={"message.type": "LITE"}))
     load_keys = parts.store.lite.load_keys

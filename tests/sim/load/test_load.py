@@ -86,7 +86,7 @@ async def test_broker_names_nobody_once_the_peak_is_over(cluster):
 async def test_refusals_alone_warn_and_only_five_topics_are_named(cluster):
     for number in range(2_000):
         cluster.parts("b0").stats.got(f"T{number}", "readers", number, 0)
-    cluster.parts("b0").send.lite_queue.refused_full += 7
+    cluster.parts("b0").send.waiting.refused_full += 7
     named = list(scrape(cluster, "heaviest_topic_messages_per_second"))
     assert named == [f"T{1_999 - rank}" for rank in range(HEAVIEST_MAX)]
     assert scrape(cluster, "store_refused_total")["overload"] == 7

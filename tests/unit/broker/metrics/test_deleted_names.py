@@ -23,7 +23,7 @@ def list_families_naming(broker, name):
         *parts.lite.samples(),
         *timer_samples(parts.timers, 1),
         *lite_index_samples(
-            broker.store.lite, parts.lite_parents, parts.send.lite_queue, 1, is_master=True
+            broker.store.lite, parts.lite_parents, parts.send.waiting, 1, is_master=True
         ),
     )
     return {one.name for one in samples if name in one.labels}

@@ -12,7 +12,7 @@ import trio
 from broker_trio.broker.config import QuotasSection, TopicsSection
 from broker_trio.broker.metrics.lite_samples import lite_index_samples
 from broker_trio.broker.pair.acks import MustForward
-from broker_trio.broker.produce import lite_sends
+from broker_trio.broker.produce import waiting_sends
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.lite import lite_position
@@ -43,7 +43,7 @@ async def lite_broker(minutes: int = -1, **config):
     async with running("pop", "lite_parents", "persister", **config) as broker:
         broker.parts.topics.put(parent(minutes))
         async with trio.open_nursery() as nursery:
-            await nursery.start(broker.parts.send.lite_queue.run)
+            await nursery.start(broker.parts.send.waiting.run)
             yield broker
             nursery.cancel_scope.cancel()
 
@@ -87,13 +87,13 @@ async def test_each_name_counts_its_own_offsets_in_the_parent_s_records(autojump
 async def test_pipelined_sends_keep_their_order_while_their_name_is_loaded(autojump_clock):
     """A later send arrives when the name is in memory, and earlier ones still wait."""
     async with lite_broker() as broker:
-        count = 4 * lite_sends.HANDLED_AT_ONCE
+        count = 4 * waiting_sends.HANDLED_AT_ONCE
         first_stored = trio.Event()
         broker.store.lite.on_message.append(lambda *_: first_stored.set())
         for number in range(count):
             start_send(broker, [], "a", b"%d" % number)
         await first_stored.wait()
-        assert broker.parts.send.lite_queue.waiting_count > 0
+        assert broker.parts.send.waiting.waiting_count > 0
         await send(broker, "a", b"%d" % count)
         assert await read_all(broker.store, "a") == {n: b"%d" % n for n in range(count + 1)}
 
@@ -197,10 +197,10 @@ async def test_limit_of_lite_topics_refuses_only_new_names(autojump_clock, way):
 
 async def test_bytes_of_waiting_sends_are_limited_and_given_back(autojump_clock, way, monkeypatch):
     name = "__LITE_TOPIC\x01a\x02"
-    monkeypatch.setattr(lite_sends, "WAITING_BYTES_MAX", 2 * (100 + len(KEY + name)))
+    monkeypatch.setattr(waiting_sends, "WAITING_BYTES_MAX", 2 * (100 + len(KEY + name)))
     async with lite_broker() as broker:
         way.connect(broker)
-        queue, data = broker.parts.send.lite_queue, message("chats", bytes(100), more=name)
+        queue, data = broker.parts.send.waiting, message("chats", bytes(100), more=name)
         assert way.send(data, 4) == 0
         assert (queue.waiting_count, queue.fill, queue.refused_full) == (3, 1.5, 1)
         await trio.sleep(0.1)
@@ -232,7 +232,7 @@ async def test_waiting_send_is_forwarded_if_the_role_changes(autojump_clock, way
 async def test_waiting_sends_are_limited_and_refused_if_the_index_does_not_open(
     autojump_clock, monkeypatch
 ):
-    monkeypatch.setattr(lite_sends, "WAITING_MAX", 2)
+    monkeypatch.setattr(waiting_sends, "WAITING_MAX", 2)
     disk = SimDisk(random.Random(1))
     disk.faults.fail("write", path=LITE_INDEX_PATH, number=errno.ENOSPC, times=None)
     async with lite_broker(disk=disk) as broker:
@@ -275,7 +275,7 @@ async def test_idle_name_expires_with_a_count_of_its_unread_messages(autojump_cl
         assert (totals.count, totals.expired_names, totals.expired_unread) == (1, 1, 2)
         parts = broker.parts
         samples = lite_index_samples(
-            store.lite, parts.lite_parents, parts.send.lite_queue, 10, is_master=True
+            store.lite, parts.lite_parents, parts.send.waiting, 10, is_master=True
         )
         assert {one.name: one.value for one in samples if one.labels == ("chats",)} == {
             "brokertrio_lite_topics": 1,

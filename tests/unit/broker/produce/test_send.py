@@ -148,7 +148,7 @@ async def test_retry_is_not_diverted_by_the_properties_of_its_first_send(
 async def test_batch_waits_for_the_disk_whatever_its_items_say(autojump_clock, way):
     async with running("lite_parents", store=SYNC) as broker:
         connect(way, broker)
-        await broker.nursery.start(broker.parts.send.lite_queue.run)
+        await broker.nursery.start(broker.parts.send.waiting.run)
         for topic, name in (("T", ""), ("compacted", KEYS), ("chats", LITE)):
             for offset, more in ((0, ""), (2, NO_WAIT)):
                 way.producer.send(batch(topic, name, name + more))
@@ -227,7 +227,7 @@ async def test_retry_is_stored_or_forwarded_after_its_lookups(autojump_clock, br
 async def test_waiting_batch_frees_its_body_and_waits_for_its_last_message(autojump_clock):
     async with running("lite_parents", store=SYNC) as broker:
         broker.parts.topics.put(TOPICS[2])
-        await broker.nursery.start(broker.parts.send.lite_queue.run)
+        await broker.nursery.start(broker.parts.send.waiting.run)
         waiting = broker.parts.role.when_each_confirmed = Mock()
         for topic, properties, count in (("T", KEY, 3), ("chats", LITE, 3), ("chats", LITE, 1)):
             fields = send_fields(b=topic, m="true")
