@@ -273,10 +273,10 @@ class Client:
         - `lite_topic`: a small ordered queue inside `topic`, created by its first message. `topic`
           must have the type LITE. It excludes `ordering_key`, `delay`, `at` and `queue`.
 
-        After a failure the client sends again, to another broker where there is one, with the same
-        message id. That includes a message whose response was lost, or which the broker stored
-        without its durability. It may therefore be stored twice; the option `resend_unknown=False`
-        prevents that.
+        After a failure the client sends again with the same message id, to another broker where
+        there is one. A message that may be stored already goes to the same pair, which stores it
+        once. It can be stored twice only at Apache's brokers, or if that pair stays without a
+        master; the option `resend_unknown=False` prevents that.
 
         If no attempt reaches that durability, the message may be lost. The send then raises
         `NotDurable`.

@@ -61,8 +61,8 @@ class Options:
     send_attempts_max: int | None = None
     """How many attempts a send has. None: as many as fit into its deadline."""
     resend_unknown: bool = True
-    """Whether a message is sent again, with the same message id, when no response came: it may then
-    be stored twice. False: such a send raises `NoAnswer`.
+    """Whether a message is sent again, with the same message id, when no response came. Our brokers
+    store such a repeat once, and Apache's twice. False: such a send raises `NoAnswer`.
     """
     resend_incomplete: bool | None = None
     """The same for a message that was stored without the broker's durability, as when the slave

@@ -63,6 +63,10 @@ class BrokerData(msgspec.Struct, frozen=True, rename="camel"):
         """The master's address, or None while there is none."""
         return self.broker_addrs.get(MASTER_ID)
 
+    @property
+    def has_slave(self) -> bool:
+        return bool(self.broker_addrs.keys() - {MASTER_ID})
+
 
 class TopicRouteData(msgspec.Struct, frozen=True, rename="camel"):
     """The route of one topic. Members that are None are not written."""

@@ -1,4 +1,4 @@
-"""Repeats a send at other brokers until one accepts it, within one deadline.
+"""Repeats a send until a broker accepts it, within one deadline.
 
     ┌─▶ route ──▶ which queue ──▶ carry ──▶ stored: done
     │                               │
@@ -10,6 +10,11 @@
 
 `Deliveries.deliver` runs this loop for sends, recalls and the decisions of transactions. Its caller
 passes `carry`, a function that makes one attempt at a given address and queue.
+
+An attempt that may have stored the message at one of our brokers leaves a *doubt*. The next ones go
+to the same pair and are marked as repeats, so that its master finds the copy instead of storing
+another. If that pair has no master, they wait for its slave to take over. Only a pair without a
+slave, or the last fifth of the time, sends them elsewhere, at the risk of a duplicate.
 
 At the deadline it raises the failure that says most about the message: `NotDurable` if an attempt
 stored it, else one whose outcome is unknown, else the last. The failures of the other attempts are
@@ -50,18 +55,23 @@ from broker_trio.client.routes.route_table import KnownRoute
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.client import Unreachable
+from broker_trio.wire.frames.command import Serialize
 
 if TYPE_CHECKING:
     from broker_trio.client.routes.session import ClientSession
 
 T = TypeVar("T")
-Carry = Callable[[str, MessageQueue, float, int], Awaitable[T]]
-"""`carry(address, queue, within_s, attempt)` makes one attempt."""
+Carry = Callable[[str, MessageQueue, float, int, bool], Awaitable[T]]
+"""`carry(address, queue, within_s, attempt, is_repeat)` makes one attempt.
+
+`is_repeat` says that this broker is ours, and may have the message from an earlier attempt.
+"""
 
 ERRORS_MAX: Final = 16  # failures of one send that are kept for its exception
 DEFAULT_ATTEMPTS: Final = 5  # without send_attempts_max, each may take a fifth of the time left
 ATTEMPT_MIN_S: Final = 0.05  # no attempt begins with less time left: it would fail in any case
 ROUTE_MIN_S: Final = 1.0  # a nameserver that had less time is not blamed for an earlier failure
+ELSEWHERE_SHARE: Final = 0.2  # of a send's time, in which a repeat may leave its pair
 GAVE_UP: Final = "; gave up after "
 
 
@@ -72,6 +82,7 @@ class _SendTarget(msgspec.Struct, gc=False):
     ordering_key: str | None
     queue: MessageQueue | None
     lite_topic: str | None
+    timeout_s: float
 
 
 class _RoutedQueue(NamedTuple):
@@ -90,12 +101,24 @@ class _FailedAttempts(msgspec.Struct):
     at_broker: bool = False  # whether the last attempt reached a broker
     route: KnownRoute | None = None  # by which the last attempt chose its queue
     incomplete: NotDurable | None = None  # of the last attempt that stored the message
+    doubted: MessageQueue | None = None  # where one of our brokers may have stored the message
     last_attempt: int = 0  # the number of the last attempt for which a broker was chosen
 
-    def add(self, error: ClientError, attempt: int, broker_name: str | None) -> None:
-        """Keep the failure. One of unknown outcome is dropped last, because it is raised."""
-        if broker_name is not None:
+    def add(
+        self,
+        error: ClientError,
+        attempt: int,
+        queue: MessageQueue | None,
+        serialize: Serialize | None,
+    ) -> None:
+        """Keep the failure. One of unknown outcome is dropped last, because it is raised.
+
+        `queue` is None if none was chosen, and `serialize` if its broker was not reached.
+        """
+        if queue is not None:
             self.last_attempt = attempt
+        if error.unknown and serialize is Serialize.CBOR:  # Only our brokers read CBOR.
+            self.doubted = queue
         if isinstance(error, NotDurable):
             self.incomplete = error
         if self.errors and str(self.errors[-1]) == str(error):
@@ -104,6 +127,13 @@ class _FailedAttempts(msgspec.Struct):
         if len(self.errors) > ERRORS_MAX:
             known = (index for index, each in enumerate(self.errors) if not each.unknown)
             del self.errors[next(known, 0)]
+
+    def may_have_copy(self, broker_name: str) -> bool:
+        return self.doubted is not None and self.doubted.broker_name == broker_name
+
+    def limit_connecting(self, broker_name: str, within_s: float, left_s: float) -> float:
+        """Return how long an attempt may take that must connect. A repeat keeps time to leave."""
+        return min(within_s, left_s / 2) if self.may_have_copy(broker_name) else within_s
 
     def count_at(self, broker_name: str | None) -> None:
         """Count the attempt for its broker; None if it reached no broker."""
@@ -169,11 +199,12 @@ class Deliveries:
         now = self._now()
         deadline = now + timeout_s
         attempts_max = self._attempts_max
-        target = _SendTarget(topic, ordering_key, queue, lite_topic)
+        target = _SendTarget(topic, ordering_key, queue, lite_topic, timeout_s)
         failed = _FailedAttempts()
         attempt = 1
         while attempts_max is None or attempt <= attempts_max:
-            broker_name = None
+            chosen = None
+            serialize = None
             try:
                 routed = self._routes.kept_for_send(topic)
                 # A retry, or a send without a usable cached route, may have to wait. The usual
@@ -192,25 +223,33 @@ class Deliveries:
                 attempts_left = attempts_max - attempt + 1 if attempts_max else DEFAULT_ATTEMPTS
                 within_s = attempt_s(left_s, attempts_left)
                 # There is no working connection to this master yet, or no longer.
-                if self._session.remoting.spoken(address) is None:
+                if (serialize := self._session.remoting.spoken(address)) is None:
+                    within_s = failed.limit_connecting(broker_name, within_s, left_s)
                     within_s = await self._reconnect(topic, failed.route, address, within_s)
-                result = await carry(address, chosen, within_s, attempt)
+                    serialize = self._session.remoting.spoken(address)
+                is_repeat = failed.count > 0 and failed.may_have_copy(broker_name)
+                result = await carry(address, chosen, within_s, attempt, is_repeat)
             except ClientError as error:
-                failed.add(error, attempt, broker_name)
+                failed.add(error, attempt, chosen, serialize)
                 if self._gives_up(topic, failed.route, error, deadline):
                     break
-                await self._react_to_failure(topic, broker_name, error, deadline)
-                failed.count_at(broker_name)
+                failed_at = None if chosen is None else chosen.broker_name
+                await self._react_to_failure(topic, failed_at, error, deadline)
+                failed.count_at(failed_at)
                 # Waiting for a topic that no nameserver knows uses up no attempt, unless the
                 # application allows only one.
                 if attempts_max == 1 or not self._is_topic_unknown(topic, error):
                     attempt += 1
             else:
-                # If sends have been avoiding this broker after a failure, they use it again.
-                if self.windows.faults and self.windows.succeeded(broker_name):
-                    self._session.events.emit(BrokerTrusted(broker_name))
+                if self.windows.faults:
+                    self._trust(broker_name)
                 return result
         raise self._choose_error(topic, failed, timeout_s, deadline)
+
+    def _trust(self, broker_name: str) -> None:
+        """If sends have been avoiding this broker after a failure, let them use it again."""
+        if self.windows.succeeded(broker_name):
+            self._session.events.emit(BrokerTrusted(broker_name))
 
     async def _wait_for_queue(
         self, target: _SendTarget, failed: _FailedAttempts, deadline: float
@@ -224,7 +263,7 @@ class Deliveries:
         before = failed.route
         if not failed.count or failed.at_broker:
             failed.route = await self._find_route(target.topic, failed, deadline)
-            chosen = self._choose_queue(target, failed.route, failed.brokers)
+            chosen = self._choose_next_queue(target, failed.route, failed, deadline)
             if chosen.broker_name not in failed.brokers:
                 return _RoutedQueue(failed.route, chosen)
         left_s = max(deadline - self._now(), 0)
@@ -234,7 +273,29 @@ class Deliveries:
         if self._now() >= deadline:
             raise failed.errors[-1]  # no time is left for another attempt
         failed.route = await self._find_route(target.topic, failed, deadline)
-        return _RoutedQueue(failed.route, self._choose_queue(target, failed.route, failed.brokers))
+        return _RoutedQueue(
+            failed.route, self._choose_next_queue(target, failed.route, failed, deadline)
+        )
+
+    def _choose_next_queue(
+        self, target: _SendTarget, routed: KnownRoute, failed: _FailedAttempts, deadline: float
+    ) -> MessageQueue:
+        """Choose as `_choose_queue` does, unless a repeat must stay with its first copy."""
+        doubted = failed.doubted
+        if doubted is None or target.queue is not None or target.lite_topic is not None:
+            return self._choose_queue(target, routed, failed.brokers)
+        name = doubted.broker_name
+        master = routed.masters.get(name)
+        last = failed.errors[-1]
+        if master is not None and not (isinstance(last, Unreachable) and last.address == master):
+            return doubted
+        is_last_attempt = failed.count + 1 == self._attempts_max
+        is_late = deadline - self._now() <= target.timeout_s * ELSEWHERE_SHARE
+        if name not in routed.with_slaves or is_last_attempt or is_late:
+            return self._choose_queue(target, routed, failed.brokers)
+        if master is None:
+            raise NoRoute(target.topic, f"broker {name} has no master now")
+        return doubted
 
     async def _reconnect(
         self, topic: str, routed: KnownRoute | None, address: str, within_s: float
@@ -243,8 +304,6 @@ class Deliveries:
 
         A silent host would use up the whole attempt. Raises `Unreachable`.
         """
-        if routed is None or not routed.has_slave:
-            return within_s
         deadline = self._now() + within_s
         with self.masters.until_moved(topic, routed, address) as waiting:
             await self._session.calls.reach(address, within_s)

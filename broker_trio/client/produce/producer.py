@@ -3,7 +3,7 @@
     send ──▶ check, id, properties ──▶ Deliveries (which broker, attempts, deadline) ──▶ Receipt
 
 All sends of a client share one connection to each broker and do not wait for each other. Every
-attempt carries the same message id, by which a consumer can recognise a repeated message.
+attempt carries the same message id, by which our brokers recognise a repeat.
 
 `Client` passes its sends to its one `Producer`. In this file, `carry` is a function that makes one
 attempt, and `marks` and `carried` are properties that the client adds to the user's, such as a
@@ -54,6 +54,7 @@ from broker_trio.model.names import TBW102
 from broker_trio.model.route import MessageQueue
 from broker_trio.wire.frames.command import Ext
 from broker_trio.wire.headers.reply import NOT_PUSHED
+from broker_trio.wire.headers.send import REPEAT
 from broker_trio.wire.sends.forwarded import FORWARDED
 
 if TYPE_CHECKING:
@@ -163,8 +164,11 @@ class Producer:
         queue: MessageQueue,
         within_s: float,
         attempt: int,
+        is_repeat: bool,
     ) -> Receipt:
         header = self._make_header(queue, message.properties, message.sys_flag)
+        if is_repeat:
+            header[REPEAT] = True
         response = await self._session.calls.ask(
             address,
             _SEND,
@@ -210,7 +214,7 @@ class Producer:
             message = self._encode_message(topic, body, message_id, carried, **named)
 
             async def carry(
-                address: str, queue: MessageQueue, within_s: float, _attempt: int
+                address: str, queue: MessageQueue, within_s: float, *_repetition: int
             ) -> None:
                 await self._session.calls.tell(
                     address,
@@ -240,9 +244,10 @@ class Producer:
         timeout_s: float | None = None,
         **named: Unpack[PropertyNames],
     ) -> Receipt:
-        """Store the half message of a transaction; `sending` gets the id of each attempt.
+        """Store the half message of a transaction; `sending` gets each id that it is sent with.
 
-        Each attempt has a new id, so that a check can roll back one whose response was lost.
+        A repeat at one of our brokers keeps its id, and so joins the same transaction. Any other
+        attempt has a new id, so that a check can roll back one whose response was lost.
         Raises `NotDurable` whatever the options say.
         """
         topic = read_text("topic", topic)
@@ -250,15 +255,18 @@ class Producer:
         with self._span(topic, None) as carried:
             marked = {**carried, PROPERTY_TRAN_MSG: "true", PROPERTY_PGROUP: group}
             first = self._encode_message(topic, body, self._ids.next(), marked, **named)
+            ids: dict[str, str] = {}  # The key is the broker's name.
 
             async def carry(
-                address: str, queue: MessageQueue, within_s: float, attempt: int
+                address: str, queue: MessageQueue, within_s: float, attempt: int, is_repeat: bool
             ) -> Receipt:
-                message_id = self._ids.next()
-                sending(message_id)
+                if not is_repeat:
+                    ids[queue.broker_name] = self._ids.next()
+                    sending(ids[queue.broker_name])
+                message_id = ids[queue.broker_name]
                 properties = first.properties.replace(first.message_id, message_id)
                 message = replace(first, message_id=message_id, properties=properties)
-                return await self._send_one(message, address, queue, within_s, attempt)
+                return await self._send_one(message, address, queue, within_s, attempt, is_repeat)
 
             return await self.deliveries.deliver(
                 topic,
@@ -349,10 +357,12 @@ class Producer:
         body = body_of(piece)
 
         async def carry(
-            address: str, queue: MessageQueue, within_s: float, attempt: int
+            address: str, queue: MessageQueue, within_s: float, attempt: int, is_repeat: bool
         ) -> list[Receipt]:
             header = self._make_header(queue, "", 0) | {"m": True}
             del header["i"]  # Each message has its properties in the body.
+            if is_repeat:
+                header[REPEAT] = True
             response = await self._session.calls.ask(
                 address,
                 RequestCode.SEND_BATCH_MESSAGE,
@@ -394,12 +404,12 @@ class Producer:
             message = self._encode_message(topic, body, message_id, {**carried, **marks}, **named)
 
             async def carry(
-                address: str, queue: MessageQueue, within_s: float, attempt: int
+                address: str, queue: MessageQueue, within_s: float, attempt: int, is_repeat: bool
             ) -> Receipt:
                 deadline = anyio.current_time() + within_s
                 await register(address, queue, within_s)
                 left_s = deadline - anyio.current_time()
-                return await self._send_one(message, address, queue, left_s, attempt)
+                return await self._send_one(message, address, queue, left_s, attempt, is_repeat)
 
             try:
                 return await self.deliveries.deliver(
@@ -425,7 +435,9 @@ class Producer:
             queue.topic, body, self._ids.next(), marks, properties=properties
         )
 
-        async def carry(address: str, queue: MessageQueue, within_s: float, _attempt: int) -> bool:
+        async def carry(
+            address: str, queue: MessageQueue, within_s: float, *_repetition: int
+        ) -> bool:
             header = self._make_header(queue, message.properties, message.sys_flag)
             code = RequestCode.SEND_REPLY_MESSAGE_V2
             calls = self._session.calls

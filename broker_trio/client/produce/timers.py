@@ -74,7 +74,7 @@ async def recall(
         producer_group=group, topic=topic, recall_handle=handle, bname=broker_name
     )
 
-    async def carry(address: str, _queue: MessageQueue, within_s: float, _attempt: int) -> None:
+    async def carry(address: str, _queue: MessageQueue, within_s: float, *_repetition: int) -> None:
         try:
             await calls.ask(address, RequestCode.RECALL_MESSAGE, header, within_s=within_s)
         except BrokerRefused as refusal:

@@ -31,7 +31,7 @@ from broker_trio.client.routes.nameservers import (
     unreadable,
     write_queues,
 )
-from broker_trio.model.route import MASTER_ID, BrokerData, MessageQueue, TopicRouteData
+from broker_trio.model.route import BrokerData, MessageQueue, TopicRouteData
 from broker_trio.remoting.attempt_lock import AttemptLock
 from broker_trio.remoting.client import Unreachable
 
@@ -49,14 +49,15 @@ class KnownRoute:
     `template`: the topic does not exist yet, and the route is the one that a send would create.
     """
 
-    __slots__ = ("has_slave", "masters", "queues", "route", "template")
+    __slots__ = ("has_slave", "masters", "queues", "route", "template", "with_slaves")
 
     def __init__(self, topic: str, route: TopicRouteData, *, template: bool) -> None:
         self.route = route
         self.template = template
         self.queues: list[MessageQueue] = write_queues(topic, route)
         self.masters: dict[str, str] = masters(route)
-        self.has_slave = any(data.broker_addrs.keys() - {MASTER_ID} for data in route.broker_datas)
+        self.with_slaves = {data.broker_name for data in route.broker_datas if data.has_slave}
+        self.has_slave = bool(self.with_slaves)
 
 
 class _Request:

@@ -1,7 +1,7 @@
 """Handles the gRPC calls of producers: SendMessage, EndTransaction and RecallMessage.
 
 A send is checked, gets a queue, and goes to that queue's master. It waits while there is no master.
-Once a master may have stored it, the proxy never repeats it, and leaves a retry to the client. A
+Once a master may have stored it, its repeats are marked and stay with that pair (`doubts.py`). A
 send whose client gives up while it waits here is dropped.
 
 Tasks are expensive, so a send gets one only to wait: for its topic's route, for room
@@ -37,8 +37,9 @@ from broker_trio.proxy.calls.context import (
 )
 from broker_trio.proxy.calls.messages import ID_CHARS_MAX, BrokerMessage, to_broker
 from broker_trio.proxy.calls.tokens import TransactionId, read_transaction_id
+from broker_trio.proxy.cluster.doubts import STAY_S, Doubt, SendDoubts
 from broker_trio.proxy.cluster.facts import BrokerQueue, BrokerResponse, KnownTopic
-from broker_trio.proxy.cluster.masters import MasterAttempt
+from broker_trio.proxy.cluster.masters import NOT_DURABLE, MasterAttempt, MasterAway
 from broker_trio.proxy.cluster.send_window import SendWindow, WindowPart
 from broker_trio.proxy.grpc.call import GrpcCall
 from broker_trio.proxy.grpc.schema import Proto, pb
@@ -47,7 +48,9 @@ from broker_trio.remoting.client import CallOutcome
 from broker_trio.wire.access.rights import PUB, on_topic
 from broker_trio.wire.access.signing import BY
 from broker_trio.wire.frames.command import Command, Ext
+from broker_trio.wire.headers.send import REPEAT
 from broker_trio.wire.headers.transaction import EndTransactionRequestHeader
+from broker_trio.wire.sends.reply import read_code
 from broker_trio.wire.timers import RecallMessageRequestHeader, decode_handle
 
 MESSAGES_MAX: Final = 1_024
@@ -86,6 +89,7 @@ class ProduceCalls:
         self._run_in_task = run_in_task
         self._masters = context.masters
         self._windows = defaultdict[str, SendWindow](SendWindow)  # The key is the broker's name.
+        self._doubts = SendDoubts()
 
     def _authorize(self, sender: CallSender, resource: Proto) -> str:
         """Return the topic's name if the sender may publish to it. Raises `CallRefused`."""
@@ -126,7 +130,7 @@ class ProduceCalls:
         messages = self._convert_messages(given, topic, facts, host, sender.client_id)
         send = OpenSend(call, sender, topic, facts, messages, deadline_of(call))
         _require_awaited(call)
-        queue = self._choose_queue(topic, facts, messages[0])
+        queue = self._choose_queue_again(send, messages[0])
         if not self._start_attempt(send, queue):
             first = partial(self._attempt, send, messages[0], queue)
             self._run_in_task(call, partial(self._store_all, send, first))
@@ -138,37 +142,75 @@ class ProduceCalls:
         if part is None:
             return False
         message = send.messages[0]
-        header = _make_send_header(send.sender, send.topic, queue, message)
-        on_end = partial(self._end_attempt, send, part)
+        header = self._make_header(send, queue, message)
+        on_end = partial(self._end_attempt, send, queue, part)
         if self._masters.start_attempt(broker, _SEND, header, send.deadline, message.body, on_end):
             return True
         self._windows[broker].leave(send.sender.client_id, part)
         return False
 
     def _end_attempt(
-        self, send: OpenSend, part: WindowPart, attempt: MasterAttempt, outcome: CallOutcome
+        self,
+        send: OpenSend,
+        queue: BrokerQueue,
+        part: WindowPart,
+        attempt: MasterAttempt,
+        outcome: CallOutcome,
     ) -> None:
         self._windows[attempt.broker_name].leave(send.sender.client_id, part)
         if not self._finish_if_stored(send, attempt.broker_name, outcome):
-            first = partial(self._conclude, attempt, outcome)
+            conclude = partial(self._masters.conclude, attempt, outcome)
+            doubt = Doubt(queue, attempt.began)
+            first = partial(self._note_outcome, send, send.messages[0], doubt, conclude)
             self._run_in_task(send.call, partial(self._store_all, send, first))
 
     def _finish_if_stored(self, send: OpenSend, broker: str, outcome: CallOutcome) -> bool:
         """Finish a call whose only message is stored. Return False for any other call."""
         if not isinstance(outcome, Command) or outcome.code or len(send.messages) > 1:
             return False
+        if send.call.is_lost:  # Its client will repeat it, which `_note_outcome` prepares for.
+            return False
         (message,) = send.messages
         response = pb.SendMessageResponse()
         entry = response.entries.add(message_id=message.id)
         try:
-            self._confirm(send.topic, message, entry, broker, outcome)
+            self._confirm(send, message, entry, broker, outcome)
         except RemoteProtocolError:  # `_store` reads the same response, and reports the error.
             return False
         succeed(send.call, response)
         return True
 
-    async def _conclude(self, attempt: MasterAttempt, outcome: CallOutcome) -> BrokerResponse:
-        return BrokerResponse(attempt.broker_name, await self._masters.conclude(attempt, outcome))
+    async def _note_outcome(
+        self,
+        send: OpenSend,
+        message: BrokerMessage,
+        doubt: Doubt,
+        attempt: Callable[[], Awaitable[Command]],
+    ) -> BrokerResponse:
+        """Await an attempt, and keep `doubt` if it may have stored the message without a success.
+
+        From then on each failure raises `MasterAway` with an unknown outcome, since no refusal of
+        a repeat proves that the message is not stored.
+        """
+        broker = doubt.queue.broker_name
+        was_doubted = self._doubts.find(send.topic, message.id) is not None
+        try:
+            response = await attempt()
+        except MasterAway as away:
+            if away.is_unknown:
+                self._doubts.add(send.topic, message.id, doubt)
+            elif was_doubted:
+                raise MasterAway(broker, away.why, is_unknown=True) from away
+            raise
+        is_late = read_code(response) in NOT_DURABLE
+        if is_late or (send.call.is_lost and not response.code):
+            self._doubts.add(send.topic, message.id, doubt)
+        if is_late or (was_doubted and response.code):
+            failure = MasterAway(broker, response.remark or "it has refused", is_unknown=True)
+            if is_late:
+                failure.code = refusal_of(broker, response).code
+            raise failure
+        return BrokerResponse(broker, response)
 
     async def _store_all(self, send: OpenSend, first: SendAttempt) -> None:
         """Store the messages one by one, and none behind the first that fails."""
@@ -211,27 +253,28 @@ class ProduceCalls:
         self, send: OpenSend, message: BrokerMessage, queue: BrokerQueue | None = None
     ) -> BrokerResponse:
         """Wait for room, and send a message once. Raises `CallRefused`."""
-        queue = queue or self._choose_queue(send.topic, send.facts, message)
+        queue = queue or self._choose_queue_again(send, message)
         broker = queue.broker_name
-        header = _make_send_header(send.sender, send.topic, queue, message)
+        header = self._make_header(send, queue, message)
         window = self._windows[broker]
         with _ending_when_lost(send.call):
             part = await window.enter(send.sender.client_id, send.deadline)
         check = partial(_require_awaited, send.call)
+        attempt = partial(
+            self._masters.attempt, broker, _SEND, header, send.deadline, message.body, check
+        )
+        doubt = Doubt(queue, self._masters.now())
         try:
-            response = await self._masters.attempt(
-                broker, _SEND, header, send.deadline, message.body, check
-            )
+            return await self._note_outcome(send, message, doubt, attempt)
         finally:
             window.leave(send.sender.client_id, part)
-        return BrokerResponse(broker, response)
 
     async def _store(
         self, send: OpenSend, message: BrokerMessage, entry: Proto, first: SendAttempt | None
     ) -> None:
         """Send one message until a master responds, and fill its entry of the response."""
         broker, response = await self._masters.retry(
-            partial(self._attempt, send, message), send.deadline, unknown_too=False, first=first
+            partial(self._attempt, send, message), send.deadline, first=first
         )
         if response.code:
             if response.code in OUTDATED:
@@ -239,10 +282,10 @@ class ProduceCalls:
             is_timer = message.type == "DELAY"
             illegal = StatusCode.ILLEGAL_DELIVERY_TIME if is_timer else StatusCode.BAD_REQUEST
             raise refusal_of(broker, response, {ResponseCode.MESSAGE_ILLEGAL: illegal})
-        self._confirm(send.topic, message, entry, broker, response)
+        self._confirm(send, message, entry, broker, response)
 
     def _confirm(
-        self, topic: str, message: BrokerMessage, entry: Proto, broker: str, response: Command
+        self, send: OpenSend, message: BrokerMessage, entry: Proto, broker: str, response: Command
     ) -> None:
         """Fill the entry of a stored message. Raises `RemoteProtocolError`."""
         entry.status.code = _OK
@@ -252,8 +295,27 @@ class ProduceCalls:
             entry.transaction_id = str(TransactionId(entry.offset, position, broker))
         elif message.type == "DELAY":
             entry.recall_handle = str(response.ext.get("recallHandle", ""))
-        if topic != CANARY_TOPIC:  # AllProxiesDown pages only where users have gRPC clients.
+        if not send.call.is_lost:
+            self._doubts.resolve(send.topic, message.id)
+        if send.topic != CANARY_TOPIC:  # AllProxiesDown pages only where users have gRPC clients.
             self._context.stats.messages_in += 1
+
+    def _make_header(self, send: OpenSend, queue: BrokerQueue, message: BrokerMessage) -> Ext:
+        header = _make_send_header(send.sender, send.topic, queue, message)
+        if self._doubts.find(send.topic, message.id) is not None:
+            header[REPEAT] = True
+        return header
+
+    def _choose_queue_again(self, send: OpenSend, message: BrokerMessage) -> BrokerQueue:
+        """Choose as `_choose_queue` does, unless a repeat must stay with its first copy."""
+        doubt = self._doubts.find(send.topic, message.id)
+        if doubt is not None:
+            masters = self._masters
+            broker = doubt.queue.broker_name
+            may_wait = masters.may_fail_over(broker) and masters.now() < doubt.since + STAY_S
+            if may_wait or not masters.is_away(broker):
+                return doubt.queue
+        return self._choose_queue(send.topic, send.facts, message)
 
     def _choose_queue(self, topic: str, facts: KnownTopic, message: BrokerMessage) -> BrokerQueue:
         """Choose the queue for a message. Raises `CallRefused` if none is writable.

@@ -61,6 +61,7 @@ class MasterAway(CallRefused):
     def __init__(self, broker_name: str, why: str, *, is_unknown: bool = False) -> None:
         outcome = "; the outcome is unknown" if is_unknown else ""
         super().__init__(StatusCode.PROXY_TIMEOUT, f"{broker_name}: {why}{outcome}")
+        self.why = why
         self.is_unknown = is_unknown
 
 
@@ -91,6 +92,8 @@ class BrokerMasters:
         self._stats = stats
         self._addresses: dict[str, str] = {}
         self._views: dict[str, dict[str, str]] = {}  # masters, by the nameservers that respond
+        self._with_slaves: set[str] = set()  # brokers that a nameserver has shown with a slave
+        self._unreachable: set[str] = set()  # addresses, until they respond again
         self._faults = FaultWindows(SEARCH_S, AVOIDED_S_MAX)  # by address
         self._causes: dict[str, str] = {}  # of the last fault, by broker name
         self._connecting: dict[str, trio.Event] = {}
@@ -129,6 +132,13 @@ class BrokerMasters:
             address in self._connecting or faults.until(address, self.now()) > 0
         )
 
+    def may_fail_over(self, broker_name: str) -> bool:
+        return broker_name in self._with_slaves
+
+    def is_away(self, broker_name: str) -> bool:
+        """Whether no nameserver names a master of this broker, or none could be connected to."""
+        return broker_name not in self.names() or self._addresses[broker_name] in self._unreachable
+
     # -- nameservers ------------------------------------------------------------------------------
 
     def start(self, nursery: trio.Nursery) -> None:
@@ -164,6 +174,7 @@ class BrokerMasters:
         before = self._views.get(nameserver, {})
         view = {name: data.master for name, data in brokers.items() if data.master}
         self._views[nameserver] = view
+        self._with_slaves.update(name for name, data in brokers.items() if data.has_slave)
         self.has_heard = True
         for name, address in view.items():
             old = self._addresses.setdefault(name, address)
@@ -202,22 +213,19 @@ class BrokerMasters:
         attempt: Callable[[], Awaitable[T]],
         deadline: float,
         *,
-        unknown_too: bool = True,
         first: Callable[[], Awaitable[T]] | None = None,
     ) -> T:
         """Repeat an attempt that raises `MasterAway`, for as long as the deadline allows.
 
-        With `unknown_too` False, an attempt that a master may have carried out is not repeated, so
-        that a send is not stored twice. `first` takes the place of the first attempt, for a caller
-        that has already begun one.
+        `first` takes the place of the first attempt, for a caller that has already begun one.
         """
         while True:
             try:
                 return await (first or attempt)()
-            except MasterAway as away:
+            except MasterAway:
                 first = None
                 left_s = deadline - LAST_ATTEMPT_S - self.now()
-                if left_s <= 0 or (away.is_unknown and not unknown_too):
+                if left_s <= 0:
                     raise
             self._stats.waiting_for_master += 1
             try:
@@ -251,6 +259,7 @@ class BrokerMasters:
         if check is not None:
             check()
         if (serialize := remoting.spoken(address)) is None:
+            self._unreachable.add(address)
             raise self._note_fault(broker_name, address, f"no connection to {address}")
         attempt = MasterAttempt(broker_name, address, self.now(), deadline)
         try:
@@ -304,6 +313,7 @@ class BrokerMasters:
             raise self._note_no_response(attempt, outcome)
         broker_name = attempt.broker_name
         address = attempt.address
+        self._unreachable.discard(address)
         if outcome.code and await self._is_deposed(broker_name, address, outcome):
             raise self._note_fault(broker_name, address, outcome.remark or "it is not the master")
         self._faults.succeeded(address)

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from broker_trio.client.errors import ClientError
+from broker_trio.client.errors import ClientError, NotDurable
 from broker_trio.client.produce.message import DelayLevel
 from broker_trio.model.codes import ResponseCode
 from broker_trio.proxy.status import StatusCode, refusal_of
@@ -159,7 +159,9 @@ async def test_client_that_sends_at_most_once_gets_the_receipt_of_a_replaced_mas
         await mq.send(TOPIC, "safe")
         nursery.start_soon(promote_behind_a_cut, pair)
         await until(lambda: world.network.is_cut(*BROKERS))
-        receipt = await mq.send(TOPIC, "doubtful")
+        with pytest.raises(NotDurable) as raised:
+            await mq.send(TOPIC, "doubtful")
+        (receipt,) = raised.value.receipts
         assert not pair.replica("b0").leads
     assert (receipt.status, receipt.queue_offset, receipt.attempts) == ("FLUSH_SLAVE_TIMEOUT", 1, 1)
 

@@ -107,7 +107,7 @@ async def test_new_proxy_takes_the_largest_body_of_its_brokers_at_once(rig, monk
     assert (status.code, "limit 8388608" in status.message) == (41301, True)
 
 
-async def test_send_of_unknown_outcome_is_not_repeated(rig):
+async def test_send_whose_response_is_lost_is_repeated_and_stored_once(rig):
     caller = await rig.caller()
     await caller.send("first")
     rig.mq.slow(1.0)
@@ -118,7 +118,7 @@ async def test_send_of_unknown_outcome_is_not_repeated(rig):
 
     rig.nursery.start_soon(reset_once_stored)
     status = await caller.status("SendMessage", requests.send("t", "once"), 10)
-    assert (status.code, "the outcome is unknown" in status.message) == (50400, True)
+    assert status.code == OK
     assert [one.message_id for one in rig.mq.messages("t")] == ["first", "once"]
 
 

@@ -137,11 +137,12 @@ async def test_options_forbid_a_second_copy(autojump_clock, options, copies):
 
 
 @pytest.mark.parametrize(("ordering_key", "queues"), [("ada", 1), (None, 2)])
-async def test_repetition_leaves_its_broker_only_without_an_ordering_key(
+async def test_repetition_leaves_apache_s_broker_only_without_an_ordering_key(
     autojump_clock, nursery, ordering_key, queues
 ):
     """The broker loses its master for a while, so that the route has only the other's queues."""
     net = LateNet(LATE, brokers=2)
+    net.apache = set(net.brokers.values())
 
     async def fail_over():
         await trio.sleep(3)

@@ -104,6 +104,8 @@ async def test_a_queue_may_be_named(net: FakeNet):
 async def test_a_failing_broker_is_passed_over_and_suspected(net: FakeNet, mood: Any):
     """The first send that meets it goes on elsewhere; the following ones do not meet it."""
     net.mood["b0:10911"] = mood
+    if mood == CLOSING:  # It may have stored the send, whose repeat would stay with one of ours.
+        net.apache.add("b0:10911")
     events: list[Event] = []
     async with net.client(on_event=events.append) as mq:
         receipts = [await mq.send("t", b"x") for _ in range(8)]
@@ -200,6 +202,7 @@ async def test_unanswered_send_is_repeated_only_if_allowed(net: FakeNet, autojum
 async def test_unknown_attempt_makes_the_send_unknown(net: FakeNet, autojump_clock: object):
     """One broker took it and fell silent, the other refuses: nobody may call that not stored."""
     net.mood = {"b0:10911": CLOSING, "b1:10911": ResponseCode.SYSTEM_BUSY}
+    net.apache.add("b0:10911")
     async with net.client(send_attempts_max=2) as mq:
         with pytest.raises(NoAnswer) as caught:
             await mq.send("t", b"x")

@@ -169,7 +169,8 @@ async def test_a_commit_without_a_response_is_repeated_unless_apache_would_deliv
 
 async def test_doubtful_half_messages_are_never_delivered(rocketmq, monkeypatch):
     """No attempt of the first is on disk in time, so its block does not run. The next succeeds
-    after one attempt that is late, and one that loses its response.
+    after one attempt that is late, and one that loses its response. Each is one transaction, so
+    no check is needed.
     """
     ask, orders, troubles = Calls.ask, Orders(), ["lost", *["late"] * 4]
 
@@ -191,7 +192,7 @@ async def test_doubtful_half_messages_are_never_delivered(rocketmq, monkeypatch)
             orders.ids.add(sent.message_id)
         await trio.sleep(ROUND_S)
     assert bodies(rocketmq) == [b"once"]
-    assert sorted(orders.asked) == [b"late", b"late", b"once", b"once"]
+    assert orders.asked == []
 
 
 @pytest.mark.parametrize("late", sorted(INCOMPLETE))
