@@ -18,8 +18,10 @@ from broker_trio.broker.pop.dead_letters import PopDeadLetters
 from broker_trio.broker.pop.reservations import QueueReservations
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.pop.taking import PopTaker
+from broker_trio.broker.produce import receipts
 from broker_trio.broker.produce.congestion import Congestion
 from broker_trio.broker.produce.dead_letters import DeadLetterWriter
+from broker_trio.broker.produce.repeats import Repeats
 from broker_trio.broker.tables import live_settings
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.live_settings import LiveSettings
@@ -30,6 +32,7 @@ from broker_trio.client.admin import dead_letters
 from broker_trio.client.errors import NotDurable
 from broker_trio.client.produce.delivery import Deliveries
 from broker_trio.client.produce.incomplete import IncompleteSends
+from broker_trio.model.codes import ResponseCode
 from broker_trio.sim.checkers.verdict import Violation, WrongFigure
 from broker_trio.sim.scenarios.mixed import group, model, run
 from broker_trio.sim.scenarios.mixed.draw import FEATURES, StepDrawer, draw_plan
@@ -157,6 +160,24 @@ REPLACED = """
     at once, one-way cut from the master of broker-a to the slave, for 5 s
     at once, wait 3 s
     at once, send 12 tagged red, plain; handlers succeed
+"""
+REPLACED_UNDER_SPRING = REPLACED.replace("send 1 tagged", "send 2 tagged")
+"""Every third message is Spring's."""
+LOSING_RESPONSES = """
+    broker-a is a pair
+    a member joins billing: pull, filter *
+    send 1 tagged red, plain; handlers succeed
+    wait 3 s
+    one-way cut from the master of broker-a to the producer, for 5 s
+    at once, send 1 tagged red, with one ordering key; handlers succeed
+"""
+REPEATING_UNMARKED = """
+    broker-a is a single broker
+    a member joins billing: pull, filter *
+    send 2 tagged red, plain; handlers succeed
+    wait 3 s
+    the disk of the master (broker-a) hangs, for 7 s
+    at once, send 1 tagged red, plain; handlers succeed
 """
 FILTERING = """
     broker-a is a single broker
@@ -332,6 +353,14 @@ def an_incomplete_send_returns_at_once(patch):
     patch.setattr(IncompleteSends, "accept", lambda _, error: error.receipts)
 
 
+def a_late_send_gets_apache_s_code(patch):
+    patch.setattr(receipts, "SYSTEM_ERROR", ResponseCode.FLUSH_SLAVE_TIMEOUT)
+
+
+def no_repeat_is_looked_up(patch):
+    patch.setattr(Repeats, "must_search", lambda *_: False)
+
+
 def no_sender_waits(patch):
     patch.setattr(Congestion, "measure", lambda _: 0.0)
 
@@ -356,6 +385,9 @@ def no_sender_waits(patch):
         (a_lite_topic_ignores_its_reservations, LITE, "I49"),
         (expired_messages_count_as_done, EXPIRING, "I48"),
         (an_incomplete_send_returns_at_once, REPLACED, "I46"),
+        (a_late_send_gets_apache_s_code, REPLACED_UNDER_SPRING, "I46"),
+        (no_repeat_is_looked_up, LOSING_RESPONSES, "I62"),
+        (no_repeat_is_looked_up, REPEATING_UNMARKED, "I62"),
         (no_sender_waits, FLOODING, "I55"),
         (a_stop_refuses_no_pull, STOPPING, "I56"),
     ],

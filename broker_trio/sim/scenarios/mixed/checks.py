@@ -11,6 +11,7 @@ The invariants, with the constants that name them here, are:
     I49              a lite group handles the messages of a lite topic in their order
     I53  CONFIRMED   an operator's change that has succeeded stays in effect
     I54  REPLICATED  a master and its slave agree while the slave is in sync
+    I62  STORED_ONCE a broker does not store the repeat of a send again
 
 A wrong figure (I48) is only noted, so that the run goes on and delivery is judged to its end.
 """
@@ -34,6 +35,7 @@ from broker_trio.sim.scenarios.mixed.model import (
     MOVING,
     REPLICATED,
     REPORTED,
+    STORED_ONCE,
     DeliveryModel,
 )
 from broker_trio.sim.scenarios.mixed.replica_checks import find_replica_difference
@@ -94,6 +96,7 @@ class MixedChecks:
     async def check_delivery(self) -> None:
         """Check that all messages are stored, and that each running group finishes its own."""
         await self._check_stored()
+        await self._check_stored_once()
         for group in self._model.groups.values():
             if self._members.of_group[group.name]:
                 await self._check_consumed(group)
@@ -146,6 +149,12 @@ class MixedChecks:
             if trio.current_time() > deadline:
                 raise Violation(ACCOUNTED, f"no queue has the acknowledged {_show(missing)}")
             await trio.sleep(POLL_S)
+
+    async def _check_stored_once(self) -> None:
+        copies = Counter((copy.broker, copy.name) for copy in await self._cluster.read(TOPIC))
+        for (broker, name), count in copies.items():
+            if count > 1 and self._model.messages[name].is_stored_once:
+                raise Violation(STORED_ONCE, f"{broker} has stored {name} {count} times")
 
     async def _list_missing(self) -> list[str]:
         stored = {copy.name for copy in await self._cluster.read(TOPIC)}

@@ -58,6 +58,7 @@ class ModelMessage:
     acknowledged_s: float = inf
     broker: str | None = None  # that has acknowledged it, if a receipt says so
     attempts: int = ATTEMPTS_MAX
+    is_stored_once: bool = False  # by each broker, however often its send is repeated
     position: StoredCopy | None = None  # from the receipt, unless the message was delayed
     # The durability mode allows its loss; if it is stored, it is still owed.
     may_be_lost: bool = False

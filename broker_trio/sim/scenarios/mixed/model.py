@@ -42,6 +42,7 @@ CONFIRMED: Final = "I53"  # an operator's change that has succeeded stays in eff
 REPLICATED: Final = "I54"  # a master and its slave agree
 SLOWED: Final = "I55"  # a flood of sends is slowed down, and not refused
 BACKS_OFF: Final = "I56"  # a stopping master refuses a Java consumer's pull before it closes
+STORED_ONCE: Final = "I62"  # a broker does not store the repeat of a send again
 
 
 @final

@@ -5,7 +5,7 @@ transaction and so on), and how consumers will handle them. The producer reports
 model. A message's body is its name in the model.
 
 In a run with lite topics, which share one parent topic, every message goes to one of them in the
-plain form.
+plain form. In other runs, every third plain message is sent as Spring's starter would send it.
 """
 
 from collections.abc import Awaitable, Callable
@@ -26,6 +26,7 @@ from broker_trio.sim.scenarios.mixed.cluster import STORE
 from broker_trio.sim.scenarios.mixed.group import ModelMessage, StoredCopy
 from broker_trio.sim.scenarios.mixed.members import read_true_clock_ms
 from broker_trio.sim.scenarios.mixed.model import DeliveryModel
+from broker_trio.sim.scenarios.mixed.spring_sender import send_like_spring
 from broker_trio.sim.scenarios.mixed.steps import TOPIC, Handling, MessageForm, MixedStep
 from broker_trio.sim.time import until
 
@@ -33,6 +34,7 @@ HOST: Final = "producer"
 OTHER_TOPIC: Final = "other"
 OTHER_BYTES: Final = 8_000
 GAP_S: Final = 0.05
+SPRING_EVERY: Final = 3
 DELAY_LEVEL: Final = 2
 DELAY_S: Final = {MessageForm.DELAYED: 4.9, MessageForm.TIMER: 7.0}  # a little less than they wait
 TRANSACTIONS: Final = (MessageForm.COMMITTED, MessageForm.ROLLED_BACK, MessageForm.CHECKED)
@@ -99,6 +101,7 @@ class MixedProducer:
     async def send_to(self, broker: str, tag: str) -> None:
         """Send one message, and return at the moment of its outcome."""
         message = self._model.add_message(tag, Handling.SUCCEEDS, 0.0)
+        message.is_stored_once = True
         queue = MessageQueue(TOPIC, broker, 0) if message.lite_topic is None else None
         with suppress(ClientError):  # the message is then not acknowledged, and not owed
             receipt = await self._client.send(
@@ -112,12 +115,20 @@ class MixedProducer:
         for _ in range(step.messages):
             message = self._model.add_message(step.tag, step.handling, DELAY_S.get(step.form, 0.0))
             with suppress(ClientError):  # the message is then not acknowledged, and not owed
-                if step.form in TRANSACTIONS:
-                    await self._transact(message, step.form)
-                else:
-                    receipt = await self._send(message, step.form)
-                    _note_receipt(message, receipt, is_delayed=step.form in DELAY_S)
+                await self._send_in_form(message, step.form)
             await trio.sleep(GAP_S)
+
+    async def _send_in_form(self, message: ModelMessage, form: MessageForm) -> None:
+        # A crash may repeat the step by which a delayed message or a commit reaches its queue.
+        message.is_stored_once = form not in DELAY_S and form not in TRANSACTIONS
+        turn, rest = divmod(len(self._model.messages), SPRING_EVERY)
+        if form in TRANSACTIONS:
+            await self._transact(message, form)
+        elif form is MessageForm.PLAIN and not rest and message.lite_topic is None:
+            await send_like_spring(self._client, message, turn)
+        else:
+            receipt = await self._send(message, form)
+            _note_receipt(message, receipt, is_delayed=form in DELAY_S)
 
     async def _send(self, message: ModelMessage, form: MessageForm) -> Receipt:
         due = datetime.fromtimestamp(read_true_clock_ms() / 1_000 + DELAY_S.get(form, 0) + 0.1, UTC)

@@ -93,7 +93,6 @@ async def run_plan(
         producer.HOST,
         route_poll_s=ROUTE_S,
         heartbeat_s=5.0,
-        send_timeout_s=3.0,
     )
     async with sender, client_on(cluster, "operator") as operator, trio.open_nursery() as tasks:
         run = MixedRun(cluster, sender, operator, tasks, has_lite_topics=plan.has_lite_topics)
