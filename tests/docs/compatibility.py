@@ -152,6 +152,21 @@ CHOICES_HEAD: Final = """
 |---|---|---|"""
 CHOICES: Final = (
     (
+        "a send is stored, but its fsync or its slave is late",
+        "10, 11 or 12, at which the sends of Java and Go return normally",
+        "1, so that no program takes a message for sent that a failover may lose",
+    ),
+    (
+        "a message has `WAIT=false`",
+        "it is acknowledged from the master's memory",
+        "the property is ignored, because Spring's starter sets it by itself",
+    ),
+    (
+        "a send is repeated",
+        "it is stored again",
+        "it [gets the first copy's receipt](operating/promises.md#a-repeat-is-stored-once)",
+    ),
+    (
         "a recall names no pending timer",
         "it succeeds",
         "604, so that success always means no delivery",

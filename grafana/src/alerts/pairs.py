@@ -187,7 +187,7 @@ PAIRS = (
         dashboard="bt-broker",
         panel="Sends by durability",
         meaning="The slave is connected, but does not acknowledge messages in time, so sends get an error that begins with FLUSH_SLAVE_TIMEOUT.",
-        affected="Producers wait for the full timeout, and their retries create duplicates.",
+        affected="Producers wait for the full timeout, and then fail or retry. A retry at another broker creates a duplicate.",
         steps=[PAIR, "Check the slave's disk with the panel *Flush latency*."],
         remedy="If the slave stays slow, stop it and degrade the pair to one copy, as [BrokerSlaveDown](BrokerSlaveDown.md) describes.",
         checked_at="3m",
@@ -334,7 +334,7 @@ PAIRS = (
         dashboard="bt-ha",
         panel="Automatic failover actions",
         meaning="The slave promoted itself within the last ten minutes. The causes are: the master's process was gone (`master_dead`), its host did not respond (`master_silent`), its disk hung (`master_disk`), it was not allowed to write (`master_idle`), or most nameservers could not connect to it (`master_unreachable`) or did not hear it (`master_unheard`).",
-        affected="Producers waited a few seconds, and a send that got no response may be stored twice. A synchronous pair lost no acknowledged message, unless sent with `WAIT=false`; an asynchronous one lost what its slave lacked. Until the old master or a learner is in sync, the pair has one copy and survives no further failure.",
+        affected="Producers waited a few seconds, and a send that got no response may be stored twice. A synchronous pair lost no acknowledged message; an asynchronous one lost what its slave lacked. Until the old master or a learner is in sync, the pair has one copy and survives no further failure.",
         steps=[
             f"{PAIR} With `ok`, the pair is healthy, and the roles can stay.",
             "Find out why the old master failed with `broker-trio doctor --host` on its host.",
