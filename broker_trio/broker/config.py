@@ -74,7 +74,7 @@ class TransactionsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkn
 
     timeout_ms: Milliseconds = 6_000  # a younger transaction is not checked
     check_interval_ms: Milliseconds = 30_000  # time between two rounds of checks
-    # checks of a transaction before its message moves to TRANS_CHECK_MAX_TIME_TOPIC
+    # responses of "unknown" to checks before the message moves to TRANS_CHECK_MAX_TIME_TOPIC
     checks_max: int = 15
     # limit of undecided transactions; further transactional sends are refused
     undecided_max: int = 100_000

@@ -21,10 +21,11 @@ COLUMNS: Final = ("message id", "broker", "topic", "producer group", "age", "che
 
 @click.group()
 def transaction() -> None:
-    """List undecided transactions, and resume or decide those that brokers gave up.
+    """List undecided transactions, and resume or decide those that producers do not.
 
-    A broker gives up on a transaction that its producer has not decided after
-    transactions.checks_max checks.
+    A broker gives up on a transaction once producers have responded "unknown" to
+    transactions.checks_max checks. After as many checks without a response it is orphaned, and the
+    checks go on.
     """
 
 
@@ -42,7 +43,7 @@ def list_undecided(*, group: str | None, target: ClusterTarget, as_json: bool) -
             one.producer_group,
             span_text(one.age_ms / 1_000),
             one.checks,
-            Styled("given up", "warn") if one.given_up else "open",
+            one.state if one.state == "open" else Styled(one.state, "warn"),
         )
         for one in found
     ]
@@ -86,7 +87,7 @@ def resume(*, group: str, message_id: str | None, target: ClusterTarget, as_json
 @click.argument("message_id")
 @confirmed_command
 def commit(*, message_id: str, confirmation: Confirmation) -> None:
-    """Commit a given-up transaction, which delivers its message."""
+    """Commit a given-up or orphaned transaction, which delivers its message."""
     _decide(message_id, confirmation, commits=True)
 
 
@@ -94,7 +95,7 @@ def commit(*, message_id: str, confirmation: Confirmation) -> None:
 @click.argument("message_id")
 @confirmed_command
 def rollback(*, message_id: str, confirmation: Confirmation) -> None:
-    """Roll back a given-up transaction, which discards its message."""
+    """Roll back a given-up or orphaned transaction, which discards its message."""
     _decide(message_id, confirmation, commits=False)
 
 

@@ -236,6 +236,11 @@ CHOICES: Final = (
         "the sender is asked while it responds, because only it may know that its work still runs",
     ),
     (
+        "no producer responds to a transaction's checks",
+        "it is given up after 15 checks",
+        "[it waits](operating/transactions.md#checks): only a check with a response counts",
+    ),
+    (
         "a producer's clock is wrong",
         "the first check of its transactions comes by that clock",
         "it comes by the broker's, so that no running transaction is checked early",

@@ -97,12 +97,12 @@ def run(running: Monitored, command: str) -> CommandOutput:
 def run_with_given_up(running: Monitored, command: str) -> CommandOutput:
     """Fills in the id of a given-up transaction. Without one the command must say so."""
     listed = json.loads(running.run("transaction", "list", "--json").stdout)["transactions"]
-    given_up = [one["message_id"] for one in listed if one["given_up"]]
+    given_up = [one["message_id"] for one in listed if one["given_up"] or one["orphaned"]]
     if given_up:
         done = running.run(*shlex.split(command)[:-1], given_up[0])
         return judge_output(command, done, frozenset({SHOWN_ONLY}))
     done = running.run(*shlex.split(command))
-    assert "is not among the given-up transactions" in done.stderr, done.stderr
+    assert "is not among the undecided transactions" in done.stderr, done.stderr
     return judge_output(command, done, frozenset({FAILED}))
 
 

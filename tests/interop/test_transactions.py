@@ -11,6 +11,7 @@ import trio
 
 from broker_trio import connect
 from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS
+from broker_trio.client import blocking
 from broker_trio.model.codes import RequestCode as Code
 from broker_trio.wire.records.record import decode_records
 from tests.interop import cache
@@ -100,13 +101,22 @@ def until(poll):
     return wait_for(poll, "the transaction's records", PATIENCE_S, pause_s=0.2)
 
 
-def wait_for_copy(side, key):
+@contextmanager
+def hesitating(side, topic):
+    """A producer responds to each check that it does not know, so that the check counts."""
+    with blocking.connect(side.cluster.nameserver, **PATIENT) as mq:
+        mq.answer_checks(topic, lambda _message: None, group="shop")
+        yield
+
+
+def wait_for_copy(side, topic, key):
     """Waits until a check has stored the half message again."""
-    until(lambda: [one.uniq_key for one in stored(side, HALVES)].count(key) > 1)
+    with hesitating(side, topic):
+        until(lambda: [one.uniq_key for one in stored(side, HALVES)].count(key) > 1)
 
 
 def test_responses_and_records_are_equal(sides, topic):
-    """One transaction is committed after wrong decisions, and nobody answers for another."""
+    """One transaction is committed after wrong decisions, and no check decides another."""
 
     def shown(side, name, key):
         return [
@@ -134,7 +144,8 @@ def test_responses_and_records_are_equal(sides, topic):
         codes += [end(side, yes, 5), end(side, yes, COMMIT)]
         let_last("a transaction that outlasts its immunity", 2.2)
         codes.append(end(side, late, COMMIT))
-        given_up = until(lambda: shown(side, GIVEN_UP, "silent"))
+        with hesitating(side, topic):
+            given_up = until(lambda: shown(side, GIVEN_UP, "silent"))
         closed = yes["tranStateTableOffset"].encode()
         until(
             lambda: any(
@@ -239,5 +250,5 @@ def test_open_transactions_move_with_their_store(tmp_path, topic):
             half(side, topic, f"open{turn}")
             assert end(side, half(side, topic, f"no{turn}"), ROLLBACK) == 0
             if turn < 2:
-                wait_for_copy(side, f"open{turn}")
+                wait_for_copy(side, topic, f"open{turn}")
             assert end(side, half(side, topic, f"yes{turn}"), COMMIT) == 0

@@ -91,4 +91,6 @@ class TransactionList:
             age_ms=max(0, self._clock.wall_ms() - one.began_ms),
             checks=one.checks,
             given_up=given_up,
+            unanswered=one.unanswered,
+            orphaned=one.is_orphaned,
         )

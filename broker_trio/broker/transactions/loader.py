@@ -68,7 +68,7 @@ class TransactionLoader:
             begin, closed = needed, await self._history.closed(needed, end)
         self._drop(closed, needed.halves)
         for offsets in closed.missing():
-            await self._add(offsets, begin.ops, closed)
+            await self._add(offsets, begin.ops, closed, needed.halves)
         self._read_to = end
 
     def _drop(self, closed: ClosedOffsets, needed_from: int) -> None:
@@ -81,7 +81,9 @@ class TransactionLoader:
             table.remove(table.by_offset[oldest.halves])
         self.unreadable = [at for at in self.unreadable if at >= needed_from and not closed.has(at)]
 
-    async def _add(self, offsets: range, ops_from: int, closed: ClosedOffsets) -> None:
+    async def _add(
+        self, offsets: range, ops_from: int, closed: ClosedOffsets, needed_from: int
+    ) -> None:
         at = offsets.start
         while at < offsets.stop:
             await trio.lowlevel.checkpoint()
@@ -93,5 +95,7 @@ class TransactionLoader:
                 if half is None or not records.is_half(half):
                     self.unreadable.append(offset)
                 else:
-                    self.table.supersede(OpenTransaction.of(half, ops_from, unverified=closed))
+                    one = OpenTransaction.of(half, ops_from, unverified=closed)
+                    self.table.supersede(one)
+                    one.forget_before(needed_from)
             at = page.stop

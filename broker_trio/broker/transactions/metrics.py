@@ -48,7 +48,7 @@ class TransactionStats:
         for number, one in enumerate(list(table.by_key.values()), 1):
             undecided[one.key.topic] += 1
             oldest_ms = min(oldest_ms, one.began_ms)
-            if one.checks > 1:
+            if one.checks + one.unanswered > 1:
                 unanswered[one.key.group] += 1
             if number % AT_ONCE == 0:
                 yield PAUSE

@@ -1,7 +1,7 @@
 """Encodes and decodes the records in which transactions are stored, as Apache's broker has them.
 
     half message   RMQ_SYS_TRANS_HALF_TOPIC     the message, with REAL_TOPIC and REAL_QID
-    copy           RMQ_SYS_TRANS_HALF_TOPIC     the same with TRANSACTION_CHECK_TIMES, for a check
+    copy           RMQ_SYS_TRANS_HALF_TOPIC     the same with TRANSACTION_CHECK_TIMES (checks.py)
     commit         the message's own topic      sysFlag 8, and the offset of a half message
     given up       TRANS_CHECK_MAX_TIME_TOPIC   a copy that is no longer checked
     op record      RMQ_SYS_TRANS_OP_HALF_TOPIC  "7,9,": the queue offsets of closed half messages

@@ -1,6 +1,6 @@
 """Handles END_TRANSACTION (37), RESUME_CHECK_HALF_MESSAGE (323), and the decisions of operators.
 
-Operators decide or resume a transaction that the broker has given up.
+Operators decide a transaction that is given up or orphaned, or resume a given-up one.
 
 The usual decision finds its message in memory and is stored at once. Any other waits in one queue
 for a task that reads the commit log. That task outlives the connection, because clients send their
@@ -132,10 +132,11 @@ class TransactionRequests:
         self._check_role()
         if header.commit_or_rollback == SysFlag.TRANSACTION_NOT:
             # The producer does not know the outcome yet. Nothing is stored, but it has responded,
-            # so the next check asks the transaction's sender again instead of another producer.
+            # so the check counts, and the next one asks the transaction's sender again.
             asked = self._writer.table.by_offset.get(header.tran_state_table_offset)
             if asked is not None and asked.key.uniq_key in (header.msg_id, header.transaction_id):
-                asked.unanswered = 0
+                request.require(on_topic(PUB, asked.key.topic))
+                asked.note_unknown()
             return Response()
         if header.commit_or_rollback not in FATES:
             text = f"commitOrRollback is {header.commit_or_rollback}, allowed are 0, 8 and 12"
@@ -252,16 +253,18 @@ class TransactionRequests:
             text = f"the half message {header.msg_id[:80]} is not {header.key[:80]!r}"
             raise Refused(ResponseCode.SYSTEM_ERROR, text)
         fate = await self._read_fate(half)
-        if key in self._writer.table.by_key:  # the producer may have sent it again during the read
+        one = self._writer.table.by_key.get(key)  # the producer may have sent it again meanwhile
+        if one is not None and not one.is_orphaned:
             text = f"transaction {key.uniq_key!r} is not given up: its producer may still decide it"
             raise Refused(ResponseCode.ILLEGAL_OPERATION, text)
         if fate is wanted:
             return
-        if fate is not TransactionFate.GIVEN_UP:
+        if one is None and fate is not TransactionFate.GIVEN_UP:
             text = f"transaction {key.uniq_key!r} is already {fate.value}"
             raise Refused(ResponseCode.ILLEGAL_OPERATION, text)
         with self._store.retention.reserve():
-            self._writer.renew(half, 0)
+            if one is None:
+                self._writer.renew(half, 0)
             reopened = self._writer.table.by_key[key]
             if wanted is TransactionFate.COMMITTED:
                 self._commit(reopened, records.real_draft(half), records.original_offset(half))

@@ -56,11 +56,13 @@ class OpenTransaction(msgspec.Struct, gc=False, eq=False):
     began_ms: int
     immune_s: int | None  # the wait before the first check, if the producer has set one
     draft: Draft | None = None  # the message for its own queue, kept until the first check
-    checks: int = 0
+    checks: int = 0  # those to which a producer has responded that it does not know
     earlier: list[int] | None = None  # the queue offsets of its other half messages
     # Set while it is only loaded from the log, where its commit may lack an op record.
     unverified: ClosedOffsets | None = None
     unanswered: int = 0  # checks since a producer last reported that it does not know yet
+    is_answered: bool = False  # a producer has responded to the last check
+    is_orphaned: bool = False
 
     @classmethod
     def of(
@@ -81,6 +83,23 @@ class OpenTransaction(msgspec.Struct, gc=False, eq=False):
 
     def queue_offsets(self) -> list[int]:
         return [*(self.earlier or ()), self.queue_offset]
+
+    def forget_before(self, open_from: int) -> None:
+        """Forget its earlier half messages before the queue offset at which a load begins.
+
+        No op record needs to close those, because each says where a load begins. Without this, the
+        list would grow for as long as the transaction waits.
+        """
+        if self.earlier:
+            self.earlier = [offset for offset in self.earlier if offset >= open_from]
+
+    def note_unknown(self) -> None:
+        """Count the last check, once, because a producer has responded that it does not know."""
+        if self.unanswered:
+            self.checks += 1
+            self.unanswered = 0
+            self.is_answered = True
+            self.is_orphaned = False
 
     def is_due(self, now_ms: int, timeout_ms: int) -> bool:
         """Return whether a check is due. A clock that was set far back makes it due as well."""
@@ -105,7 +124,7 @@ class OpenTransactions:
         known = self.by_key.setdefault(new.key, new)
         if known is not new:
             del self.by_offset[known.queue_offset]
-            self._drop_draft(known)
+            self.drop_draft(known)
             known.earlier = known.queue_offsets()
             known.queue_offset = new.queue_offset
             known.physical_offset = new.physical_offset
@@ -114,7 +133,7 @@ class OpenTransactions:
         elif new.draft is not None:
             self._draft_bytes += len(new.draft.body) + len(new.draft.properties)
             if self._draft_bytes > DRAFT_BYTES_MAX:
-                self._drop_draft(new)
+                self.drop_draft(new)
         self.by_offset[new.queue_offset] = known
 
     def supersede(self, new: OpenTransaction) -> None:
@@ -127,14 +146,15 @@ class OpenTransactions:
 
     def remove(self, one: OpenTransaction) -> None:
         del self.by_key[one.key], self.by_offset[one.queue_offset]
-        self._drop_draft(one)
+        self.drop_draft(one)
 
     def open_from(self) -> OpenFrom | None:
         """Return where the oldest half message that still matters is, or None without one."""
         first = next(iter(self.by_offset.values()), None)
         return None if first is None else OpenFrom(first.queue_offset, first.ops_from)
 
-    def _drop_draft(self, one: OpenTransaction) -> None:
+    def drop_draft(self, one: OpenTransaction) -> None:
+        """Free the cached message. A commit then reads it from the commit log."""
         if one.draft is not None:
             self._draft_bytes -= len(one.draft.body) + len(one.draft.properties)
             one.draft = None

@@ -175,7 +175,9 @@ class TransactionWriter:
         has_repeats = len(set(uniq_keys)) < len(keys)
         for key in keys:
             known = self.table.by_key.get(key)
-            sent_before = 0 if known is None else len(known.queue_offsets()) - known.checks
+            sent_before = 0
+            if known is not None:  # The last check that has counted gets its copy a round later.
+                sent_before = len(known.queue_offsets()) - (known.checks - known.is_answered)
             if sent_before + (keys.count(key) if has_repeats else 1) > REPEATS_MAX:
                 raise Refused(
                     ResponseCode.MESSAGE_ILLEGAL,

@@ -1,8 +1,9 @@
 """Lists the undecided transactions of all masters, and resumes or decides given-up ones.
 
-`Transactions` is `mq.admin.transactions`. After `transactions.checks_max` checks
-(broker/transactions/) of an undecided transaction, a broker gives up, and asks no more. An operator
-can then resume the checks, commit the transaction, or roll it back.
+`Transactions` is `mq.admin.transactions`. Once producers have responded "unknown" to
+`transactions.checks_max` checks (broker/transactions/), a broker gives up, and asks no more. An
+operator can then resume the checks, commit the transaction, or roll it back. An operator may also
+decide an orphaned transaction, to whose checks nobody responds.
 """
 
 from functools import partial
@@ -50,16 +51,16 @@ class Transactions:
         await self._calls.ask(address, RequestCode.RESUME_CHECK_HALF_MESSAGE, header)
 
     async def commit(self, transaction: UndecidedTransaction) -> None:
-        """Deliver the message of a given-up transaction. A repetition changes nothing.
+        """Deliver the message of a given-up or orphaned transaction. A repetition changes nothing.
 
-        Raises `BrokerRefused` if it was rolled back, or is being checked.
+        Raises `BrokerRefused` if it was rolled back, or its producer may still decide it.
         """
         await self._decide(RequestCode.COMMIT_GIVEN_UP, transaction)
 
     async def roll_back(self, transaction: UndecidedTransaction) -> None:
-        """Discard the message of a given-up transaction. A repetition changes nothing.
+        """Discard the message of a given-up or orphaned transaction. A repetition changes nothing.
 
-        Raises `BrokerRefused` if it was committed, or is being checked.
+        Raises `BrokerRefused` if it was committed, or its producer may still decide it.
         """
         await self._decide(RequestCode.ROLL_BACK_GIVEN_UP, transaction)
 

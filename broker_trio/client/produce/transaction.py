@@ -289,7 +289,9 @@ class ClientTransactions:
                     verdict: object = await check(message)
                 if isinstance(verdict, bool):
                     await self._decide(address, header, commit=verdict)
-                elif verdict is not None:
+                elif verdict is None:  # The header says "unknown", so that the check counts.
+                    await self._session.calls.tell(address, RequestCode.END_TRANSACTION, header)
+                else:
                     self._report(
                         header.msg_id,
                         str(wrong("the check's result", verdict, "True, False or None")),

@@ -1,7 +1,7 @@
-"""Plans and applies an operator's commit or rollback of a transaction that its broker has given up.
+"""Plans and applies an operator's commit or rollback of a transaction that no producer decides.
 
-A broker asks the producer group about an undecided transaction only a limited number of times. Then
-the transaction is given up, and its half message stays undelivered until an operator decides.
+A broker gives up a transaction whose producers keep responding that they do not know, and calls one
+orphaned if they do not respond at all (broker/transactions/). An operator may decide only those.
 """
 
 import shlex
@@ -33,7 +33,7 @@ async def plan_decision(
     cluster: Cluster, target: ClusterTarget, message_id: str, *, commit: bool
 ) -> DecisionPlan:
     """Find the transaction by either of its ids. Changes nothing. Raises `Failure`."""
-    found = await _find_given_up(cluster, target, message_id)
+    found = await _find_decidable(cluster, target, message_id)
     if commit:
         effect = f"committed: the groups of topic {found.topic} would get its message"
     else:
@@ -47,7 +47,7 @@ async def plan_decision(
     return DecisionPlan(found, commit, tree, one_line(text))
 
 
-async def _find_given_up(
+async def _find_decidable(
     cluster: Cluster, target: ClusterTarget, message_id: str
 ) -> "UndecidedTransaction":
     asked = await cluster.admin.transactions.undecided()
@@ -63,7 +63,7 @@ async def _find_given_up(
         for problem in find_headless(await cluster.admin.brokers.replicas()).values():
             raise problem
         raise Failure(
-            f"{message_id!r} is not among the given-up transactions; it may be decided already",
+            f"{message_id!r} is not among the undecided transactions; it may be decided already",
             next_command("broker-trio transaction list", target),
         )
     if len(found) > 1:
@@ -72,7 +72,7 @@ async def _find_given_up(
             f"{len(found)} transactions have the id {message_id!r}, as after a retried send; "
             f"decide each by its offset id: {offset_ids}"
         )
-    if not found[0].given_up:
+    if found[0].state == "open":
         listing = ["broker-trio", "transaction", "list", f"--group={found[0].producer_group}"]
         raise Failure(
             f"transaction {message_id!r} is not given up: its producer may still decide it",

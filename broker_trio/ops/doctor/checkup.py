@@ -19,6 +19,7 @@ from broker_trio.ops.doctor.judge import judge
 from broker_trio.ops.doctor.proxies import http2_library
 from broker_trio.ops.doctor.retention import retention_findings
 from broker_trio.ops.doctor.security import security_findings
+from broker_trio.ops.doctor.transactions import transaction_findings
 from broker_trio.proxy import describe_http2
 
 
@@ -40,12 +41,16 @@ class Checkup(NamedTuple):
 
 
 async def check_cluster(cluster: Cluster, target: ClusterTarget, *, groups: bool = True) -> Checkup:
-    """Ask every server and judge the responses. `groups`: diagnose the consumer groups with lag."""
+    """Ask every server and judge the responses. `groups`: also consumer and producer groups."""
     secured: list[Finding] = []
     consuming: list[Finding] = []
+    undecided: list[Finding] = []
 
     async def check_groups() -> None:
         consuming.extend(await group_findings(cluster, target))
+
+    async def check_transactions() -> None:
+        undecided.extend(await transaction_findings(cluster))
 
     async def check_security() -> None:
         secured.extend(await security_findings(cluster))
@@ -54,9 +59,11 @@ async def check_cluster(cluster: Cluster, target: ClusterTarget, *, groups: bool
         nursery.start_soon(check_security)
         if groups:
             nursery.start_soon(check_groups)
+            nursery.start_soon(check_transactions)
         seen = await gather_facts(cluster, target.connecting_plain)
     retained = await retention_findings(cluster, seen.brokers)
-    findings = [to_cluster(finding, target) for finding in (*judge(seen), *retained, *secured)]
+    judged = (*judge(seen), *retained, *secured, *undecided)
+    findings = [to_cluster(finding, target) for finding in judged]
     return Checkup(seen, [*findings, *http2_library(seen, describe_http2()), *consuming])
 
 

@@ -1,7 +1,9 @@
 """Headers of the requests that decide, check, resume and list transactions, and the list's body.
 
-broker/transactions/ defines a decision, a check, and a transaction that is given up.
+broker/transactions/ defines a decision, a check, and a given-up or orphaned transaction.
 """
+
+from typing import Literal
 
 import msgspec
 
@@ -48,7 +50,7 @@ class ResumeCheckHalfMessageRequestHeader(Header, frozen=True, kw_only=True):
 class DecideGivenUpRequestHeader(Header, frozen=True, kw_only=True):
     """COMMIT_GIVEN_UP and ROLL_BACK_GIVEN_UP (ours): the half message with this offset id.
 
-    An admin client sends it to the master when an operator decides a given-up transaction.
+    An admin client sends it to the master when an operator decides a transaction.
 
     `key` is its UNIQ_KEY. The offset alone is not enough: a log that loses its end reuses offsets.
     """
@@ -74,8 +76,17 @@ class UndecidedTransaction(msgspec.Struct, frozen=True, rename="camel"):
     topic: str
     producer_group: str
     age_ms: int
-    checks: int  # how often the broker has checked it
+    checks: int  # how often a producer has responded to a check that it does not know
     given_up: bool
+    unanswered: int = 0  # checks since the last response, or since this broker became the master
+    orphaned: bool = False  # no producer has responded for so long that an operator may decide
+
+    @property
+    def state(self) -> Literal["open", "orphaned", "given up"]:
+        """An operator may decide it unless this is "open"."""
+        if self.given_up:
+            return "given up"
+        return "orphaned" if self.orphaned else "open"
 
 
 class UndecidedTransactions(msgspec.Struct, frozen=True, rename="camel"):

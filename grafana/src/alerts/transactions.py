@@ -2,7 +2,7 @@
 
 A broker keeps such a message from consumers, and periodically asks the producer group for the
 decision, which is a check. The transaction is *unanswered* while checks leave it undecided, and
-given up after the last one.
+given up once producers have responded to the last one that they do not know.
 
 Each `AlertRule` becomes a Prometheus rule and a runbook. promtool tests that it fires with the
 series `fires` and not with `silent`. Samples are 15 s apart: "_x16 3x8" is 16 missing ones and then
@@ -26,11 +26,12 @@ TRANSACTIONS = (
         description="{{ $value | humanize }} transactions on {{ $labels.node_id }} are still undecided after a check.",
         dashboard="bt-broker",
         panel="Undecided after a check",
-        meaning="No producer of the group is online, or its transaction check fails or returns no decision. By default the broker gives up after eight minutes.",
-        affected="These messages are not delivered to consumers.",
+        meaning="No producer of the group is online, or its transaction check fails or returns no decision. While no producer responds, the broker keeps the transactions and goes on asking. By default it gives up after eight minutes of responses without a decision.",
+        affected="These messages are not delivered to consumers. At `transactions.undecided_max` undecided transactions, the broker refuses new ones of every group.",
         steps=[
             LIST,
             "`broker-trio client producers` shows whether the group is online. If so, look for failed checks in its log. If not, start a producer.",
+            "If no producer of the group will run again, look up in its database how each orphaned transaction ended. `broker-trio transaction commit ID` then delivers the message, and `broker-trio transaction rollback ID` discards it.",
         ],
         remedy="Fix the producer's transaction check, so that it returns a commit or a rollback. The broker asks again by itself.",
         checked_at="5m",
@@ -45,12 +46,12 @@ TRANSACTIONS = (
         description="It stopped checking {{ $value | humanize }} transactions in the last hour.",
         dashboard="bt-broker",
         panel="Decisions and checks",
-        meaning="The last check returned no decision. The messages stay in TRANS_CHECK_MAX_TIME_TOPIC until retention deletes them.",
+        meaning="Producers responded to every check that they do not know the outcome. The messages stay in TRANS_CHECK_MAX_TIME_TOPIC until retention deletes them.",
         affected="These messages are not delivered, although the producer's local transaction may have committed.",
         steps=[
             LIST,
-            "Once a producer of the group responds to checks, `broker-trio transaction resume shop` makes the brokers check again.",
-            "If no producer will respond, look up in its database how each transaction ended. `broker-trio transaction commit ID` then delivers the message, and `broker-trio transaction rollback ID` discards it.",
+            "Once the producers can decide, `broker-trio transaction resume shop` makes the brokers check again.",
+            "If no producer will decide, look up in its database how each transaction ended. `broker-trio transaction commit ID` then delivers the message, and `broker-trio transaction rollback ID` discards it.",
             "If step 1 lists nothing, an undecided message was damaged. Search the broker's log for `transaction.unreadable`.",
         ],
         remedy="In that case, have the producer send the message again if its local transaction has committed.",

@@ -2,28 +2,31 @@
 
 from typing import Final
 
+from broker_trio.client import blocking
 from broker_trio.model.codes import RequestCode
 from tests.interop import raw
 from tests.interop.breakable import Site
 from tests.interop.faults.fault import AlertFault, let_go, repeating
 from tests.interop.pairs import PROBE
 
-HALF: Final = {**PROBE, "topic": "orders", "properties": "TRAN_MSG\x01true\x02PGROUP\x01gone\x02"}
+HALF: Final = {**PROBE, "topic": "orders", "properties": "TRAN_MSG\x01true\x02PGROUP\x01unsure\x02"}
 
 
 def leave_undecided(site: Site) -> None:
     def send() -> None:
         raw.ask(site.pair.master.address, RequestCode.SEND_MESSAGE, HALF, b"half")
 
+    mq = site.held.enter_context(blocking.connect(site.pair.nameserver.address))
+    mq.answer_checks("orders", lambda _message: None, group="unsure")
     site.held.enter_context(repeating(send, 2.0))
 
 
 TRANSACTIONS: Final = {
     "undecided": AlertFault(
-        "a producer sends half messages, and neither decides nor answers checks",
+        "a producer sends half messages, and responds to checks that it does not know",
         raises={"TransactionsUnanswered", "TransactionsGivenUp"},
         do=leave_undecided,
         undo=let_go,
-        finds={"TransactionsUnanswered": "gone", "TransactionsGivenUp": "given up"},
+        finds={"TransactionsUnanswered": "unsure", "TransactionsGivenUp": "given up"},
     ),
 }

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from tests.interop.promises.clients import REFUSALS
-from tests.interop.promises.promise import GRPC, PYTHON, Area, Kind, Unless
+from tests.interop.promises.promise import GRPC, Area, Kind, Unless
 from tests.interop.promises.trial import Trial, list_bodies, until, wait_for_deliveries
 
 AREA: Final = Area("transactions", "operating/transactions.md")
@@ -67,12 +67,6 @@ def first_check_goes_to_the_sender(trial: Trial) -> object:
 @AREA.promise(
     "While the sender does not know the outcome, further checks go to it too",
     "stay with the sender",
-    Unless(
-        PYTHON,
-        "take turns",
-        "The Python client sends no response while it does not know, so the group's producers take "
-        "turns. Let checks [return `None` for young messages](client/transactions.md#checks).",
-    ),
 )
 def checks_stay_with_the_sender(trial: Trial) -> object:
     """On a busy machine a response may be too late for the next check, so two may go elsewhere."""
@@ -111,9 +105,9 @@ def other_groups_are_not_asked(trial: Trial) -> object:
     sender = trial.start_producer()
     sender.send_undecided("orphan")
     trial.stop(sender)
-    checks = sum(one.checks for one in list_undecided(trial))
+    checks = sum(one.checks + one.unanswered for one in list_undecided(trial))
     until(
-        lambda: all(one.checks >= checks + 3 for one in list_undecided(trial)),
+        lambda: all(one.checks + one.unanswered >= checks + 3 for one in list_undecided(trial)),
         "three more checks, or a decision",
     )
     return sorted({check.body for check in stranger.checks()})
@@ -148,14 +142,37 @@ def first_decision_wins(trial: Trial) -> object:
     return outcome, consume_all(trial)
 
 
-@AREA.promise("After 15 checks it is given up, and `transaction resume` restarts them", ["resumed"])
+@AREA.promise("It waits for a producer, however many checks reach nobody", ["orphan"])
+def orphan_waits_for_a_producer(trial: Trial) -> object:
+    trial.create("TRANSACTION")
+    sender = trial.start_producer()
+    sender.send_undecided("orphan")
+    trial.stop(sender)
+    until(lambda: any(one.unanswered > 7 for one in list_undecided(trial)), "half of the checks")
+    until(lambda: any(one.orphaned for one in list_undecided(trial)), "all checks")
+    trial.start_producer(verdict="commit")
+    return consume_all(trial)
+
+
+@AREA.promise(
+    "After 15 responses without a decision it is given up, and `transaction resume` restarts the "
+    "checks",
+    ("given up", 15, ["resumed"]),
+    Unless(
+        GRPC,
+        ("orphaned", 0, ["resumed"]),
+        "A gRPC client sends no response while it does not know, so the checks go on until it "
+        "decides.",
+    ),
+)
 def given_up_transaction_is_resumed(trial: Trial) -> object:
     trial.create("TRANSACTION")
     producer = trial.start_producer()
     producer.send_undecided("resumed")
-    until(lambda: any(one.checks > 7 for one in list_undecided(trial)), "half of the checks")
-    (given_up,) = until(lambda: [one for one in list_undecided(trial) if one.given_up], "giving up")
-    assert (given_up.checks, trial.read_topic()) == (15, [])
+    until(lambda: len(producer.checks()) > 7, "half of the checks")
+    (one,) = until(lambda: [one for one in list_undecided(trial) if one.state != "open"], "the end")
+    assert trial.read_topic() == []
     producer.set_verdict("commit")
-    trial.mq.wait(trial.admin.transactions.resume, given_up)
-    return consume_all(trial)
+    if one.given_up:
+        trial.mq.wait(trial.admin.transactions.resume, one)
+    return one.state, one.checks, consume_all(trial)

@@ -3,6 +3,7 @@
 import pytest
 
 from broker_trio.broker.transactions import history
+from broker_trio.broker.transactions.checks import TransactionChecks
 from broker_trio.broker.transactions.records import GIVEN_UP, HALVES
 from broker_trio.broker.transactions.table import ClosedOffsets, OpenTransactions
 from broker_trio.broker.transactions.writer import TransactionWriter
@@ -32,6 +33,17 @@ def passes_open_transactions(patch):
     patch.setattr(OpenTransactions, "open_from", lambda _self: None)
 
 
+def counts_unanswered_checks(patch):
+    """Each check counts, also one that reaches nobody, as in Apache's broker."""
+    begin_check = TransactionChecks._begin_check
+
+    def begin_and_count(checks, one):
+        begin_check(checks, one)
+        one.note_unknown()
+
+    patch.setattr(TransactionChecks, "_begin_check", begin_and_count)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("bug", "scenario", "found"),
@@ -40,6 +52,7 @@ def passes_open_transactions(patch):
         (trusts_op_records_alone, "pair_transactions", "delivered (twice|after a rollback)"),
         (keeps_rollbacks_in_memory, "transactions", "delivered after a rollback"),
         (passes_open_transactions, "pair_transactions", "forgotten"),
+        (counts_unanswered_checks, "pair_transactions", "given up unasked"),
     ],
 )
 def test_planted_bug_is_found(bug, scenario, found, monkeypatch):

@@ -1,7 +1,7 @@
 """Runs transactions under faults, with a producer that repeats and contradicts itself (I28).
 
 A transaction must be delivered at most once, only after a commit, and never after an acknowledged
-rollback.
+rollback. It is given up only after its producer has responded to `checks_max` checks.
 
 The simulated producer sends to a random replica, which also tests that a slave forwards requests to
 its master. It waits for the response to each commit or rollback, so that the checker knows which
@@ -43,6 +43,7 @@ from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command, Ext
 
 TOPIC: Final = "paid"
+UNKNOWN = SysFlag.TRANSACTION_NOT
 COMMIT = SysFlag.TRANSACTION_COMMIT
 ROLLBACK = SysFlag.TRANSACTION_ROLLBACK
 # Each transaction gets one of these sets of decisions; with the last, it contradicts itself.
@@ -58,7 +59,9 @@ class SimTransaction:
     """What the producer tried for one message, and what was acknowledged."""
 
     mind: tuple[int, ...]  # The decisions that the producer picks from at random.
-    is_mute: bool  # it answers no check while faults last
+    is_mute: bool  # it decides at no check while faults last
+    admits_doubt: bool  # it then responds that it does not know, instead of staying silent
+    doubts: int = 0  # such responses
     is_sending: bool = True
     halves_acked: int = 0
     deliveries_max: int = 1
@@ -120,7 +123,8 @@ class FickleProducer:
 
     async def _transact(self, key: str) -> None:
         rng = self._rng
-        one = self.sent[key] = SimTransaction(rng.choice(MINDS), rng.random() < 0.3)
+        one = SimTransaction(rng.choice(MINDS), rng.random() < 0.3, key.startswith("a"))
+        self.sent[key] = one
         properties = f"UNIQ_KEY\x01{key}\x02TRAN_MSG\x01true\x02PGROUP\x01shop\x02"
         # The header's fields a to i: group, topic, default topic, its queues, queue id, system
         # flags (4 is a half message), time, flag and properties.
@@ -150,6 +154,16 @@ class FickleProducer:
         one = self.sent[str(check.ext["msgId"])]
         if not one.is_sending and (self.answers_all or not one.is_mute):
             self._tasks.start_soon(self._decide, {**check.ext, "fromTransactionCheck": "true"})
+        elif one.admits_doubt:
+            one.doubts += 1
+            header: Ext = {**check.ext, "producerGroup": "shop", "commitOrRollback": UNKNOWN}
+            self._tasks.start_soon(self._ask, RequestCode.END_TRANSACTION, header)
+
+    def check_given_up(self, key: str) -> None:
+        """Raise `Violation` if a broker has counted checks to which nobody responded."""
+        one = self.sent[key]
+        if one.doubts < QUICK.checks_max:
+            raise Violation("I28", f"given up unasked: {key}, {one}")
 
     async def _decide(self, half: Ext) -> None:
         one = self.sent[str(half["msgId"])]
@@ -174,6 +188,7 @@ async def _decide_all(mq: Client, producer: FickleProducer) -> list[str]:
                     problem = str(listed.transactions[:3])
                     for one in listed.transactions:
                         if one.given_up:
+                            producer.check_given_up(one.message_id)
                             await mq.admin.transactions.resume(one)
                     await trio.sleep(0.5)
                     # If nothing is undecided, and no half message was under way before the list

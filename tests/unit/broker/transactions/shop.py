@@ -9,19 +9,29 @@ from broker_trio.wire.records.properties import format_properties
 from tests.unit.broker.fakes import FakeSession, running, send_fields
 from tests.waiting import until
 
-COMMIT, ROLLBACK = 8, 12
+UNKNOWN, COMMIT, ROLLBACK = 0, 8, 12
 QUICK = TransactionsSection(timeout_ms=500, check_interval_ms=2_000, checks_max=2)
 HALF = "UNIQ_KEY\x01{key}\x02TRAN_MSG\x01true\x02PGROUP\x01P\x02"
 
 
 class Shop:
-    """A producer of group P at one broker. It never answers a check by itself."""
+    """A producer of group P at one broker.
 
-    def __init__(self, broker):
-        self.broker, self.session = broker, FakeSession()
+    It responds to each check that it does not know, unless it `is_silent`.
+    """
+
+    def __init__(self, broker, *, is_silent=False):
+        self.broker, self.session, self.is_silent = broker, FakeSession(), is_silent
         self.join(self.session)
 
     def join(self, session):
+        def take(command):
+            session.sent.append(command)
+            if command.code == 39 and not self.is_silent:
+                self.start(37, ending(command.ext, UNKNOWN))
+            return True
+
+        session.send_oneway = take
         beat = b'{"clientID":"c%d","producerDataSet":[{"groupName":"P"}]}' % session.id
         assert self.broker.ask(34, body=beat, session=session).code == 0
 
@@ -65,6 +75,14 @@ class Shop:
         fields = {"topic": "T", "msgId": message.offset_message_id, "key": message.uniq_key}
         return (await self.ask({COMMIT: 26_302, ROLLBACK: 26_303}[decision], fields | more)).code
 
+    def fill_segment(self):
+        """Let the commit log go on to its next segment."""
+        store = self.broker.store
+        size = store.retention.config.commit_log_segment_bytes
+        segment = store.log.max_offset // size
+        while store.log.max_offset // size == segment:
+            self.broker.put("other", body=bytes(size // 8))
+
     def bodies(self):
         return [one.body for one in self.broker.messages()]
 
@@ -79,10 +97,10 @@ def ending(half, decision):
 
 
 @asynccontextmanager
-async def opened(disk=None, transactions=QUICK, **config):
+async def opened(disk=None, transactions=QUICK, *, is_silent=False, **config):
     """The broker is killed at the end of the block."""
     async with running("transactions", disk=disk, transactions=transactions, **config) as broker:
         broker.parts.topics.create_for_send("T", "TBW102", 4)
         if not broker.store.log.max_offset:
             await broker.parts.persister.persist_all()
-        yield Shop(broker)
+        yield Shop(broker, is_silent=is_silent)

@@ -13,6 +13,7 @@ from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS, OpenF
 from broker_trio.broker.transactions.service import CHECKS_GROUP, BrokerTransactions
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
+from broker_trio.model.message import OUR_SENDER
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store.index import query
 from broker_trio.store.index.repair import IndexRepair
@@ -102,7 +103,7 @@ async def test_checks_have_apache_s_times_and_limit(autojump_clock):
     async with opened(transactions=TransactionsSection()) as shop:
         shop.join(other := FakeSession())
         await trio.sleep(25)
-        await shop.half()
+        await shop.half(**{OUR_SENDER: "gone"})
         for wait_s, count in ((34, 0), (2, 1), (30, 2), (13 * 30, 15)):
             await trio.sleep(wait_s)
             assert len(shop.session.sent + other.sent) == count
@@ -125,7 +126,7 @@ async def test_count_and_resumption_survive_restarts(autojump_clock, disk):
     """A second resumption changes nothing, and a decided or a plain message cannot be resumed."""
     async with opened(disk) as shop:
         await shop.half()
-        await trio.sleep(2.5)
+        await trio.sleep(4.5)  # The second round stores the count of the first.
     async with opened(disk) as shop:
         await trio.sleep(4.5)
         assert len(shop.session.sent) == 1
@@ -397,7 +398,7 @@ async def answer_checks_with_unknown(shop, session, seconds):
 )
 async def test_checks_go_to_the_sender_while_it_answers(autojump_clock, other_address, reconnects):
     """Another producer would roll back a transaction that it does not know."""
-    async with opened(transactions=replace(QUICK, checks_max=9)) as shop:
+    async with opened(transactions=replace(QUICK, checks_max=9), is_silent=True) as shop:
         shop.join(other := FakeSession(other_address))
         for number in range(20):
             await shop.half(f"K{number}", b"%d" % number)

@@ -10,7 +10,6 @@ from structlog.testing import capture_logs
 
 from broker_trio.broker.pair.acks import MustForward
 from broker_trio.broker.transactions import history, listing, records, requests, writer
-from broker_trio.broker.transactions.checks import RENEW_ROUNDS
 from broker_trio.broker.transactions.loader import TransactionLoader
 from broker_trio.broker.transactions.records import GIVEN_UP, HALVES, OPS, OpenFrom, open_from_of
 from broker_trio.broker.transactions.service import CHECKS_GROUP
@@ -86,17 +85,17 @@ async def test_check_names_the_newest_copy_and_shows_the_message_in_its_own_queu
     async with opened() as shop:
         await trio.sleep(0.1)
         Producer(shop.broker).send(frame(20, queue="3", body=b"abc", properties=HALF))
-        await trio.sleep(2)
-        (check,), (_, copy) = shop.session.sent, shop.broker.messages(HALVES)
+        await trio.sleep(4)
+        (_, check), (_, copy) = shop.session.sent, shop.broker.messages(HALVES)
         shown = decode_record(check.body)
         assert (shown.topic, shown.queue_id, shown.body) == ("T", 3, b"abc")
         assert (shown.physical_offset, shown.prepared_transaction_offset) == (
             copy.physical_offset,
             0,
         )
-        assert shown.properties["TRANSACTION_CHECK_TIMES"] == "1"
+        assert shown.properties["TRANSACTION_CHECK_TIMES"] == "2"
         assert copy.properties["TRANSACTION_CHECK_TIMES"] == "1"
-        assert count_checks(shop) == {"sent": 1, "no_producer": 0}
+        assert count_checks(shop) == {"sent": 2, "no_producer": 0}
 
 
 async def test_check_goes_to_the_next_producer_if_one_takes_nothing(autojump_clock):
@@ -121,7 +120,7 @@ async def test_grpc_sender_is_asked_for_as_long_as_it_is_there(autojump_clock, i
 
 
 async def test_response_about_another_transaction_keeps_no_turn_for_the_sender(autojump_clock):
-    async with opened(transactions=PATIENT) as shop:
+    async with opened(transactions=PATIENT, is_silent=True) as shop:
         shop.join(other := FakeSession("10.9.9.9:6000"))
         await shop.half()
         await trio.sleep(2.5)
@@ -132,13 +131,15 @@ async def test_response_about_another_transaction_keeps_no_turn_for_the_sender(a
         assert len(other.sent) == 1
 
 
-async def test_immune_message_is_copied_now_and_then_and_checked_after_the_retention(
+async def test_immune_message_leaves_an_old_segment_and_is_checked_after_the_retention(
     autojump_clock,
 ):
-    async with opened(store=replace(SMALL, retention_hours=0)) as shop:
+    store = replace(SMALL, retention_hours=0, commit_log_segment_bytes=128 << 10)
+    async with opened(store=store) as shop:
         await shop.half(CHECK_IMMUNITY_TIME_IN_SECONDS="999999")
-        await trio.sleep(2 * RENEW_ROUNDS - 0.5)
+        await trio.sleep(19.5)
         assert len(shop.broker.messages(HALVES)) == 1
+        shop.fill_segment()
         await trio.sleep(3)
         copies = [
             one.properties.get("TRANSACTION_CHECK_TIMES") for one in shop.broker.messages(HALVES)

@@ -82,7 +82,7 @@ async def test_open_unknown_and_ambiguous_ids_are_refused(web, cluster, rocketmq
         await give_up(cluster, "TWICE", broker)
     for message_id, cause in {
         "OPEN": "is not given up",
-        "ABSENT": "not among the given-up transactions",
+        "ABSENT": "not among the undecided transactions",
         "TWICE": "decide each by its offset id",
     }.items():
         refused = await command_at(rocketmq, "transaction", "commit", message_id, "--yes", code=1)
