@@ -139,7 +139,9 @@ async def _plan_send(visit: Visit) -> PlannedChange:
     if not all("=" in pair[1:] for pair in pairs):
         raise BadRequest("properties: write NAME=VALUE on each line")
     properties = dict(pair.split("=", 1) for pair in pairs)
-    lines = [f"one message of {len(body.encode())} bytes would go to topic {topic}"]
+    lite_topic = visit.text("lite") or None
+    where = f"lite topic {lite_topic} of {topic}" if lite_topic else f"topic {topic}"
+    lines = [f"one message of {len(body.encode())} bytes would go to {where}"]
     try:
         await visit.cluster.nameservers.route(topic)
     except NoRoute:
@@ -147,13 +149,16 @@ async def _plan_send(visit: Visit) -> PlannedChange:
 
     async def work(_cluster: Cluster, change: PlannedChange) -> None:
         data = body.encode()
-        receipt = await send_message(target, topic, data, tag=tag, keys=keys, properties=properties)
+        receipt = await send_message(
+            target, topic, data, tag=tag, keys=keys, properties=properties, lite_topic=lite_topic
+        )
         change.result = [receipt_text(receipt)]
         change.back = link("message", id=receipt.offset_message_id)
 
-    command = _command(visit, "message send", topic, body, tag=tag, key=keys, property=pairs)
+    options = {"lite_topic": lite_topic, "tag": tag, "key": keys}
+    command = _command(visit, "message send", topic, body, **options, property=pairs)
     command = f"printf - | {command}" if body == "-" else command  # the argument means stdin
-    audited = _command(visit, "message send", topic, "BODY", tag=tag, key=keys)
+    audited = _command(visit, "message send", topic, "BODY", **options)
     return PlannedChange(
         command, lines, _bind_to_visitor(visit, work), link("topics", topic), audited
     )
@@ -490,6 +495,7 @@ GROUP: Final = FormField("group", "Consumer group", is_required=True)
 ACTIONS: Final = {
     "send": ConsoleAction("Send a test message", "Send", _plan_send, (
         TOPIC,
+        FormField("lite", "Lite topic", "Needed for a parent of lite topics, and only there."),
         FormField("body", "Body", "Text, which is sent as UTF-8.", is_required=True),
         FormField("tag", "Tag"),
         FormField("keys", "Keys", "Separated by spaces."),
