@@ -78,6 +78,10 @@ PROPERTY_DLQ_ORIGIN_TOPIC: Final = "DLQ_ORIGIN_TOPIC"
 PROPERTY_DLQ_ORIGIN_MESSAGE_ID: Final = "DLQ_ORIGIN_MESSAGE_ID"
 OUR_DLQ_CAUSE: Final = "DLQ_CAUSE"  # not in RocketMQ: why a consumer sent it back the last time
 
+# Not in RocketMQ: the times of the message that `topic replay` has copied from a backup
+OUR_ORIGIN_BORN: Final = "ORIGIN_BORN_TIMESTAMP"
+OUR_ORIGIN_STORED: Final = "ORIGIN_STORE_TIMESTAMP"
+
 KEYS_SEPARATOR: Final = " "
 PROPERTIES_SIZE_MAX: Final = 32767  # bytes as stored: a signed short holds the length
 

@@ -241,6 +241,16 @@ CHOICES: Final = (
         "[it waits](operating/transactions.md#checks): only a check with a response counts",
     ),
     (
+        "a send to a parent of lite topics names none",
+        "it is stored, and no lite group gets it",
+        "code 13",
+    ),
+    (
+        "a send names a write queue that is no read queue",
+        "it is stored, and no consumer gets it",
+        "code 29",
+    ),
+    (
         "a producer's clock is wrong",
         "the first check of its transactions comes by that clock",
         "it comes by the broker's, so that no running transaction is checked early",

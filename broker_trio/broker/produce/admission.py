@@ -10,6 +10,7 @@ test checks that no other module of the broker takes it. A slave's commit log gr
 `Store.replica` instead, by records that the master has admitted.
 """
 
+import shlex
 from collections.abc import Sequence
 from typing import Final, final
 
@@ -42,13 +43,25 @@ class SendTarget:
     def __init__(self, config: TopicConfig, stats: TopicStats) -> None:
         self.config = config
         self.stats = stats
-        self.write_queues = config.write_queue_nums
-        self.queue_id_max = max(config.write_queue_nums, config.read_queue_nums)
+        # Consumers see only the read queues, so a message in any other would reach nobody.
+        self.write_queues = min(config.write_queue_nums, config.read_queue_nums)
+        self.queue_id_max = config.read_queue_nums
         self.is_ordered = config.order
         self.is_retry = is_retry(config.topic_name)
         self.is_lite_parent = is_lite_parent(config)
         self.needs_keys = config.attributes.get("cleanup.policy") == "COMPACTION"
-        self.takes_bursts = not self.is_retry and not self.needs_keys
+        # Plain messages need no check of their own, in a burst or in a client's batch.
+        self.takes_bursts = not (self.is_retry or self.needs_keys or self.is_lite_parent)
+
+    def refuse_queue(self, queue_id: int) -> Refused:
+        """Return the refusal of a send to a queue from `queue_id_max` on."""
+        topic = self.config.topic_name
+        readable = self.queue_id_max
+        remark = f"queueId {queue_id} of topic {topic} is illegal, it has {readable} queues"
+        if queue_id < self.config.write_queue_nums:
+            fix = ["topic", "change", topic, "--read-queues", str(self.config.write_queue_nums)]
+            remark += f" that consumers read: {shlex.join(['broker-trio', *fix])}"
+        return Refused(ResponseCode.INVALID_PARAMETER, remark)
 
 
 @final

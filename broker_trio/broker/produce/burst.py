@@ -159,7 +159,7 @@ class Bursts:
         result is None in these cases:
 
         * a send has transaction flags and is no half message, or names an illegal queue;
-        * a topic must be created or refused, or is a retry or compaction topic (`takes_bursts`);
+        * a topic must be created or refused, or has each message checked (`takes_bursts`);
         * diverted sends have several topics, since a `Diversion` takes only one at a time.
         """
         if diverted_to != TRANS_HALF_TOPIC:

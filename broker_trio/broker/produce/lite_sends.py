@@ -7,7 +7,7 @@ from broker_trio.broker.produce.properties import LITE_TOPIC_NAME, Scanned
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.lite import check_lite_topic, is_lite_parent
-from broker_trio.model.message import PROPERTY_SHARDING_KEY
+from broker_trio.model.message import OUR_ORIGIN_STORED, PROPERTY_SHARDING_KEY
 from broker_trio.model.names import TRANS_HALF_TOPIC, is_dlq
 from broker_trio.model.topic import TopicConfig
 from broker_trio.store.lite.records import LiteKey
@@ -20,13 +20,23 @@ EXCLUDED_PROPERTIES: Final = {
 
 
 def choose_lite_topic(target: SendTarget, scanned: Scanned) -> str:
-    """Return the lite topic that a message with `__LITE_TOPIC` enters, or "". Raises `Refused`.
+    """Return the lite topic that a message enters, or "". Raises `Refused`.
 
-    A retry or a dead letter keeps that property only to say where it came from.
+    It is for a message with `__LITE_TOPIC`, and for every message to a parent. A retry or a dead
+    letter keeps that property only to say where it came from.
     """
     topic = target.config.topic_name
     if target.is_retry or is_dlq(topic):
         return ""
+    if not scanned.lite_topic:
+        # A replay restores what a topic had, also from before it became a parent.
+        if find_property(scanned.stored, OUR_ORIGIN_STORED.encode()) is not None:
+            return ""
+        raise Refused(
+            ResponseCode.MESSAGE_ILLEGAL,
+            f"topic {topic} is a parent of lite topics, and no lite group would get a message "
+            "without one: name it with lite_topic=, --lite-topic or the property __LITE_TOPIC",
+        )
     try:
         check_lite_topic(scanned.lite_topic)
     except ValueError as error:

@@ -199,14 +199,10 @@ class Send:
             target, count=1, size=len(body), refusals=1, account=account
         )
         queue_id = header.queue_id
-        if queue_id >= target.queue_id_max:
-            raise Refused(
-                ResponseCode.INVALID_PARAMETER,
-                f"queueId {queue_id} of topic {topic} is illegal, "
-                f"it has {target.queue_id_max} queues",
-            )
         if queue_id < 0:
             queue_id = self._entropy.randrange(max(1, target.write_queues))
+        if queue_id >= target.queue_id_max:
+            raise target.refuse_queue(queue_id)
         born_host = self.find_born_host(session)
         draft = Draft(
             topic=topic,
@@ -315,7 +311,7 @@ class Send:
             raise Refused(
                 ResponseCode.MESSAGE_ILLEGAL, "a compaction topic needs KEYS on every message"
             )
-        if scanned.lite_topic:
+        if scanned.lite_topic or target.is_lite_parent:
             scanned.lite_topic = choose_lite_topic(target, scanned)
         return scanned
 
@@ -407,7 +403,7 @@ class Send:
     def _append_batch(self, target: SendTarget, draft: Draft, appender: Appender) -> StoredSend:
         """Append all messages of a batch at consecutive offsets of one queue, or none of them."""
         _check_takes_batches(target)
-        added = None if target.needs_keys else self.scanner.added_to_batch(draft.body)
+        added = self.scanner.added_to_batch(draft.body) if target.takes_bursts else None
         if added is None:
             items = self._scan_batch(target, draft.body)
             if any(scanned.lite_topic for _, scanned in items):

@@ -38,7 +38,7 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
     - `messages`, `queues`: how many messages, and in how many queues.
     - `members`: online consumers of a group that would be deleted.
     - `unread`: by group, how many of the messages it has not consumed.
-    - `unreadable`: queues that would accept messages which no consumer can read.
+    - `unreadable`: queues that producers would send to, and that no consumer can read.
     - `pending`: by kind, the delayed messages, timers and transactions that are not delivered yet.
     - `uncounted`: brokers that did not respond, with the reason.
     - `deletion`: the topic's messages and the pending work, as every command counts a deletion.
@@ -83,7 +83,7 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
         parts += describe_deletion(self.deletion)
         if self.unreadable:
             parts.append(
-                f"{self.unreadable} queues would accept messages that no consumer can read"
+                f"{self.unreadable} queues would be writable, but no consumer can read them"
             )
         return "; ".join([*parts, *describe_uncounted(self.uncounted)])
 
@@ -142,7 +142,7 @@ def closed_queues(before: TopicConfig, after: TopicConfig) -> range:
 
 
 def unreadable_queues(before: TopicConfig, after: TopicConfig) -> int:
-    """How many more queues would accept messages that no consumer can read.
+    """How many more queues producers would send to, although no consumer can read them.
 
     A topic without read permission has none: that was asked for explicitly.
     """

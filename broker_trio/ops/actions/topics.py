@@ -131,7 +131,7 @@ async def _describe_conversion(admin: "Admin", name: str) -> list[str]:
     kind = before.attributes.get("message.type", "NORMAL")
     return [
         f"warning: {name} was a plain topic. Its stored messages ({stored}) are in no lite topic, "
-        "so only plain groups get them, and proxies refuse sends without a lite topic",
+        "so only plain groups get them, and sends without a lite topic are refused",
         f"to undo it: broker-trio topic create {shlex.quote(name)} "
         f"--attributes +message.type={kind}",
     ]

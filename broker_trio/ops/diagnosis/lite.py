@@ -111,9 +111,8 @@ def _explain_missing_lite_topic(facts: GroupFacts, lite: LiteFacts) -> Iterator[
     count = counted(balance.unknown, "message")
     text = f"{lite.parent} has had {count} without a lite topic, which no lite group gets"
     evidence = (
-        "a producer must name one: lite_topic= in Python, --lite-topic in the shell",
-        "messages from before the topic became a parent count too, and so can those that "
-        "retention deleted before this broker had its index",
+        "such sends are refused, so they are from before the topic became a parent, or replayed",
+        "the count can include messages that retention deleted before this broker had its index",
         "a plain group can read them",
     )
     advice = command("message", "peek", lite.parent)

@@ -14,8 +14,6 @@ from broker_trio.model.message import PROPERTIES_SIZE_MAX, MessageExt, SysFlag
 from broker_trio.wire.records.batch import BatchItem
 from broker_trio.wire.records.properties import format_properties
 
-ORIGIN_BORN: Final = "ORIGIN_BORN_TIMESTAMP"
-ORIGIN_STORED: Final = "ORIGIN_STORE_TIMESTAMP"
 BROKER_PROPERTY_BYTES: Final = 1_024  # room for the properties that the broker adds
 # The bits of sysFlag that describe the body and the tags. The copy keeps no others.
 SENT_FLAGS: Final = SysFlag.COMPRESSED | SysFlag.COMPRESSION_MASK | SysFlag.MULTI_TAGS
@@ -73,8 +71,8 @@ def copy_message(message: MessageExt) -> MessageCopy:
     kept = {name: value for name, value in message.properties.items() if name not in DROPPED}
     kept[names.PROPERTY_UNIQ_KEY] = message.message_id
     times = {
-        ORIGIN_BORN: str(message.born_timestamp_ms),
-        ORIGIN_STORED: str(message.store_timestamp_ms),
+        names.OUR_ORIGIN_BORN: str(message.born_timestamp_ms),
+        names.OUR_ORIGIN_STORED: str(message.store_timestamp_ms),
     }
     properties = format_properties(times | kept)
     born_ms = None
@@ -101,7 +99,7 @@ def fingerprint_message(message: MessageExt) -> bytes:
     properties = message.properties
     fields = (
         message.message_id,
-        properties.get(ORIGIN_BORN, str(message.born_timestamp_ms)),
+        properties.get(names.OUR_ORIGIN_BORN, str(message.born_timestamp_ms)),
         properties.get(names.PROPERTY_KEYS, ""),
         properties.get(names.PROPERTY_TAGS, ""),
         properties.get(names.PROPERTY_LITE_TOPIC, ""),

@@ -6,6 +6,7 @@ the messages. Messages that it already has are not sent again. For messages of l
 topic must be set up as their parent.
 """
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -73,6 +74,18 @@ def check_destination(config: TopicConfig, broker: str, survey: SourceSurvey) ->
         raise SafetyRefusal(
             f"the messages belong to lite topics, but topic {topic} on {broker} is no parent",
             "make it one with broker-trio topic create --lite, or name a new topic with --to",
+        )
+
+
+def check_lite_groups_get_some(
+    config: TopicConfig, request: ReplayRequest, surveys: Sequence[SourceSurvey]
+) -> None:
+    """Raises `SafetyRefusal` if another topic's plain messages would go to a parent."""
+    is_other_parent = request.to_topic != request.topic and is_lite_parent(config)
+    if is_other_parent and not any(survey.has_lite_topics for survey in surveys):
+        raise SafetyRefusal(
+            f"topic {request.to_topic} is a parent of lite topics, but the messages are in none",
+            "make a plain topic with broker-trio topic create, and name it with --to",
         )
 
 

@@ -271,6 +271,7 @@ class _TopicReplay:
                     "start it, or send them to another broker with --broker and --to-broker",
                 )
             destination.check_destination(configs[broker], broker, source)
+            destination.check_lite_groups_get_some(configs[broker], request, report.sources)
             if (queues := destination.count_usable_queues(configs[broker])) < source.queues:
                 report.warnings.append(
                     f"{source.queues} queues of {source.broker} are merged into {queues} on "

@@ -12,6 +12,7 @@ from broker_trio.broker.pair import expired_queues
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.model.message import OUR_ORIGIN_STORED
 from broker_trio.model.names import TOOL_GROUP
 from broker_trio.model.route import MessageQueue
 from broker_trio.sim.cluster.cluster import SMALL, SYNC
@@ -407,6 +408,6 @@ async def test_rebuilt_replica_skips_no_lite_message_and_warns_only_of_plain_one
         await assert_subscriber_gets_all_new(pair, got)
         await trio.sleep(10)
         assert "without a lite topic" not in str((await why(pair, "bots")).causes)
-        await send(pair, ["plain"], "chats")
+        await send(pair, ["plain"], "chats", properties={OUR_ORIGIN_STORED: "1"})  # as by a replay
         await trio.sleep(10)
         assert "without a lite topic" in str((await why(pair, "bots")).causes)

@@ -16,6 +16,7 @@ from broker_trio.broker.produce import waiting_sends
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.lite import lite_position
+from broker_trio.model.message import OUR_ORIGIN_STORED
 from broker_trio.model.names import LITE_EVENTS_TOPIC
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.dispatch import PARKED, Request, Response
@@ -76,12 +77,12 @@ def batch_of(*names: str) -> bytes:
 
 async def test_each_name_counts_its_own_offsets_in_the_parent_s_records(autojump_clock):
     async with lite_broker() as broker:
-        for name in ("a", "B", "a", ""):
+        for name in ("a", "B", "a"):
             assert (await send(broker, name)).code == 0
         stored = broker.messages("chats")
-        assert list(map(lite_position, stored)) == [("a", 0), ("B", 0), ("a", 1), None]
+        assert list(map(lite_position, stored)) == [("a", 0), ("B", 0), ("a", 1)]
         assert stored[2].properties["INNER_MULTI_DISPATCH"] == "%LMQ%$chats$a"
-        assert broker.parts.stats.topic("chats").puts == 4
+        assert broker.parts.stats.topic("chats").puts == 3
 
 
 async def test_pipelined_sends_keep_their_order_while_their_name_is_loaded(autojump_clock):
@@ -127,7 +128,11 @@ async def test_sends_of_one_socket_read_are_not_stored_as_a_plain_burst(autojump
         ("a", {"big": "x" * 32_650}, "with those of its lite topic"),
         ("a", {"INNER_MULTI_DISPATCH": "%LMQ%light"}, "light queues are not supported"),
         ("", {"code": 320, "body": batch_of("a", "b")}, "the same lite topic"),
-        ("", {"code": 320, "body": batch_of("", "b")}, "the same lite topic"),
+        ("", {}, "is a parent of lite topics"),
+        ("", {"DELAY": "3"}, "is a parent of lite topics"),
+        ("", {"TIMER_DELAY_SEC": "3"}, "is a parent of lite topics"),
+        ("", {"TRAN_MSG": "true", "PGROUP": "P"}, "is a parent of lite topics"),
+        ("", {"code": 320, "body": batch_of("", "b")}, "is a parent of lite topics"),
         ("", {"code": 320, "body": batch_of("a"), "topic": "plain"}, "has no lite topics"),
     ],
     ids=lambda value: value if isinstance(value, str) and len(value) < 40 else "",
@@ -154,8 +159,8 @@ async def test_batch_gets_consecutive_lite_offsets(autojump_clock):
 
 async def test_forged_inner_properties_are_dropped(autojump_clock):
     async with lite_broker() as broker:
-        for name in ("a", "", ""):
-            assert (await send(broker, name, **FORGED)).code == 0
+        for name in ("a", "", ""):  # Only a replay's copy needs no name.
+            assert (await send(broker, name, **FORGED, **{OUR_ORIGIN_STORED: "1"})).code == 0
         assert list(map(lite_position, broker.messages("chats"))) == [("a", 0), None, None]
         assert await broker.store.lite.find("chats", "victim") is None
 

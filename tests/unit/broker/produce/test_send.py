@@ -62,6 +62,29 @@ async def test_illegal_send_is_refused_with_its_cause(autojump_clock, way, broke
     assert way.send(message("compacted", more=KEYS), is_usual=False) == 1
 
 
+async def test_send_to_a_parent_without_a_lite_topic_is_refused(autojump_clock, way, broker):
+    connect(way, broker)
+    broker.parts.topics.put(TopicConfig("chats", attributes={"message.type": "LITE"}))
+    response = await way.refuse(message("chats"))
+    assert (response.code, "--lite-topic" in response.remark) == (ILLEGAL, True)
+    way.producer.send(batch("chats", KEY, KEY))
+    assert way.responses()[-1].code == ILLEGAL
+    assert broker.messages("chats") == []
+
+
+async def test_send_to_a_queue_that_consumers_do_not_read_is_refused(autojump_clock, way, broker):
+    connect(way, broker)
+    broker.parts.topics.put(TopicConfig("wide", read_queue_nums=1, write_queue_nums=8))
+    broker.parts.topics.put(TopicConfig("narrow", read_queue_nums=8, write_queue_nums=1))
+    broker.parts.topics.put(TopicConfig("unread", read_queue_nums=0, write_queue_nums=1))
+    response = await way.refuse(message("wide", e="1"))
+    assert (response.code, "change wide --read-queues 8" in response.remark) == (INVALID, True)
+    assert "--read-queues" not in (await way.refuse(message("narrow", e="8"))).remark
+    assert way.send(message("narrow", e="7")) == 1  # Its route may be from before a change.
+    way.producer.send(message("wide", e="-1") * 10 + message("unread", e="-1"))
+    assert (len(broker.messages("wide")), broker.messages("unread")) == (10, [])
+
+
 async def test_illegal_batch_or_empty_body_is_refused_and_no_burst(autojump_clock, way, broker):
     connect(way, broker)
     for data, cause in (

@@ -186,6 +186,21 @@ def test_a_lite_topic_keeps_its_order_across_queues_without_saved_settings(clust
     assert "no parent" in cluster.run("topic", "replay", "chats", "--to", "plain", code=3).stderr
 
 
+def test_a_parent_gets_back_its_own_plain_messages_but_no_other_topics(cluster, tmp_path):
+    log = MadeLog("rooms")
+    log.add(b"plain", hour=0)
+    log.add(b"lite", hour=2, properties={"__LITE_TOPIC": "room"})
+    write_backup(tmp_path, bytes(log.data), [])
+    for topic in ("rooms", "halls"):
+        cluster.run("topic", "create", topic, "--lite")
+    early = ("topic", "replay", "rooms", "--until", str(LONG_AGO_MS + HOUR_MS))
+    assert "are in none" in cluster.run(*early, "--to", "halls", code=3).stderr
+    cluster.run(*early)
+    assert read_bodies(cluster, "rooms") == [b"plain"]
+    cluster.run("topic", "replay", "rooms", "--to", "halls")
+    assert sorted(read_bodies(cluster, "halls")) == [b"lite", b"plain"]
+
+
 def test_a_time_range_spans_older_backups_and_names_their_gap(cluster, tmp_path):
     log = MadeLog("hours")
     first_kept_hours = {2: 0, 3: 1, 7: 5}  # By the hour of the backup.

@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 import trio
 
-from broker_trio.client.errors import NotAllowed
+from broker_trio.client.errors import BrokerRefused, NotAllowed
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.diagnosis.facts import GroupFacts, LiteFacts, LiteSample
@@ -302,9 +302,11 @@ async def test_commands_send_to_a_lite_topic(rocketmq, mq):
 
 
 async def test_why_names_messages_that_were_sent_without_a_lite_topic(rocketmq, mq):
+    await command_at(rocketmq, "topic", "create", "chats", "--queues", "2")
+    await mq.send("chats", "from before it became a parent")
+    await command_at(rocketmq, "topic", "create", "chats", "--lite")
     await fill(mq, ada=1)
     await consume(mq, "ada", 1)
-    await mq.send("chats", "forgotten")
 
     async def warns():
         return ("no_lite_topic", "warn") in await causes_of(rocketmq)
@@ -362,6 +364,32 @@ async def test_converting_a_plain_topic_warns_and_can_be_undone(rocketmq, mq):
     assert "warning" not in (await command_at(rocketmq, *convert)).stdout
     await command_at(rocketmq, *shlex.split(undo))
     assert (await run_json(rocketmq, "topic", "lite"))["parents"] == []
+
+
+async def test_test_message_from_a_lite_topics_page_reaches_that_lite_topic(mq, web):
+    await fill(mq)
+    page = await web.get("/topics/chats/messages?lite=ada")
+    (address,) = page.all(r'href="(/actions/send[^"]*)"')
+    form = await web.get(address.replace("&amp;", "&"))
+    assert form.all(r'name="lite" value="(\w*)"') == ["ada"]
+    plan = await web.plan("send", topic="chats", lite="ada", body="hello")
+    assert "would go to lite topic ada of chats" in plan.text
+    assert "Done" in (await web.confirm(plan)).text
+    await typed(plan)
+    with trio.fail_after(30):
+        await consume(mq, "ada", 2)
+
+
+async def test_no_tool_sends_to_a_parent_without_a_lite_topic(rocketmq, mq, web):
+    await fill(mq)
+    cause = "is a parent of lite topics"
+    with pytest.raises(BrokerRefused, match=cause):
+        await mq.send("chats", "x")
+    with pytest.raises(BrokerRefused, match=cause):
+        await mq.send_batch("chats", ["x", "y"])
+    assert cause in (await command_at(rocketmq, "message", "send", "chats", "x", code=1)).stderr
+    assert cause in (await web.confirm(await web.plan("send", topic="chats", body="x"))).text
+    assert (await mq.admin.topics.state("chats")).messages == 0
 
 
 async def test_console_blames_the_request_for_a_group_that_is_not_bound(mq, web):

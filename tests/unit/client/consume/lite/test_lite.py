@@ -351,7 +351,7 @@ async def test_a_worker_with_a_plain_handler_in_a_lite_group_is_not_ready(mq, mo
         (problem,) = app.problems()
         assert "lite_handler" in problem
         await mq.admin.groups.create("bots", {}, attributes={"-lite.bind.topic": ""})
-        await mq.send("chats", "now it is a plain group")
+        await mq.send("chats", "now it is a plain group", lite_topic="a")
         await trio.sleep(60)
         assert app.problems() == []
 
