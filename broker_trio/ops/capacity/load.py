@@ -33,7 +33,8 @@ from broker_trio.wire.sends.reply import read_code
 NAME: Final = "broker-trio-capacity"  # The topic and its consumer group have this name.
 PRODUCERS: Final = 8
 QUEUES: Final = 8
-SENDS_PREPARED: Final = 64  # Each producer cycles through these, which have different keys.
+SENDS_PREPARED: Final = 16_384
+"""All producers cycle through these together. A broker would look up an id that still waits."""
 PULLED_MAX: Final = 32
 HOLD_MS: Final = 15_000
 TICK_S: Final = 0.005
@@ -124,10 +125,11 @@ class PacedLoad:
         self._p99_ms_max = p99_ms_max
         self._ends = [0] * QUEUES  # By queue id: the offset behind the last acknowledged send.
         body = b"." * size
-        self._sends = [
+        prepared = [
             self._sign(build_send(NAME, number % QUEUES, f"UNIQ_KEY\x01{number:032X}\x02", body))
             for number in range(SENDS_PREPARED)
         ]
+        self._sends = cycle(prepared)
         self.sent = 0  # Messages sent in all steps.
         self.message_bytes = size + MESSAGE_BYTES
         self._reset(rate=0)
@@ -187,14 +189,13 @@ class PacedLoad:
 
         All sends that are due when this task wakes up go into one write.
         """
-        sends = cycle(self._sends)
         due = pace.take(trio.current_time())
         while count and not self._meter.was_cut_short:
             await trio.sleep_until(due)
             now = trio.current_time()
             frames = []
             while count and due <= now and not self._meter.was_cut_short:
-                send = next(sends)
+                send = next(self._sends)
                 self.sent += 1
                 send.opaque = self.sent  # The signature does not cover it.
                 frames.append(encode(send))

@@ -23,6 +23,7 @@ from broker_trio.runtime.ambient import wall_ms
 from broker_trio.wire.frames.command import Command, Ext
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
+from broker_trio.wire.headers.send import REPEAT
 from broker_trio.wire.sends.reply import read_code
 
 CONNECTIONS: Final = 8
@@ -49,6 +50,7 @@ def build_send(topic: str, queue_id: int, properties: str, body: bytes) -> Comma
         "g": str(wall_ms()),
         "h": "0",
         "i": properties,
+        REPEAT: "false",  # The same frame is sent many times, and each is a new message.
     }
     return Command(RequestCode.SEND_MESSAGE_V2, ext=header, body=body)
 
