@@ -72,6 +72,7 @@ DEFAULT_ATTEMPTS: Final = 5  # without send_attempts_max, each may take a fifth 
 ATTEMPT_MIN_S: Final = 0.05  # no attempt begins with less time left: it would fail in any case
 ROUTE_MIN_S: Final = 1.0  # a nameserver that had less time is not blamed for an earlier failure
 ELSEWHERE_SHARE: Final = 0.2  # of a send's time, in which a repeat may leave its pair
+RECONNECT_S: Final = 1.0  # for a repeat, at a broker that no slave can replace
 GAVE_UP: Final = "; gave up after "
 
 
@@ -131,9 +132,12 @@ class _FailedAttempts(msgspec.Struct):
     def may_have_copy(self, broker_name: str) -> bool:
         return self.doubted is not None and self.doubted.broker_name == broker_name
 
-    def limit_connecting(self, broker_name: str, within_s: float, left_s: float) -> float:
-        """Return how long an attempt may take that must connect. A repeat keeps time to leave."""
-        return min(within_s, left_s / 2) if self.may_have_copy(broker_name) else within_s
+    def limit_connecting(self, broker_name: str, left_s: float) -> float:
+        """Return how long an attempt may take to connect. A repeat keeps time to go elsewhere."""
+        if not self.may_have_copy(broker_name):
+            return left_s
+        may_fail_over = self.route is not None and broker_name in self.route.with_slaves
+        return left_s / 2 if may_fail_over else min(left_s / 2, RECONNECT_S)
 
     def count_at(self, broker_name: str | None) -> None:
         """Count the attempt for its broker; None if it reached no broker."""
@@ -224,8 +228,8 @@ class Deliveries:
                 within_s = attempt_s(left_s, attempts_left)
                 # There is no working connection to this master yet, or no longer.
                 if (serialize := self._session.remoting.spoken(address)) is None:
-                    within_s = failed.limit_connecting(broker_name, within_s, left_s)
-                    within_s = await self._reconnect(topic, failed.route, address, within_s)
+                    connect_s = min(within_s, failed.limit_connecting(broker_name, left_s))
+                    within_s -= await self._reconnect(topic, failed.route, address, connect_s)
                     serialize = self._session.remoting.spoken(address)
                 is_repeat = failed.count > 0 and failed.may_have_copy(broker_name)
                 result = await carry(address, chosen, within_s, attempt, is_repeat)
@@ -300,16 +304,16 @@ class Deliveries:
     async def _reconnect(
         self, topic: str, routed: KnownRoute | None, address: str, within_s: float
     ) -> float:
-        """Connect to a master that may be replaced meanwhile; returns what is left of `within_s`.
+        """Connect to a master that may be replaced meanwhile; returns the time that it took.
 
         A silent host would use up the whole attempt. Raises `Unreachable`.
         """
-        deadline = self._now() + within_s
+        began = self._now()
         with self.masters.until_moved(topic, routed, address) as waiting:
             await self._session.calls.reach(address, within_s)
         if waiting.cancelled_caught:
             raise Unreachable(address, "no response before the route had a new master", sent=False)
-        return deadline - self._now()
+        return min(self._now() - began, within_s)
 
     def _choose_queue(
         self, target: _SendTarget, routed: KnownRoute, tried: Collection[str]
