@@ -11,7 +11,7 @@ A response is built when the wait ends, because the epoch record, and with it th
 SEND_OK, may have changed meanwhile. In a pair each response carries the counter of its epoch, by
 which a client can order the responses of different masters.
 
-A *late* send is stored, but was not confirmed in time, so a failover may lose it. It gets
+A *late send* is stored, but was not confirmed in time, so a failover may lose it. It gets
 SYSTEM_ERROR, because the sends of Java and Go return normally at Apache's codes for that (10, 11
 and 12). The response still has the message's position and Apache's code as fields, which our
 clients read (`read_code` in wire/sends/reply.py).

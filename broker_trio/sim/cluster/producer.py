@@ -102,6 +102,7 @@ class SimProducer:
             nameserver_timeout_s=CALL_S,
             send_timeout_s=self.send_timeout_s,
             send_attempts_max=1,
+            require_complete=False,  # The history has the position of an unconfirmed send too.
             connect=self._cluster.dial(node.network),
             wall_ms=node.clock.wall_ms,
             entropy=self._cluster.world.rng(f"client/{self.name}/{node.starts}"),

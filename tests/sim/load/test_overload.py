@@ -3,11 +3,13 @@
 Each stored send takes virtual time here, so the master has the same limit on every machine.
 """
 
+import itertools
 from collections import Counter
 from contextlib import suppress
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from broker_trio.broker.forwarding import forwarder, held
 from broker_trio.model.topic import TopicConfig
@@ -36,6 +38,8 @@ PROMPT_S = 0.6  # All hosts share one loop here, so each hop and each fsync wait
 class Sender:
     """A connection that sends at its own pace, whatever the broker responds."""
 
+    _message_ids = itertools.count()
+
     def __init__(self, stream):
         self._stream = stream
         self.due = []  # the time of each send, by its opaque
@@ -50,7 +54,11 @@ class Sender:
             await trio.sleep_until(due)
             numbers = range(len(self.due), len(self.due) + count)
             self.due += [due] * count
-            await self._stream.send_all(b"".join(encode(send_of(n, flag)) for n in numbers))
+            await self._stream.send_all(b"".join(self._encode(n, flag) for n in numbers))
+
+    def _encode(self, number, flag):
+        """Return a send whose id no other sender has, so that it is no repeat."""
+        return encode(replace(send_of(next(self._message_ids), flag), opaque=number))
 
     async def read(self):
         frames = FrameBuffer()

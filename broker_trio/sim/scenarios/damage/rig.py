@@ -93,7 +93,12 @@ async def open_rig(
     await cluster.start_hosts(cluster.hosts_of(BROKER))
     cluster.in_service.append(BROKER)
     client = client_on(
-        cluster, "client", route_poll_s=2.0, send_timeout_s=5.0, resend_unknown=False
+        cluster,
+        "client",
+        route_poll_s=2.0,
+        send_timeout_s=5.0,
+        resend_unknown=False,
+        require_complete=False,
     )
     async with client, trio.open_nursery() as tasks:
         rig = DamageRig(cluster, client, tasks, queues=queues)

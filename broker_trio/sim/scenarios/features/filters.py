@@ -74,8 +74,8 @@ async def _filtering(cluster: SimCluster, faults: Faults) -> None:
         selected.update(wanted)
         batch = [Message(b, properties={"price": p, **r}) for b, (p, r) in offers.items()]
         with suppress(ClientError):
-            receipts = await sender.send_batch(TOPIC, batch, timeout_s=2.0)
-            due.update(wanted if receipts[0].complete else ())
+            await sender.send_batch(TOPIC, batch, timeout_s=2.0)
+            due.update(wanted)
 
     async def handle(message: Delivered) -> None:
         got.add(message.body.decode())

@@ -198,8 +198,8 @@ async def _popping(cluster: SimCluster, faults: Faults) -> None:
         body = b"j%d%s" % (len(sent), POISON if step % 7 == 1 else b"")
         sent.append(body)
         with suppress(ClientError):
-            if (await sender.send(TOPIC, body)).complete:
-                owed.add(body)
+            await sender.send(TOPIC, body)
+            owed.add(body)
             if len(sent) < 3 * CALM_STEPS:
                 await sender.send("filling", bytes(6_000))
         _check_committed(cluster, books[ORDERED])

@@ -79,9 +79,7 @@ class TimerBook:
         due_ms = self.due_ms[body] = rng.choice(self.clocks).wall_ms() + delay_ms
         with suppress(ClientError):
             at = datetime.fromtimestamp(due_ms / 1_000, UTC)
-            receipt = await self._client.send(TOPIC, body, at=at)
-            if receipt.complete:
-                self.owed[body] = receipt
+            self.owed[body] = await self._client.send(TOPIC, body, at=at)
             if len(self.due_ms) < 3 * CALM_STEPS:  # The first steps also fill segments.
                 await self._client.send("filling", bytes(6_000))
         if len(self.owed) > 1 and rng.random() < 0.3:

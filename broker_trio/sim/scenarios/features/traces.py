@@ -65,7 +65,7 @@ async def _tracing(cluster: SimCluster, faults: Faults) -> None:
     async def send(number: int, timeout_s: float = 2.0) -> None:
         with suppress(ClientError):  # a send without a receipt has no step
             receipt = await sender.send(TOPIC, str(number), timeout_s=timeout_s)
-            done[receipt.message_id, "sent" if receipt.complete else "sent, unconfirmed"] += 1
+            done[receipt.message_id, "sent"] += 1
             possible[receipt.message_id, "sent, unconfirmed"] = receipt.attempts - 1
 
     async def handle(message: Delivered) -> None:
