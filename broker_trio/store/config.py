@@ -83,6 +83,8 @@ def list_stricter_keys(before: StoreConfig, after: StoreConfig) -> list[str]:
 
 
 TINY: Final = StoreConfig(
+    flush_disk_type="ASYNC_FLUSH",
+    when_disk_full="delete",
     commit_log_segment_bytes=4 * KIB,
     consume_queue_segment_units=8,
     index_flush_rounds=1,

@@ -70,6 +70,7 @@ class SingleAndPair(SmallSegments):
             peer=address_of(SLAVE if name == MASTER else MASTER),
             key_file="pair.key",
             restore_after_ms=100,
+            takeover="manual",
         )
         return replace(config, broker_name=MASTER, replication=replication)
 

@@ -39,6 +39,8 @@ from tests.speed import slowness
 PORTS: Final = {"broker": ("b0", 10_911), "nameserver": ("ns0", 9_876)}
 SERVERS: Final = tuple(PORTS)
 STORE: Final = StoreConfig(
+    flush_disk_type="ASYNC_FLUSH",
+    when_disk_full="delete",
     commit_log_segment_bytes=1 << 20,
     consume_queue_segment_units=256,
     index_slots=64,

@@ -24,7 +24,12 @@ for cap in {CAPS}.items():
 from broker_trio.cli.main import main
 main()
 """
-SETTINGS = {"topics.topics_max": 50, "topics.groups_max": 50, "pull.held_pulls_max": 0}
+SETTINGS = {
+    "store.flush_disk_type": "ASYNC_FLUSH",
+    "topics.topics_max": 50,
+    "topics.groups_max": 50,
+    "pull.held_pulls_max": 0,
+}
 
 
 @pytest.mark.medium

@@ -39,6 +39,7 @@ DISK_BYTES: Final = 160 << 20
 DISK_INODES: Final = 20_000
 STORE: Final = {
     "FLUSH_DISK_TYPE": "SYNC_FLUSH",
+    "WHEN_DISK_FULL": "delete",
     "COMMIT_LOG_SEGMENT_BYTES": str(4 << 20),
     "MESSAGE_SIZE_MAX": str(1 << 20),
     "RESERVE_BYTES": str(1 << 20),

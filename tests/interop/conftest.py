@@ -38,7 +38,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 @pytest.fixture(scope="module")
 def ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """`broker-trio up`: one nameserver, one broker."""
-    up = Up(tmp_path_factory.mktemp("ours"))
+    like_apache = {"BROKER_TRIO__STORE__FLUSH_DISK_TYPE": "ASYNC_FLUSH"}
+    up = Up(tmp_path_factory.mktemp("ours"), environment=like_apache)
     cluster = up.start()
     yield cluster
     assert up.stop() == 0

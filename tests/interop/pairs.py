@@ -109,6 +109,7 @@ class Pair:
             "PEER": peer,
             "KEY_FILE": str(self.key),
             "RESTORE_AFTER_MS": "1000",
+            "TAKEOVER": "manual",
         }
         return {f"BROKER_TRIO__REPLICATION__{key}": v for key, v in replication.items()}
 
@@ -125,7 +126,11 @@ class Pair:
             "data": str(store),
         }
         environment = self._replicating(number, f"{peer}:{other}")
-        environment |= {"BROKER_TRIO__STORE__FLUSH_DISK_TYPE": self.flush, **self.settings}
+        environment |= {
+            "BROKER_TRIO__STORE__FLUSH_DISK_TYPE": self.flush,
+            "BROKER_TRIO__STORE__WHEN_DISK_FULL": "delete",
+            **self.settings,
+        }
         command = ours("broker", directory, config, http="")
         with (directory / "config.toml").open("a") as file:
             file.write(self.sections)

@@ -103,6 +103,7 @@ class PairServers(SimServers):
             peer=peer,
             others=tuple(others),
             key_file="pair.key",
+            takeover="manual",
         )
         config = super().broker_config(node)
         return msgspec.structs.replace(config, broker_name="pair", replication=replication)

@@ -45,6 +45,8 @@ READY_S: Final = 30.0
 """Virtual seconds until a started server must serve."""
 
 SMALL: Final = StoreConfig(
+    flush_disk_type="ASYNC_FLUSH",
+    when_disk_full="delete",
     commit_log_segment_bytes=80 * KIB,
     consume_queue_segment_units=32,
     index_slots=16,

@@ -161,6 +161,7 @@ class Pair(SimCluster):
             key_file="pair.key",
             restore_after_ms=RESTORE_MS,
             chunk_bytes=CHUNK_BYTES,
+            takeover="manual",
         )
         replication = msgspec.structs.replace(replication, **self.settings[node.name])
         config = super().broker_config(node)

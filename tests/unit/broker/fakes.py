@@ -37,6 +37,8 @@ from broker_trio.wire.records.properties import format_properties
 from broker_trio.wire.records.record import decode_records
 
 SMALL = StoreConfig(
+    flush_disk_type="ASYNC_FLUSH",
+    when_disk_full="delete",
     commit_log_segment_bytes=1 << 20,
     consume_queue_segment_units=1024,
     index_slots=64,

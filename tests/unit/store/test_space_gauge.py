@@ -10,6 +10,7 @@ from broker_trio.store.config import StoreConfig
 from broker_trio.store.space import DiskGauge, SpacePolicy, choose_goal, has_room
 
 CONFIG = StoreConfig(
+    when_disk_full="delete",
     disk_used_ratio_force=0.5,
     disk_used_ratio_refuse=0.75,
     reserve_bytes=100,

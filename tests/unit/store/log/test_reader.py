@@ -22,6 +22,7 @@ from broker_trio.store.stats import StoreStats
 from broker_trio.wire.records.record import check_record, decode_record, record_parts
 
 CONFIG = StoreConfig(
+    flush_disk_type="ASYNC_FLUSH",
     commit_log_segment_bytes=64 << 10,
     consume_queue_segment_units=1_000,
     index_slots=64,

@@ -26,7 +26,8 @@ def keep_topic(broker, hours, perm=6):
 
 
 def give_file(broker, text):
-    broker.parts.live.source = ConfigFile(lambda: text, {}, BrokerConfig())
+    as_started = {"BROKER_TRIO__STORE__WHEN_DISK_FULL": "delete"}
+    broker.parts.live.source = ConfigFile(lambda: text, as_started, BrokerConfig())
 
 
 def preview(broker, text=None):
