@@ -166,7 +166,7 @@ class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     chunk_bytes: Bytes = 256 << 10  # log bytes in one replication frame
     catch_up_bytes_per_s: ByteRate = 100 << 20  # the rate limit for a slave that is far behind
     gap_bytes_max: Bytes = 256 << 20  # a slave that lags by more is not in sync
-    takeover: Since06[Literal["manual", "auto"]] = "manual"  # auto: failover without an operator
+    takeover: Since06[Literal["manual", "auto"]] = "auto"  # manual: only an operator fails over
     # with automatic failover: whether a master that lost its slave runs degraded (go_on) or refuses
     # sends
     alone: Since06[Literal["go_on", "refuse"]] = "go_on"

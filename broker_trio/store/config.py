@@ -1,6 +1,7 @@
 """Defines the settings of the store: the section `[store]` of a broker's configuration file.
 
 Sizes and times default to those of Apache's broker wherever an operator would compare the two.
+The modes do not: by default an acknowledged message is on disk, and a full disk refuses sends.
 """
 
 from typing import Final, Literal
@@ -25,7 +26,7 @@ GIB: Final = 1 << 30
 class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The message store. `flush_disk_type` decides whether SEND_OK waits for the disk."""
 
-    flush_disk_type: Literal["ASYNC_FLUSH", "SYNC_FLUSH"] = "ASYNC_FLUSH"
+    flush_disk_type: Literal["ASYNC_FLUSH", "SYNC_FLUSH"] = "SYNC_FLUSH"
     commit_log_segment_bytes: Bytes = GIB  # the size of a commit log file
     consume_queue_segment_units: int = 300_000  # entries in a consume queue file
     index_slots: int = 5_000_000  # hash slots in a key index file
@@ -50,7 +51,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     disk_used_ratio_force: Ratio = 0.85
     disk_used_ratio_refuse: Ratio = 0.90  # disk usage above which sends are refused
     # whether a full disk makes the broker delete unread messages, or keep them and refuse sends
-    when_disk_full: Since09[Literal["delete", "refuse"]] = "delete"
+    when_disk_full: Since09[Literal["delete", "refuse"]] = "refuse"
     retention_interval_ms: Milliseconds = 10_000  # time between checks for expired segments
     pull_bytes_hot_max: Bytes = 256 * KIB  # bytes in a pull response
     pull_count_hot_max: int = 32  # messages in a pull response

@@ -211,7 +211,8 @@ def broker(path: Path, *, check_only: bool, child: bool) -> None:
             config_file=ConfigFile(partial(read_text, path), os.environ, from_file),
         )
 
-    leave_s = LEAVE_S_MAX if config.replication.takeover == "auto" else 0.0
+    pair = config.replication
+    leave_s = LEAVE_S_MAX if pair.is_on and pair.takeover == "auto" else 0.0
     grace_s = leave_s + config.stop_grace_s
     sys.exit(run("broker", build, grace_s=grace_s, child=child, listen=config.listen))
 

@@ -51,6 +51,7 @@ from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.ops.install.collection import find_shipped_files
 from broker_trio.ops.user_directories import user_directory
+from broker_trio.store.config import StoreConfig
 
 LOCK: Final = "up.lock"
 RESTART_AFTER_S: Final = 30.0  # long enough to inspect the pair and promote its slave
@@ -283,7 +284,7 @@ def run_fleet(
     takeover: str,
 ) -> int:
     """Run the cluster in a Trio loop; returns the exit code."""
-    flush = os.environ.get("BROKER_TRIO__STORE__FLUSH_DISK_TYPE", "ASYNC_FLUSH")
+    flush = os.environ.get("BROKER_TRIO__STORE__FLUSH_DISK_TYPE", StoreConfig().flush_disk_type)
     mode = os.environ.get("BROKER_TRIO__REPLICATION__MODE", "sync")
     option = option_of(plan.nameservers)
     is_auto = takeover == "auto" and mode == "sync"

@@ -203,7 +203,7 @@ class UpScreen:
         *,
         live: bool,
         option: str = "",
-        flush_disk_type: str = "ASYNC_FLUSH",
+        flush_disk_type: str = "SYNC_FLUSH",
         mode: str = "sync",
         is_auto: bool = False,
         secure: SecureFiles | None = None,

@@ -308,7 +308,7 @@ BROKERS = (
         dashboard="bt-broker",
         panel="Disk shortages",
         meaning="Retention will not end this. `other_files`: the disk is fuller than `store.disk_used_ratio_force`, and over a third of its content is not commit log; this ends 5 percentage points below that limit. `inodes`: under 5% and under 10,000 inodes are free. `quota`: writes find no space although the file system reports some.",
-        affected="A pair with automatic failover switches to the replica with room, and may have only one copy of some messages. Any other master deletes its oldest messages, even unread ones, or refuses sends.",
+        affected="A pair with automatic failover switches to the replica with room, and may have only one copy of some messages. Any other master deletes its oldest messages, or refuses sends while a group waits for them.",
         steps=[
             "`broker-trio pair status broker-a` shows which replica is the master, and what takes the room. If the master is full and failover is manual, switch over.",
             "On the host, `df -h /var/lib/broker-trio` shows the space and the mount point, and `df -i /var/lib/broker-trio` the inodes.",
@@ -331,7 +331,7 @@ BROKERS = (
         description="Its disk is full, and it keeps the oldest segment because this group has not consumed it.",
         dashboard="bt-broker",
         panel="Disk shortages",
-        meaning="The disk is fuller than `store.disk_used_ratio_force`, and `store.when_disk_full` is `refuse`, as in a new inventory. The alert names one group at a time. [DiskRefusing](DiskRefusing.md) pages once a send is refused.",
+        meaning="The disk is fuller than `store.disk_used_ratio_force`, and `store.when_disk_full` is `refuse`, the default. The alert names one group at a time. [DiskRefusing](DiskRefusing.md) pages once a send is refused.",
         affected="Sends to all topics of this broker fail. Messages that a group waits for stay until their retention ends. On a slave, sends stop only when its disk has no room for replication.",
         steps=[
             "`broker-trio group why billing` says why the group does not consume. Sends resume seconds after it has consumed the oldest segment.",

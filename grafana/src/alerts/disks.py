@@ -20,7 +20,7 @@ FAST_FORECAST_MINUTES = 15
 FORECAST_BELOW_RATIO = 0.25
 """With more room than this, a steep slope is only a burst."""
 STORE_USAGE = "Check the usage with `df -h /var/lib/broker-trio` on the host."
-AT_THE_LIMIT = "Above `store.disk_used_ratio_force` (85% by default), the broker deletes its oldest messages, even unread ones, unless its slave takes over. If `store.when_disk_full` is `refuse`, as in a new inventory, it refuses sends rather than delete what a group waits for, and UnreadFillsDisk names the group."
+AT_THE_LIMIT = "Above `store.disk_used_ratio_force` (85% by default), the broker deletes its oldest messages, unless its slave takes over. It refuses sends rather than delete what a group waits for, and UnreadFillsDisk names the group. If `store.when_disk_full` is `delete`, it deletes those too."
 
 AVAILABLE = f"node_filesystem_avail_bytes{{{ON_DISKS}}}"
 FREE = f"{AVAILABLE} / node_filesystem_size_bytes"

@@ -46,7 +46,7 @@ def test_messages_survive_a_restart_of_everything(tmp_path: Path) -> None:
         nameservers = ";".join(ready["nameservers"])
         sent = up.run("produce", "hello", "-n", nameservers, stdin="one\ntwo\nthree\n")
         assert sent.returncode == 0, sent.stderr
-        assert sent.stdout.count("replicated") == 3
+        assert sent.stdout.count("replicated_disk") == 3
         with urlopen(
             f"http://{ready['brokers'][0]['http']}/readyz", timeout=DEADLINE_S
         ) as response:
@@ -60,6 +60,28 @@ def test_messages_survive_a_restart_of_everything(tmp_path: Path) -> None:
         nameservers = ";".join(up.line()["nameservers"])
         got = up.run("consume", "hello", "-n", nameservers, "--from-first")
         assert sorted(got.stdout.split()) == ["one", "three", "two"], got.stderr
+
+
+def test_nearly_full_disk_takes_sends_while_a_group_lags(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A laptop's disk is often above the limit at which unread messages make a broker refuse."""
+    store = {
+        "DISK_USED_RATIO_DELETE": "0.000001",
+        "DISK_USED_RATIO_FORCE": "0.000001",
+        "RETENTION_INTERVAL_MS": "10",
+    }
+    for key, value in store.items():
+        monkeypatch.setenv(f"BROKER_TRIO__STORE__{key}", value)
+    with running(tmp_path) as up:
+        option = ("-n", ";".join(up.line()["nameservers"]))
+        consume = ("consume", "hello", "--group", "slow", "--from-first", *option)
+        assert up.run("produce", "hello", *option, stdin="one\ntwo\n").returncode == 0
+        first = up.run(*consume, "--count", "1")
+        sent = up.run("produce", "hello", *option, stdin="three\n")
+        assert sent.returncode == 0, sent.stderr
+        rest = up.run(*consume, "--count", "2")
+        assert sorted((first.stdout + rest.stdout).split()) == ["one", "three", "two"]
 
 
 def list_outputs(ready: dict[str, Any]) -> Iterator[tuple[str, str]]:
