@@ -57,9 +57,8 @@
         lite: "{{ topic.lite | default(false) }}"
         lite_expiration_minutes: "{{ topic.lite_expiration_minutes | default(-1) }}"
         attributes: "{{ topic.attributes | default({}) }}"
-        even_with_messages: "{{ topic.even_with_messages | default(false) }}"
+        even_with_messages: "{{ must_compare_all | default(topic.even_with_messages | default(false)) }}"
         max_unread: "{{ topic.max_unread | default(omit) }}"
-        guard: "{{ hostvars | broker_trio.cluster.is_deletion_guarded(groups) and not must_compare_all | default(false) }}"
         state: "{{ topic.state | default('present') | lower }}"
       vars:
         has_retention: "{{ topic.retention is defined and topic.name not in ignored_retentions }}"
@@ -81,7 +80,7 @@
         lite_parent: "{{ consumers.lite_parent | default(omit) }}"
         lite_mode: "{{ consumers.lite_mode | default('shared') | lower }}"
         attributes: "{{ consumers.attributes | default({}) }}"
-        even_with_messages: "{{ consumers.even_with_messages | default(false) }}"
+        even_with_messages: "{{ must_compare_all | default(consumers.even_with_messages | default(false)) }}"
         state: "{{ consumers.state | default('present') | lower }}"
       loop: "{{ declared_groups }}"
       loop_control: {loop_var: consumers, label: "{{ consumers.name }}"}

@@ -74,7 +74,6 @@ def test_retention_changes_without_a_restart_and_never_deletes_unasked(fleet: Sm
 
 def test_guard_stops_a_shorter_retention_until_its_count_is_confirmed(fleet: Small) -> None:
     fleet.program("group", "create", "newcomer")
-    fleet.variables |= {"broker_deletion_guard": "refuse", "broker_disk_full": "refuse"}
     fleet.variables["broker_settings"]["store"]["retention_hours"] = "2d"
     refused = fleet.play("site", good=False)
     assert f"of {KEPT}, of which {GROUP} has not consumed " in refused.output, refused.output[

@@ -177,7 +177,7 @@ def declare_with_limit(**params: Any) -> Way:
     """A topic of topics.yml, with the `max_unread` that the refusal of a first run names."""
 
     def way(stage: Stage, meanwhile: Step | None) -> Outcome:
-        apply = partial(_run_module, stage, "rmq_topic", guard=True, **params)
+        apply = partial(_run_module, stage, "rmq_topic", **params)
         limit = PLENTY
         if meanwhile is not None:
             limit = int(re.findall(r"max.unread:? (\d+)", apply()["msg"])[-1])
@@ -198,7 +198,7 @@ def configure(store: str) -> Way:
         for name in (MASTER, SLAVE):
             compared[name] = _run_module(
                 stage, "rmq_settings", state="compared", address=address_of(name), unit=name,
-                path=str(path), content=content, guard=True, max_unread=2,
+                path=str(path), content=content, max_unread=2,
             )  # fmt: skip
             if compared[name].get("failed"):
                 return _judge(compared[name])

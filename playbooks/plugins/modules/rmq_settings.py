@@ -15,8 +15,8 @@ module: rmq_settings
 short_description: Compare a running broker with its next settings file, or have it reload that file
 description:
   - I(state=compared) comes before the file is written, so that no later start applies a file that was refused.
-    If the file would delete unread messages, it fails with I(guard), beyond I(max_unread), or if a change made at run time is undone.
-    Otherwise it warns. It also fails if the broker would refuse the file.
+    If the file would delete unread messages, it fails, unless I(max_unread) or I(delete_unread) accepts that.
+    It also fails if the broker would refuse the file.
   - A broker that is stopped, does not respond, or is older than 0.11.0 is not compared. A start applies its file.
 author: [broker_trio]
 attributes:
@@ -41,17 +41,11 @@ options:
     description: With I(state=compared), accept that the new settings delete any number of unread messages.
     type: bool
     default: false
-  guard:
-    description:
-      - With I(state=compared), fail instead of warning if unread messages would be deleted, unless I(max_unread) or
-        I(delete_unread) accepts that.
-    type: bool
-    default: false
   max_unread:
     description:
-      - With I(state=compared), accept the deletion of up to this many unread messages, and fail beyond it. 0 counts as
-        not set.
+      - With I(state=compared), accept the deletion of up to this many unread messages, and fail beyond it.
     type: int
+    default: 0
   allowed_unread:
     description:
       - With I(state=reloaded), the most unread messages that may be deleted, as the comparison has returned it.
@@ -94,7 +88,7 @@ allowed_unread:
   type: int
 uncounted:
   description: The reason, and the section store of both files, for the filter uncounted_deletions.
-  returned: with I(guard), when a broker that has a file was not compared
+  returned: when a broker that has a file was not compared, unless any loss is accepted
   type: dict
 """
 
@@ -120,7 +114,7 @@ def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
 
     A broker that is stopped, too old or silent is not compared, and its restart applies the file.
     The module fails if the broker would refuse the file, or if `find_refusal` objects to a loss of
-    unread messages. Any other loss is a warning.
+    unread messages. An accepted loss is a warning.
 
     If the loss is limited, `allowed_unread` carries the limit to the reload, which counts again.
     It is 0 if no loss was found now.
@@ -155,27 +149,15 @@ def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
         if refusal:
             cli.fail("%s: %s" % (text, refusal), rc=REFUSED)
         module.warn(text)
-    if is_limited(params):
+    if not params["delete_unread"]:
         compared["allowed_unread"] = params["max_unread"] if losses else 0
     return compared
-
-
-def is_limited(params: dict[str, Any]) -> bool:
-    return not params["delete_unread"] and bool(params["guard"] or params["max_unread"])
 
 
 def find_refusal(
     module: AnsibleModule, cli: Cli, changes: list[dict[str, str]], unread: "int | None"
 ) -> str:
     """Say why a loss stops the run and how to accept it, or return "" to let the run go on.
-
-    The first case that applies decides:
-
-        `delete_unread` is set, or `max_unread` covers the loss   the run goes on
-        `max_unread` is set, and is too low                       it stops
-        the file undoes a change that was made at run time        it stops
-        `guard` is set                                            it stops
-        otherwise                                                 it goes on
 
     `unread` is None with release 0.11.0, which does not report it. No `max_unread` covers that.
     """
@@ -193,9 +175,7 @@ def find_refusal(
             ", ".join(undone),
             accept,
         )
-    if params["guard"]:
-        return "no broker's settings were changed. Let the groups catch up, or " + accept
-    return ""
+    return "no broker's settings were changed. Let the groups catch up, or " + accept
 
 
 def report_uncounted(params: dict[str, Any], reason: str) -> dict[str, Any]:
@@ -205,7 +185,7 @@ def report_uncounted(params: dict[str, Any], reason: str) -> dict[str, Any]:
     """
     result = {"changes": [], "is_live": False}
     path = Path(params["path"])
-    if not (is_limited(params) and path.is_file()):
+    if params["delete_unread"] or not path.is_file():
         return result
     texts = {"before": path.read_text(errors="replace"), "after": params["content"]}
     sections = {key: "".join(STORE_SECTION.findall(text)) for key, text in texts.items()}
@@ -216,13 +196,11 @@ def list_undone_keys(module: AnsibleModule, cli: Cli, changes: list[dict[str, st
     """List the settings that were changed at run time, and that the new file would change back.
 
     For example, an operator raises the retention with `cluster config` but not in the inventory.
-    Undoing that deletes messages although nobody edited the inventory, so it stops the run even
-    without `guard`. With `guard` the run stops anyway, and the settings are listed only if undoing
-    them deletes messages.
+    The settings are listed only if undoing them deletes messages.
     """
     address = module.params["address"]
     present = cli.must("cluster", "config", address, "--compare", module.params["path"])
-    if module.params["guard"] and not present["losses"]:
+    if not present["losses"]:
         return []
     changed_live = {change["key"] for change in present["replicas"][address]["changes"]}
     return [change["key"] for change in changes if change["key"] in changed_live]
@@ -266,8 +244,7 @@ def main() -> None:
             "path": {"type": "path", "default": ""},
             "content": {"type": "str", "default": ""},
             "delete_unread": {"type": "bool", "default": False},
-            "guard": {"type": "bool", "default": False},
-            "max_unread": {"type": "int"},
+            "max_unread": {"type": "int", "default": 0},
             "allowed_unread": {"type": "int"},
             "must_compare": {"type": "bool", "default": False},
             "changes": {"type": "list", "elements": "dict", "default": []},

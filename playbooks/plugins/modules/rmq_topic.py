@@ -18,6 +18,7 @@ description:
   - Compares the topic on each broker with the options, and changes only what differs.
   - Refuses a change that makes messages unreadable (a deletion, fewer queues, no permission to read), with exit code 3
     and their number, unless I(even_with_messages) is true. Check mode counts them, too.
+  - Refuses in the same way to let lite topics expire sooner while the topic has unread messages.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Reports what would change.}
@@ -62,10 +63,6 @@ options:
   max_unread:
     description: Make the change only if it loses at most this many unread messages. Needs release 0.12.0 on the hosts.
     type: int
-  guard:
-    description: Fail, and not only warn, if lite topics would expire sooner while the topic has unread messages.
-    type: bool
-    default: false
   attributes:
     description:
       - Attributes by name, such as C(message.type). Null removes one, and those not named stay as they are.
@@ -251,7 +248,7 @@ class Topic(Declared):
         return self.cli.change(True, *words)
 
     def check_lite_change(self, before):
-        """Fail or warn if a shorter expiration could delete unread messages.
+        """Fail if a shorter expiration could delete unread messages, or warn if that is accepted.
 
         Any lite topic may be idle for long enough, so this counts as if the parent were deleted.
         Returns the options that hold `topic create`, which counts again, to the accepted loss.
@@ -263,9 +260,7 @@ class Topic(Declared):
             return []
         name = self.params["name"]
         limit = self.params["max_unread"]
-        accepts_any = limit is None and (
-            self.params["even_with_messages"] or not self.params["guard"]
-        )
+        accepts_any = limit is None and self.params["even_with_messages"]
         consent = ["--yes"] if accepts_any else ["--yes", "--max-unread", str(limit or 0)]
         result = self.cli.ask("topic", "delete", name, "--dry-run")
         if result.code != 3:  # 3 is a refusal, whose output counts the loss.
@@ -314,7 +309,6 @@ def main():
         "retention_hours": {"type": "int"},
         "excluded": {"type": "list", "elements": "str", "default": []},
         "max_unread": {"type": "int"},
-        "guard": {"type": "bool", "default": False},
         "lite": {"type": "bool", "default": False},
         "lite_expiration_minutes": {"type": "int", "default": -1},
     }

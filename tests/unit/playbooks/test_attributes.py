@@ -175,7 +175,7 @@ def test_retention_as_an_attribute_needs_a_broker_that_keeps_it(cluster: Live) -
 def test_no_attribute_gets_round_the_checks_of_unread_lite_topics(cluster: Live) -> None:
     def declare(attributes: dict[str, Any], **keys: Any) -> dict[str, Any]:
         entry = {"name": "chats", "attributes": attributes, **keys}
-        return apply(cluster, "topics", entry, guard=True)
+        return apply(cluster, "topics", entry)
 
     declare({"message.type": "LITE"})
     cluster.run("message", "send", "chats", "hello", "--lite-topic", "chat-1")

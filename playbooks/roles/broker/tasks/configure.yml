@@ -9,7 +9,6 @@
     path: "{{ broker_paths.settings }}"
     content: "{{ lookup('ansible.builtin.template', 'broker.toml.j2') }}"
     delete_unread: "{{ broker_delete_unread | bool or must_compare_all | default(false) }}"
-    guard: "{{ broker_is_guarded }}"
     max_unread: "{{ broker_max_unread }}"
     must_compare: "{{ must_compare_all | default(false) }}"
   loop: "{{ my_broker_instances }}"

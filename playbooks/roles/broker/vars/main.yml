@@ -21,7 +21,6 @@ broker_hashes: >-
   {{ dict(broker_paths.values() | zip(broker_paths | map('extract', broker_texts) | map('hash', 'sha256'))) if ansible_check_mode else {} }}
 broker_live: >- # the instances whose settings file needs no restart
   {{ broker_compared.results | default([]) | selectattr('is_live') | map(attribute='broker_each.instance') | list }}
-broker_is_guarded: "{{ broker_deletion_guard | broker_trio.cluster.option_value('broker_deletion_guard') == 'refuse' }}"
 broker_slice: /etc/systemd/system/broker_trio.slice
 broker_slice_text: "{{ lookup('ansible.builtin.template', 'broker_trio.slice.j2') }}"
 broker_jobs: "{{ hostvars | broker_trio.cluster.jobs_of(groups, inventory_hostname, wanted_release) }}"

@@ -35,14 +35,14 @@ def test_shorter_expiration_of_lite_topics_is_guarded(cluster: Live) -> None:
         run("rmq_topic", played)
         return played
 
-    declare(-1, guard=True)
+    declare(-1)
     cluster.run("group", "create", "bots", "--lite-parent", "chats", "--lite-mode", "wildcard")
     cluster.run("message", "send", "chats", "hello", "--lite-topic", "chat-1")
-    assert "give the topic max_unread: 1" in declare(60, guard=True).result["msg"]
+    assert "give the topic max_unread: 1" in declare(60).result["msg"]
     assert cluster.json("topic", "lite")["parents"][0]["expiration_minutes"] == -1
-    assert "1 message of chats" in declare(60).warned[0]
-    assert declare(120, guard=True).result["changed"], "a longer one deletes nothing sooner"
-    assert declare(30, guard=True, max_unread=1).result["changed"]
+    assert "1 message of chats" in declare(60, even_with_messages=True).warned[0]
+    assert declare(120).result["changed"], "a longer one deletes nothing sooner"
+    assert declare(30, max_unread=1).result["changed"]
 
 
 def test_pair_is_not_empty_if_anything_came_after_the_plan(cluster: Live) -> None:

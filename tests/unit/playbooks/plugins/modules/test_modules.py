@@ -42,7 +42,8 @@ def test_parent_gets_its_declared_expiration_on_every_broker(
     played = Played(responses, **TOPIC, state="present", lite=True, lite_expiration_minutes=720)
     run("rmq_topic", played)
     lite = "--lite --lite-expiration 720m"
-    assert is_changed == (f"topic create orders {lite} --broker a --yes" in played.asked)
+    change = f"topic create orders {lite} --broker a --yes --max-unread 0"
+    assert is_changed == (change in played.asked)
     assert played.asked[-1] == f"topic create orders --queues 4 --perm rw {lite} --broker b"
 
 

@@ -26,8 +26,8 @@ class Host(Played):
         return super().run_command(command)
 
 
-def comparing(response, changed_live=(SHORTER,), **params):
-    present = previewed(changes=changed_live)
+def comparing(response, changed_live=(SHORTER,), losses_by_undoing=(), **params):
+    present = previewed(*losses_by_undoing, changes=changed_live)
     responses = {COMPARE: response, f"cluster config {ADDRESS} --compare {PATH}": present}
     return Host(responses, **{"address": ADDRESS, "path": PATH, "state": "compared", **params})
 
@@ -39,18 +39,14 @@ def previewed(*losses, **fields):
 
 
 def test_only_live_changes_need_no_restart():
-    assert run("rmq_settings", comparing(previewed())) == {"changes": [SHORTER], "is_live": True}
+    compared = run("rmq_settings", comparing(previewed()))
+    assert compared == {"changes": [SHORTER], "is_live": True, "allowed_unread": 0}
     assert not run("rmq_settings", comparing(previewed(needs_restart=["trace_on"])))["is_live"]
 
 
-def test_without_the_guard_a_loss_that_the_inventory_asks_for_is_only_a_warning():
-    host = comparing(previewed(LOSS), changed_live=[])
-    assert run("rmq_settings", host)["changes"] == [SHORTER]
-    assert LOSS in host.warned[0]
-
-
 def test_a_loss_by_undoing_a_live_change_stops_the_run_unless_it_is_accepted():
-    refusal = run("rmq_settings", comparing(previewed(LOSS)))["msg"]
+    refusal = run("rmq_settings", comparing(previewed(LOSS), losses_by_undoing=[LOSS]))["msg"]
+    assert "put store.retention_hours into the inventory" in refusal
     assert f"with store.retention_hours from 72 to 24, {LOSS}" in refusal
     assert "-e broker_delete_unread=true" in refusal
     accepting = comparing(previewed(LOSS), delete_unread=True)
@@ -58,7 +54,7 @@ def test_a_loss_by_undoing_a_live_change_stops_the_run_unless_it_is_accepted():
     assert LOSS in accepting.warned[0]
 
 
-@pytest.mark.parametrize("params", [{"guard": True}, {"guard": True, "max_unread": 4}])
+@pytest.mark.parametrize("params", [{}, {"max_unread": 4}])
 def test_guard_stops_a_loss_that_was_not_accepted(params):
     refusal = run("rmq_settings", comparing(previewed(LOSS), changed_live=[], **params))["msg"]
     assert LOSS in refusal
@@ -68,10 +64,9 @@ def test_guard_stops_a_loss_that_was_not_accepted(params):
 @pytest.mark.parametrize(
     ("losses", "params", "options"),
     [
-        ([], {"guard": True}, ""),
-        ([LOSS], {"guard": True, "max_unread": 5}, " --yes --max-unread 5"),
-        ([LOSS], {"guard": True, "delete_unread": True}, " --yes"),
-        ([LOSS], {}, " --yes"),
+        ([], {}, ""),
+        ([LOSS], {"max_unread": 5}, " --yes --max-unread 5"),
+        ([LOSS], {"delete_unread": True}, " --yes"),
     ],
 )
 def test_reload_is_held_to_the_loss_that_was_accepted(losses, params, options):
@@ -95,11 +90,11 @@ def test_guard_reports_both_files_of_a_broker_that_cannot_count(tmp_path, respon
     path = tmp_path / "broker.toml"
     path.write_text('[auth]\nx = "secret"\n\n[store]\nretention_hours = 96\n\n[tls]\ny = 1\n')
     params = {"path": str(path), "content": "[store]\nretention_hours = 48\n"}
-    for guard in (False, True):
-        host = comparing(response, guard=guard, **params)
+    for is_accepted in (True, False):
+        host = comparing(response, delete_unread=is_accepted, **params)
         host.is_running = response is not None
         result = run("rmq_settings", host)
-        assert ("uncounted" in result) is guard
+        assert ("uncounted" in result) is not is_accepted
     assert result["uncounted"]["before"] == "[store]\nretention_hours = 96\n\n"
     assert result["uncounted"]["after"] == params["content"]
 
@@ -145,12 +140,12 @@ def test_check_mode_shows_the_values_and_reloads_nothing():
 
 
 def test_guard_does_not_blame_a_live_change_whose_undoing_deletes_nothing():
-    refusal = run("rmq_settings", comparing(previewed(LOSS), guard=True))["msg"]
+    refusal = run("rmq_settings", comparing(previewed(LOSS)))["msg"]
     assert ("Let the groups catch up" in refusal, "undoes" in refusal) == (True, False)
 
 
 def test_guard_stops_a_loss_that_release_0_12_counts_but_does_not_list():
     code, output, errors = previewed()
     counted = json.dumps({**json.loads(output), "unread": 7})
-    result = run("rmq_settings", comparing((code, counted, errors), guard=True))
+    result = run("rmq_settings", comparing((code, counted, errors)))
     assert "would delete 7 unread messages" in result["msg"]
