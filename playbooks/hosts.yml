@@ -39,6 +39,15 @@
       run_once: true
       tags: [always]
 
+    - name: List the defaults that change
+      ansible.builtin.debug:
+        msg: "{{ changing_defaults }}"
+      vars:
+        changing_defaults: "{{ hostvars | broker_trio.cluster.list_changing_defaults(groups, ansible_play_hosts_all) }}"
+      when: changing_defaults | length > 0
+      run_once: true
+      tags: [always]
+
     - name: List the settings that an earlier release lacks
       ansible.builtin.debug:
         msg: "{{ hostvars | broker_trio.cluster.omitted_settings_note(groups, ansible_play_hosts_all) }}"

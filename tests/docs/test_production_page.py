@@ -17,7 +17,8 @@ HOOK = {"webhook_configs": [{"url": "http://127.0.0.1:9/"}]}
 def build_neglected_cluster() -> Found:
     """An open cluster with unsafe brokers, a host down, and neither Grafana nor a canary."""
     hostvars, groups = pair_of(0, 1)
-    hostvars["a0"] |= {"broker_mode": "async", "broker_flush": "ASYNC_FLUSH"}
+    unsafe = {"broker_mode": "async", "broker_flush": "ASYNC_FLUSH", "broker_takeover": "manual"}
+    hostvars["a0"] |= unsafe
     hostvars["b0"] = hostvars["a0"] | {"broker_name": "broker-b"}
     hostvars["a0"]["broker_bucket_checked"] = {"rc": 1, "stderr": "error: NoSuchBucket"}
     groups["brokers"] = [*groups["brokers"], "b0"]
@@ -70,7 +71,6 @@ def test_nothing_is_missing_once_the_checklist_is_followed() -> None:
         variables.update(
             dict.fromkeys(receivers, HOOK),
             allow_insecure_listen=False,
-            broker_takeover="auto",
             broker_backup_schedule="daily",
             host_now={"facts": {"has_passed_drill": True}},
         )

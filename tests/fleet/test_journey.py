@@ -6,6 +6,7 @@
 The cluster has accounts and TLS, its hosts are hardened, and the controller has no ansible.cfg.
 """
 
+import re
 import ssl
 import urllib.request
 from pathlib import Path
@@ -59,6 +60,7 @@ def versions(fleet: Watched) -> set[str]:
 def deploy_previous_release(fleet: Watched) -> None:
     fleet.controller = installed(COMMITS[PREVIOUS_VERSION])
     fleet.variables["grafana_package"] = str(build_stub(fleet.directory / "grafana"))
+    fleet.variables["broker_takeover"] = "auto"  # A manual pair refuses sends during a restart.
     fleet.play("site")
     assert versions(fleet) == {PREVIOUS_VERSION}
 
@@ -72,6 +74,7 @@ def upgrade_under_load(fleet: Watched) -> None:
     ledger.must_be_healthy("upgrade under load")
     assert versions(fleet) == {__version__}
     assert f"changed to {__version__}" in play.output
+    assert re.findall(r"new default in broker-a: (\S+)", play.output) == ["store.when_disk_full"]
     assert_no_warning(play.output)
 
 

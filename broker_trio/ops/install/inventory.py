@@ -52,17 +52,10 @@ accounts:
   # - {name: shop, secret: "{{ vault_shop_secret }}", allow: [{topic: orders, actions: [Pub]}]}
 broker_pair_key: "{{ vault_broker_pair_key }}"
 
-# With auto, a pair replaces a lost master by itself. With manual, run the playbook failover.
-broker_takeover: auto
 $balancer
+
 # Messages belong on a file system of their own, mounted at /var/lib/broker-trio or at broker_data.
-broker_on_root_disk: false
-# When a disk is 85 % full, sends FAIL until every group has consumed the oldest messages, or they
-# have expired. With delete, sends go on, and the oldest messages are LOST even if unread.
-broker_disk_full: refuse
-# The playbook site stops and counts if a change, such as a shorter retention, would delete unread
-# messages. With warn, it prints the count and DELETES them.
-broker_deletion_guard: refuse
+# To let them fill the root disk instead, set broker_on_root_disk: true.
 
 # Monitors get Grafana from its makers' repository, or from a mirror in grafana_repository.
 grafana_install: true

@@ -75,6 +75,7 @@ facts:
     - C(no_proxy) is that of systemd's default environment.
     - C(nameserver_listen) is the address in the nameserver's file.
     - C(told) has the nameservers in each broker's file; C(late) the instances that started with other files than are on disk.
+    - C(modes) has the flush mode, the choice for a full disk and the kind of failover in each broker's file, by section.
     - C(stateless) has C(console), C(proxy) and C(canary), if their units are installed.
     - C(security) has the modes of each server, the certificates, and digests of the secrets.
     - C(peers) has the C(addresses) of each of I(peers), and the C(sources) from which this host reaches them.
@@ -109,6 +110,8 @@ from ..module_utils.rmq_system import system_facts
 
 # As the playbooks write it.
 NAMESERVERS_LINE = re.compile(r"^nameservers = (\[.*\])$", re.MULTILINE)
+SECTION = re.compile(r"^\[(store|replication)\]$(.*?)(?=^\[|\Z)", re.MULTILINE | re.DOTALL)
+MODE_LINE = re.compile(r'^(flush_disk_type|when_disk_full|takeover) = "(\w+)"$', re.MULTILINE)
 DRILL_METRICS = "/var/lib/broker-trio-drills/broker-trio-drills.prom"
 PASSED = "\nbrokertrio_drill_last_success_timestamp_seconds{"
 # Endings of the marker files by which an interrupted decommission of a broker is resumed.
@@ -253,6 +256,11 @@ def read_nameservers(pattern="/etc/broker-trio/*.toml"):
         if listed:
             found[os.path.basename(path)[: -len(".toml")]] = json.loads(listed.group(1))
     return found
+
+
+def read_modes(path: str) -> dict[str, dict[str, str]]:
+    """The modes in a broker's settings file, by section. Other settings may be secrets."""
+    return {name: dict(MODE_LINE.findall(text)) for name, text in SECTION.findall(text_of(path))}
 
 
 def read_nameserver_listen(path="/etc/broker-trio/nameserver.toml"):
@@ -437,6 +445,7 @@ def main():
             "jobs": jobs(),
             "security": security_facts(),
             "told": files,
+            "modes": {name: read_modes("/etc/broker-trio/%s.toml" % name) for name in files},
             "nameserver_listen": read_nameserver_listen(),
             "late": late(files),
             "emptied": sorted(notes(EMPTIED)),

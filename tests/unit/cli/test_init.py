@@ -51,7 +51,6 @@ def test_options_give_a_secured_inventory_without_problems(tmp_path: Path) -> No
     assert hosts.say("ns1", "base", values) == [
         "shop", "no", ["10.1.0.0/16"], "enforcing", "enforcing",
     ]  # fmt: skip
-    assert hosts.say("ns1", "base", "[broker_disk_full, broker_deletion_guard]") == ["refuse"] * 2
     assert hosts.say("ns1", "base", "my_tls_sources | list") == ["trust", "key"]
     assert hosts.say("ns1", "base", "groups.monitors + groups.consoles") == ["monitor1"] * 2
     secret = (tmp_path / "shop/.operator.secret").read_text().strip()

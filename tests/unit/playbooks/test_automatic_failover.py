@@ -26,9 +26,8 @@ def written(found: Found, release: str = "") -> dict[str, Any]:
     return {k: v for k, v in tomllib.loads(text)["replication"].items() if k not in MANUAL_KEYS}
 
 
-def test_keys_are_written_only_under_auto() -> None:
-    """So the files of a manual pair stay as they are."""
-    assert written(pair(broker_alone="refuse")) == {}
+def test_only_an_automatic_pair_is_told_whether_to_run_degraded() -> None:
+    assert written(pair(broker_takeover="manual", broker_alone="refuse")) == {"takeover": "manual"}
     found = pair(broker_takeover="auto", broker_alone="refuse")
     assert written(found, "0.10.0-0a") == {"takeover": "auto", "alone": "refuse"}
 
@@ -45,7 +44,7 @@ def test_an_older_release_gets_no_key_that_it_would_refuse(release: str) -> None
 
 
 def on_one_host(**variables: Any) -> Found:
-    hostvars, groups = pair()
+    hostvars, groups = pair(broker_takeover="manual")
     hostvars["a0"] |= variables
     return hostvars, groups
 
@@ -72,7 +71,7 @@ def test_preflight_reports_survivable_faults() -> None:
     def output_of(found: Found) -> str:
         return "\n".join(f.preflight_notes(*found))
 
-    assert "broker-a" not in output_of(pair())
+    assert "broker-a" not in output_of(pair(broker_takeover="manual"))
     hostvars, groups = pair(broker_takeover="auto")
     assert "It does not survive: a replica's dead process while a nameserver is down" in output_of(
         (hostvars, groups)
@@ -94,7 +93,8 @@ def test_only_a_pair_whose_replicas_are_both_worked_on_is_paused() -> None:
     """A replica that stays must be free to take over."""
     found, both = pair(broker_takeover="auto"), ["a0", "a1"]
     assert list(f.pairs_to_pause(*found, "a0", both)) == ["broker-a"]
-    assert f.pairs_to_pause(*found, "a0", ["a0"]) == f.pairs_to_pause(*pair(), "a0", both) == {}
+    assert f.pairs_to_pause(*found, "a0", ["a0"]) == {}
+    assert f.pairs_to_pause(*pair(broker_takeover="manual"), "a0", both) == {}
     assert f.pairs_to_pause(*found, "a0", both, "broker-b") == {}
 
 

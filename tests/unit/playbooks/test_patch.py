@@ -57,15 +57,18 @@ def test_hosts_with_work_are_patched_once_and_masters_after_slaves() -> None:
 def test_only_a_manual_synchronous_pair_is_degraded(
     variables: dict[str, str], expected: list[str]
 ) -> None:
-    assert f.peers_to_degrade(*pair(**variables), "a0") == expected
+    found = pair(**{"broker_takeover": "manual", **variables})
+    assert f.peers_to_degrade(*found, "a0") == expected
 
 
-def test_reboot_that_stops_sends_is_named() -> None:
-    assert f.downtime_reasons(*pair(), ["ns1", "a0", "a1"]) == []
+@pytest.mark.parametrize("takeover", ["auto", "manual"])
+def test_reboot_that_stops_sends_is_named(takeover: str) -> None:
+    assert f.downtime_reasons(*pair(broker_takeover=takeover), ["ns1", "a0", "a1"]) == []
     (single,) = f.downtime_reasons(*cluster(a0={"broker_name": "a"}), ["a0"])
     assert single == "a accepts no sends while a0 is down: it has no replica on another host"
-    assert "broker_alone" in f.downtime_reasons(*pair(broker_alone="refuse"), ["a0"])[0]
-    hostvars, groups = pair()
+    refusing = pair(broker_takeover=takeover, broker_alone="refuse")
+    assert "broker_alone" in f.downtime_reasons(*refusing, ["a0"])[0]
+    hostvars, groups = pair(broker_takeover=takeover)
     assert (
         "majority"
         in f.downtime_reasons(hostvars, groups | {"nameservers": ["ns1", "a0"]}, ["a0"])[0]

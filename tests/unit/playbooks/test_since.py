@@ -71,10 +71,11 @@ def test_the_settings_that_are_left_out_are_named() -> None:
 
     assert output_of("0.4.0-0a") == (
         "release 0.4.0-0a lacks these settings, so its files omit them: "
-        "store.delay_levels_s, timers, tls"
+        "store.delay_levels_s, store.when_disk_full, timers, tls"
     )
-    assert output_of("0.7.0-0a").endswith("omit them: store.delay_levels_s")
-    assert output_of("0.8.0-0a") == ""
+    assert output_of("0.7.0-0a").endswith("omit them: store.delay_levels_s, store.when_disk_full")
+    assert output_of("0.8.0-0a").endswith("omit them: store.when_disk_full")
+    assert output_of("0.9.0-0a") == ""
 
 
 @pytest.mark.parametrize("section", ["auth", "tls"])
@@ -139,7 +140,7 @@ def test_every_setting_passes_the_check_of_a_release(version: str, tmp_path: Pat
 
 @pytest.mark.parametrize(
     ("choice", "release", "written"),
-    [("Refuse", "", "refuse"), ("refuse", "0.8.0-0a", None), ("delete", "", None)],
+    [("Refuse", "", "refuse"), ("refuse", "0.8.0-0a", None), ("delete", "", "delete")],
 )
 def test_choice_for_a_full_disk_reaches_only_a_release_that_has_it(
     choice: str, release: str, written: str | None

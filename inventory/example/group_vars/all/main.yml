@@ -18,21 +18,12 @@ base_operator_networks: []
 # The secret with which the replicas of a pair authenticate; `broker-trio secure` writes it into vault.yml.
 broker_pair_key: "{{ vault_broker_pair_key }}"
 
-# Automatic failover: a pair replaces a lost master, or runs degraded without its slave. With manual, run failover.yml.
-broker_takeover: auto
-
 # Grafana on the monitors, from its makers' repository.
 # grafana_install: true
 # grafana_admin_password: "{{ vault_grafana_admin_password }}"
 
 # Data directory of a broker: a dedicated volume, mounted before the first deployment.
 # broker_data: /srv/broker-trio
-# When a disk is 85 % full, sends FAIL until every group has consumed the oldest messages, or they
-# have expired. With delete, sends go on, and the oldest messages are LOST even if unread.
-broker_disk_full: refuse
-# The playbook site stops and counts if a change, such as a shorter retention, would delete unread
-# messages. With warn, it prints the count and DELETES them.
-broker_deletion_guard: refuse
 # Other broker settings, by section:
 broker_settings:
   store:

@@ -1,7 +1,6 @@
 ---
 # The cluster that the fleet tests deploy on the lab's hosts.
 cluster_name: lab
-broker_takeover: auto
 
 # It has accounts and TLS, like a production cluster: run `broker-trio secure inventory/lab` once.
 base_client_networks: [10.86.0.0/24]

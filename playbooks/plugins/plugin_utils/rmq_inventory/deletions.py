@@ -1,14 +1,11 @@
 """Says when an inventory lets brokers delete unread messages, and which topics block a removal.
 
-The *guard* is `broker_deletion_guard: refuse`. With it, site.yml stops instead of warning if a
-shorter retention or a disk limit would delete unread messages. A topic is *stranded* if only the
-pair that decommission.yml is to remove has it.
+A topic is *stranded* if only the pair that decommission.yml is to remove has it.
 
 Brokers delete messages by age and by disk use, whether or not consumers have read them. The
 functions here are independent of each other:
 
     uncounted_deletions      for the role `broker`, before it writes a broker's new settings
-    is_deletion_guarded      for topics.yml
     list_deletion_choices    for the summary that ends site.yml
     stranded_topic_problems  for decommission.yml, before it drains the pair
 """
@@ -25,11 +22,11 @@ from broker_trio.model.settings.convert import read_setting
 from broker_trio.model.settings.placement import NO_TOPIC_RETENTION, place_topic, retention_text
 from broker_trio.store.config import StoreConfig, list_stricter_keys
 
+from .defaults import CHANGED_DEFAULTS
 from .instances import Groups, HostVars, all_instances
 from .messages import playbook_command
 from .placement import pair_retentions
 from .servers import broker_tree
-from .variables import option
 
 # The settings of `[store]` that decide when a broker deletes messages.
 DELETING_KEYS = (
@@ -40,7 +37,6 @@ DELETING_KEYS = (
     "when_disk_full",
 )
 FULL_DISK_EFFECTS = {"refuse": "refuses sends", "delete": "DELETES unread messages"}
-GUARD_EFFECTS = {"refuse": "stops before it deletes any", "warn": "warns, and DELETES them"}
 
 
 def uncounted_deletions(compared: list[Mapping[str, Any]]) -> list[str]:
@@ -72,7 +68,8 @@ def _read_store(section: str) -> dict[str, Any]:
     A broken file gives the defaults instead of an error, because this run may be what repairs it.
     """
     fields = [one for one in msgspec.structs.fields(StoreConfig) if one.name in DELETING_KEYS]
-    defaults = {one.name: one.default for one in fields}
+    former = {one.key: one.former for one in CHANGED_DEFAULTS}
+    defaults = {one.name: former.get(one.name, one.default) for one in fields}
     try:
         written = read_toml(section).get("store", {})
         return defaults | {
@@ -94,12 +91,6 @@ def _is_refusing(store: Mapping[str, Any]) -> bool:
     return str(store.get("when_disk_full")).lower() == "refuse"
 
 
-def is_deletion_guarded(hostvars: HostVars, groups: Groups) -> bool:
-    """Whether any broker has the guard, which then applies to the topics of all brokers."""
-    hosts = groups.get("brokers", [])
-    return any(option(hostvars[host], "broker_deletion_guard") == "refuse" for host in hosts)
-
-
 def list_deletion_choices(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, str]]:
     """Yield the summary's rows, as (label, text), on when unread messages are deleted.
 
@@ -109,11 +100,7 @@ def list_deletion_choices(hostvars: HostVars, groups: Groups) -> Iterator[tuple[
     for each in all_instances(hostvars, groups["brokers"]):
         store = broker_tree(hostvars, groups, each["host"], each)["store"]
         disk_full = "refuse" if _is_refusing(store) else "delete"
-        guard = option(hostvars[each["host"]], "broker_deletion_guard")
-        text = (
-            f"a full disk {FULL_DISK_EFFECTS[disk_full]} (broker_disk_full: {disk_full}); "
-            f"a run {GUARD_EFFECTS[guard]} (broker_deletion_guard: {guard})"
-        )
+        text = f"a full disk {FULL_DISK_EFFECTS[disk_full]} (broker_disk_full: {disk_full})"
         brokers.setdefault(text, set()).add(each["name"])
     for text, names in brokers.items():
         yield "unread", text if len(brokers) == 1 else f"in {', '.join(sorted(names))}, {text}"

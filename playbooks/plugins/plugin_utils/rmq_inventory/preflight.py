@@ -94,8 +94,8 @@ def first_deployment_problems(hostvars: HostVars, groups: Groups) -> list[str]:
 def preflight_notes(hostvars: HostVars, groups: Groups, is_upgrade: bool = False) -> list[str]:
     """Return the notes that preflight prints in each run.
 
-    An upgrade changes neither the security modes nor the faults that a pair survives, so it gets no
-    notes on those.
+    An upgrade gets no notes on the security modes or on the faults that a pair survives. Its plan
+    names what changes.
     """
     modes = [] if is_upgrade else mode_notes(hostvars[groups["nameservers"][0]], groups)
     survival = [] if is_upgrade else survival_notes(hostvars, groups)

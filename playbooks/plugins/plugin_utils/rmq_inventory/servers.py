@@ -75,10 +75,13 @@ def broker_toml(
 
 
 def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -> Tree:
-    """The settings that the inventory gives one broker of a host."""
+    """The settings that the inventory gives one broker of a host.
+
+    The modes are written even at their defaults, so that a file means the same to every release:
+    halfway through an upgrade, and after a rollback.
+    """
     variables = hostvars[host]
     peers = other_replicas(hostvars, groups["brokers"], each["name"], each["id"])
-    flush = option(variables, "broker_flush") or ("SYNC_FLUSH" if peers else "ASYNC_FLUSH")
     tree = {
         "broker_name": each["name"],
         "cluster_name": option(variables, "cluster_name"),
@@ -89,13 +92,13 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
         "allow_insecure_listen": option(variables, "allow_insecure_listen"),
         "log_json": True,
         "stop_grace_s": 30.0,
-        "store": {"flush_disk_type": flush},
+        "store": {
+            "flush_disk_type": option(variables, "broker_flush"),
+            "when_disk_full": option(variables, "broker_disk_full"),
+        },
         "http": {"address": each["http"]},
         **sections(hostvars, groups, host),
     }
-    # The default is not written, because that would change existing files and restart the brokers.
-    if option(variables, "broker_disk_full") == "refuse":
-        tree["store"]["when_disk_full"] = "refuse"
     if peers:
         tree["replication"] = {
             "replica_id": each["id"] + 1,
@@ -113,8 +116,9 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
             tree["replication"] |= {"key_file": file, "next_key_file": file + NEXT}
         # `takeover` is automatic failover. `alone` says whether a master without its slave goes on
         # with one copy, or refuses sends.
-        if option(variables, "broker_takeover") == "auto":
-            tree["replication"] |= {"takeover": "auto", "alone": option(variables, "broker_alone")}
+        tree["replication"]["takeover"] = option(variables, "broker_takeover")
+        if tree["replication"]["takeover"] == "auto":
+            tree["replication"]["alone"] = option(variables, "broker_alone")
         if each["floating"]:
             tree["replication"]["floating_address"] = each["floating"]
         if each["balancer"]:

@@ -167,21 +167,24 @@ def _list_pair_gaps(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, s
     It judges the brokers' final settings, so overrides in broker_settings count.
     """
     pairs = pairs_of(hostvars, groups)
-    single = {each["name"] for each in all_instances(hostvars, groups["brokers"])} - set(pairs)
+    brokers = all_instances(hostvars, groups["brokers"])
+    single = {each["name"] for each in brokers} - set(pairs)
     if single:
         yield f"there is no slave for {', '.join(sorted(single))}", "follow docs/operating/pairs.md"
     manual = set()
     asynchronous = set()
-    unflushed = set()
     for name, replicas in pairs.items():
         for replica in replicas:
             if not replica["is_auto"]:
                 manual.add(name)
             if replica["settings"]["mode"] != "sync":
                 asynchronous.add(name)
-            store = broker_tree(hostvars, groups, replica["host"], replica)["store"]
-            if store["flush_disk_type"] != "SYNC_FLUSH":
-                unflushed.add(name)
+    unflushed = {
+        each["name"]
+        for each in brokers
+        if broker_tree(hostvars, groups, each["host"], each)["store"]["flush_disk_type"]
+        != "SYNC_FLUSH"
+    }
     site = playbook_command("site")
     for names, gap, remedy in (
         (manual, "failover is manual", f"set broker_takeover: auto, then: {site}"),

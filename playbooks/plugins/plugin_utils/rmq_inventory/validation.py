@@ -75,6 +75,8 @@ They belong to the monitoring roles, but are read on the servers' hosts too.
 """
 # Names that are accepted although they have a prefix of ours and no role has them.
 OF_PLAYS = {"broker_trio_cluster", "broker_trio_lock"}
+# Inventories that `init` has written set it to `refuse`, which is what the playbooks always do.
+DELETION_GUARD = "broker_deletion_guard"
 
 
 def unreadable(hostvars: HostVars, groups: Groups) -> list[Unread]:
@@ -178,7 +180,7 @@ def unknown_variables(variables: Iterable[str]) -> list[str]:
         # A name without our prefix is ours too if it is another spelling of one of our variables,
         # such as `Auth-Mode`, and the host does not also have `auth_mode`.
         ours = name.startswith(PREFIXES) or (usual in specs() and usual not in written)
-        if ours and name not in specs() and name not in OF_PLAYS:
+        if ours and name not in specs() and name not in {*OF_PLAYS, DELETION_GUARD}:
             near = [usual] if usual in specs() else difflib.get_close_matches(usual, specs(), 1)
             hint = f", is it {near[0]}?" if near else ""
             problems.append(f"unknown variable {name}{hint}")
@@ -232,6 +234,12 @@ def mistakes(hostvars: HostVars, groups: Groups, known: Known) -> list[Found]:
     for host in hosts_of(groups):
         variables = hostvars[host]
         texts = unknown_variables(variables)
+        if str(variables.get(DELETION_GUARD, "refuse")).strip().lower() != "refuse":
+            texts.append(
+                f"{DELETION_GUARD}: {variables[DELETION_GUARD]} is not supported, because a run "
+                "always stops before it deletes unread messages. Delete the line, and accept a "
+                "loss for one run with -e broker_max_unread=N or -e broker_delete_unread=true"
+            )
         keys = []
         for role in [role for role in roles_of(host, groups) if role in known]:
             name = f"{role}_settings"

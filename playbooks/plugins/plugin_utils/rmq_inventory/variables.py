@@ -46,9 +46,8 @@ CHOICES = {
     "broker_mode": ["sync", "async"],
     "broker_takeover": ["manual", "auto"],
     "broker_alone": ["go_on", "refuse"],
-    "broker_flush": ["", "SYNC_FLUSH", "ASYNC_FLUSH"],
+    "broker_flush": ["SYNC_FLUSH", "ASYNC_FLUSH"],
     "broker_disk_full": ["delete", "refuse"],
-    "broker_deletion_guard": ["warn", "refuse"],
     "node_exporter_mode": ["auto", "install", "existing"],
 }
 """Allowed values. They are not in the argument specs, where Ansible would be case-sensitive."""

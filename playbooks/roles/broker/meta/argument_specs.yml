@@ -53,7 +53,7 @@ argument_specs:
         description: Replication mode; sync makes SEND_OK wait for the slave.
       broker_takeover:
         type: str
-        default: manual
+        default: auto
         description: Whether a pair fails over automatically, or only on an operator's command.
       broker_alone:
         type: str
@@ -88,16 +88,12 @@ argument_specs:
           on Google Cloud.
       broker_flush:
         type: str
-        default: ""
-        description: Whether SEND_OK waits for fsync; empty means SYNC_FLUSH in a pair, otherwise ASYNC_FLUSH.
+        default: SYNC_FLUSH
+        description: Whether SEND_OK waits for fsync.
       broker_disk_full:
         type: str
-        default: delete
+        default: refuse
         description: Whether a broker whose disk is 85 % full deletes unread messages, or refuses sends until they are consumed or have expired.
-      broker_deletion_guard:
-        type: str
-        default: warn
-        description: Whether site.yml warns or refuses if a shorter retention, a disk limit or a lite topic's expiration would delete unread messages.
       broker_delete_unread:
         type: bool
         default: false

@@ -13,7 +13,8 @@ f = filters()
     [
         ("", 'retention_hours = "2d"', "retention_hours from 72 to 48"),
         ('retention_hours = "7d"', "", "retention_hours from 168 to 72"),
-        ('when_disk_full = "refuse"', "", "when_disk_full"),
+        ('when_disk_full = "refuse"', 'when_disk_full = "delete"', "when_disk_full"),
+        ("", 'when_disk_full = "delete"', None),  # 0.13.0 did not write its default
         ("", "disk_used_ratio_force = 0.8", "disk_used_ratio_force"),
         ("", 'disk_used_ratio_force = "80%"', "disk_used_ratio_force from 0.85 to 0.8"),
         ("", 'disk_used_ratio_force = "85%"', None),
@@ -33,23 +34,18 @@ def test_only_stricter_settings_stop_a_broker_that_cannot_count(before, after, k
 
 
 @pytest.mark.parametrize(
-    ("variables", "full_disk", "site"),
+    ("variables", "full_disk"),
     [
-        ({}, "DELETES unread messages (broker_disk_full: delete)", "warns, and DELETES"),
-        (
-            {"broker_disk_full": "refuse", "broker_deletion_guard": "Refuse"},
-            "refuses sends (broker_disk_full: refuse)",
-            "stops before it deletes",
-        ),
+        ({}, "refuses sends (broker_disk_full: refuse)"),
+        ({"broker_disk_full": "delete"}, "DELETES unread messages (broker_disk_full: delete)"),
     ],
 )
-def test_summary_names_what_happens_to_unread_messages(variables, full_disk, site):
+def test_summary_names_what_happens_to_unread_messages(variables, full_disk):
     hostvars, groups = pair_of(0, 1)
     for own in hostvars.values():
         own.update(variables)
     summary = "\n".join(f.deployment_summary(hostvars, groups, "0.11.0-0a"))
-    assert f"  unread      a full disk {full_disk}; a run {site} " in summary
-    assert f.is_deletion_guarded(hostvars, groups) is bool(variables)
+    assert f"  unread      a full disk {full_disk}\n" in summary
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.playbooks.inventories import pair_of
+from tests.unit.playbooks.inventories import cluster, pair_of
 from tests.unit.playbooks.playbooks import filters
 
 f = filters()
@@ -79,8 +79,12 @@ def test_preflight_refuses_a_size_with_which_prometheus_would_not_start(size):
 )
 def test_summary_names_a_pair_with_one_replica_in_a_weaker_mode(settings, gap):
     hostvars, groups = pair_of(0, 1)
-    for variables in hostvars.values():
-        variables["broker_takeover"] = "auto"
     hostvars["a1"]["broker_settings"] = settings
     summary = f.deployment_summary(hostvars, groups, RELEASE)
     assert [line for line in summary if line.endswith(" in broker-a")] == [f"  {gap} in broker-a"]
+
+
+@pytest.mark.parametrize("variables", [{}, {"broker_flush": "ASYNC_FLUSH"}])
+def test_summary_names_a_single_broker_that_acknowledges_from_memory(variables):
+    summary = f.deployment_summary(*cluster(a0={"broker_name": "broker-a", **variables}), RELEASE)
+    assert ("  sends do not wait for fsync in broker-a" in summary) is bool(variables)

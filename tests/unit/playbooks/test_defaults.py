@@ -1,0 +1,211 @@
+"""Every way to start a broker has the same safe defaults, and a plan names those that change."""
+
+import shlex
+from operator import attrgetter
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner
+
+from broker_trio.broker.config import BrokerConfig
+from broker_trio.cli.main import cli
+from broker_trio.cli.up import command as up_command
+from broker_trio.cli.up.plan import environment_of, toml_of
+from broker_trio.model.settings.load import load
+from tests.interop.containers import instructions
+from tests.unit.playbooks.inventories import SETTINGS, Found, cluster, pair
+from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, plugin
+from tests.unit.playbooks.rendered import Rendered
+
+f = filters()
+SAFE = {
+    "store.flush_disk_type": "SYNC_FLUSH",
+    "store.when_disk_full": "refuse",
+    "replication.mode": "sync",
+    "replication.takeover": "auto",
+    "replication.takeover_lag_max_messages": -1,  # nobody has agreed to lose any
+}
+# These say who and where a broker is.
+OF_THE_PLACE = ("replica_id", "role", "peer", "key_file", "next_key_file", "listen")
+INIT = ("--nameservers=10.0.0.1", "--broker=10.0.0.2,10.0.0.3", "--broker=10.0.0.4")
+HAND_WRITTEN = """\
+[nameservers]
+ns1 ansible_host=10.0.0.1
+[brokers]
+a0 ansible_host=10.0.0.2 broker_name=broker-a broker_id=0
+a1 ansible_host=10.0.0.3 broker_name=broker-a broker_id=1
+b0 ansible_host=10.0.0.4 broker_name=broker-b
+[all:vars]
+cluster_name=orders
+allow_insecure_listen=true
+"""
+FILES = """hostvars | broker_trio.cluster.broker_toml(
+    groups, inventory_hostname, (hostvars[inventory_hostname] | broker_trio.cluster.instances_of)[0]
+)"""
+
+
+def read_config(text: str, environ: dict[str, str] | None = None) -> BrokerConfig:
+    return load(BrokerConfig, text, environ or {}, lambda _: [])
+
+
+def read_inventory(source: Path) -> list[BrokerConfig]:
+    hosts = Rendered(source)
+    brokers = hosts.inventory.get_hosts("brokers")
+    return [read_config(hosts.say(one.name, "broker", FILES)) for one in brokers]
+
+
+def read_up(directory: Path, words: list[str], environ: dict[str, str]) -> list[BrokerConfig]:
+    """Run the command until it would start its children, and read their settings as they would."""
+    configs = []
+
+    async def run(plan, _view, inherited, **_options):
+        for one in plan.brokers:
+            text = toml_of(one, plan.nameservers)
+            configs.append(read_config(text, environment_of(one, inherited)))
+        return 0
+
+    free = ["--dir", str(directory), "--nameserver-port", "0", "--broker-port", "0"]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(up_command, "run", run)
+        patch.setattr(up_command, "leave_pid_one", lambda: None)
+        done = CliRunner().invoke(cli, [*words, *free], env=environ)
+    assert done.exit_code == 0, done.output
+    return configs
+
+
+def from_bare_file(_directory: Path) -> list[BrokerConfig]:
+    return [read_config(""), read_config('[replication]\npeer = "10.0.0.3:10911"')]
+
+
+def from_hand_written_inventory(directory: Path) -> list[BrokerConfig]:
+    (directory / "hosts.ini").write_text(HAND_WRITTEN)
+    return read_inventory(directory / "hosts.ini")
+
+
+def from_init(directory: Path) -> list[BrokerConfig]:
+    assert CliRunner().invoke(cli, ["init", str(directory), *INIT]).exit_code == 0
+    return read_inventory(directory)
+
+
+def from_up(directory: Path) -> list[BrokerConfig]:
+    return read_up(directory, ["up"], {}) + read_up(directory, ["up", "--single"], {})
+
+
+def from_image(directory: Path) -> list[BrokerConfig]:
+    environ = dict(one.split("=", 1) for one in instructions("ENV") if not one.startswith("PATH"))
+    words = shlex.split(instructions("CMD")[0].strip("[]").replace(",", " "))
+    return read_up(directory, [*words, "--allow-insecure-listen"], environ)
+
+
+def list_behaviour(config: BrokerConfig) -> dict[str, Any]:
+    """Every setting of the store and of replication, so that a new one is compared too."""
+    return {
+        f"{section}.{key}": getattr(getattr(config, section), key)
+        for section in ("store", "replication")
+        for key in getattr(config, section).__struct_fields__
+        if key not in OF_THE_PLACE
+    }
+
+
+@pytest.mark.parametrize(
+    "way", [from_bare_file, from_hand_written_inventory, from_init, from_up, from_image]
+)
+def test_every_way_to_start_a_broker_has_the_same_safe_settings(way, tmp_path):
+    configs = way(tmp_path)
+    assert any(config.replication.is_on for config in configs)
+    for config in configs:
+        assert {key: attrgetter(key)(config) for key in SAFE} == SAFE
+        assert list_behaviour(config) == list_behaviour(BrokerConfig())
+
+
+def test_init_and_the_shipped_inventories_set_no_variable_for_safety(tmp_path):
+    from_init(tmp_path)
+    modes = {
+        "broker_flush", "broker_disk_full", "broker_deletion_guard", "broker_mode",
+        "broker_takeover", "broker_alone",
+    }  # fmt: skip
+    shipped = list(PLAYBOOKS.parent.glob("inventory/*/group_vars/all/main.yml"))
+    assert shipped
+    for path in (tmp_path / "group_vars/all/main.yml", *shipped):
+        assert modes.isdisjoint(line.partition(":")[0] for line in path.read_text().splitlines())
+
+
+def test_inventory_of_an_earlier_init_runs_unchanged():
+    found = pair(broker_takeover="auto", broker_disk_full="refuse", broker_deletion_guard="Refuse")
+    assert f.cluster_problems(*found, SETTINGS) == []
+
+
+def test_asking_to_delete_unread_messages_with_a_warning_is_refused_with_the_fix():
+    (problem,) = f.cluster_problems(*pair(broker_deletion_guard="warn"), SETTINGS)
+    assert "Delete the line" in problem
+    assert "-e broker_max_unread=N" in problem
+
+
+# -- the plan -------------------------------------------------------------------------------------
+
+# What the playbooks of 0.13.0 wrote for an inventory that chose nothing.
+OLD_SINGLE = '[store]\nflush_disk_type = "ASYNC_FLUSH"\n'
+OLD_PAIR = '[replication]\nmode = "sync"\n\n[store]\nflush_disk_type = "SYNC_FLUSH"\n'
+FLUSH = ("store.flush_disk_type from ASYNC_FLUSH to SYNC_FLUSH", "broker_flush: ASYNC_FLUSH")
+DISK = ("store.when_disk_full from delete to refuse", "broker_disk_full: delete")
+FAILOVER = ("replication.takeover from manual to auto", "broker_takeover: manual")
+
+
+def single(**variables: Any) -> Found:
+    return cluster(a0={"broker_name": "broker-a", **variables})
+
+
+def give_file(found: Found, host: str, text: str, directory: Path, release: str = "") -> None:
+    """Give a host the facts of a broker with this settings file."""
+    path = directory / "broker.toml"
+    path.write_text(text)
+    (each,) = f.instances_of(found[0][host])
+    modes = {each["instance"]: plugin("modules/rmq_host.py").read_modes(str(path))}
+    found[0][host] |= {"host_now": {"facts": {"modes": modes}}, "release_wanted": release}
+
+
+@pytest.mark.parametrize(
+    ("found", "file", "changes"),
+    [
+        (single(), OLD_SINGLE, [FLUSH, DISK]),
+        (pair(), OLD_PAIR, [DISK, FAILOVER]),
+        (pair(broker_takeover="manual"), OLD_PAIR, [DISK]),
+        (pair(broker_takeover="auto", broker_disk_full="refuse"), OLD_PAIR, []),
+        (single(broker_flush="ASYNC_FLUSH", broker_disk_full="delete"), OLD_SINGLE, []),
+        (single(broker_settings={"store": {"when_disk_full": "delete"}}), OLD_SINGLE, [FLUSH]),
+        (single(), OLD_PAIR, [DISK]),  # it has lost its slave
+        (pair(), OLD_SINGLE, [FLUSH, DISK]),  # it gets a slave
+        (pair(), "", []),  # a new cluster
+    ],
+)
+def test_plan_names_only_the_defaults_that_change_for_the_cluster(found, file, changes, tmp_path):
+    hosts = found[1]["brokers"]
+    for host in hosts:
+        give_file(found, host, file, tmp_path)
+    lines = f.list_changing_defaults(*found, hosts)
+    assert len(lines) == len(changes), lines
+    for line, (change, way_back) in zip(lines, changes, strict=True):
+        assert line.startswith(f"new default in broker-a: {change}")
+        assert line.endswith(f"set {way_back}")
+
+
+def test_plan_names_only_the_brokers_that_the_run_changes(tmp_path):
+    found = cluster(**{name: {"broker_name": name} for name in ("old", "done", "left", "ancient")})
+    done = f.broker_toml(*found, "done", f.instances_of(found[0]["done"])[0])
+    give_file(found, "done", done, tmp_path)
+    give_file(found, "old", OLD_SINGLE, tmp_path)
+    give_file(found, "left", OLD_SINGLE, tmp_path)
+    give_file(found, "ancient", OLD_SINGLE, tmp_path, release="0.8.0-0a")
+    lines = f.list_changing_defaults(*found, ["old", "done", "ancient"])
+    assert [line.partition(":")[0] for line in lines] == [
+        "new default in ancient, old",
+        "new default in old",
+    ]
+
+
+def test_rollback_keeps_the_modes_although_the_older_release_has_other_defaults():
+    found = pair()
+    text = f.broker_toml(*found, "a0", f.instances_of(found[0]["a0"])[0], "0.13.0-0a")
+    modes = {'flush_disk_type = "SYNC_FLUSH"', 'when_disk_full = "refuse"', 'takeover = "auto"'}
+    assert modes <= set(text.splitlines())
