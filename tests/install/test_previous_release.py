@@ -106,9 +106,9 @@ def add_part(inventory, text):
     secrets = {name: sha256(name.encode()).hexdigest() for name in re.findall(r"vault_\w+", text)}
     (inventory / "group_vars/all/z_secrets.yml").write_text(yaml.safe_dump(secrets))
     (inventory / "group_vars/all/z_part.yml").write_text(text)
-    if "rules/shop.yml" in text:
-        (inventory / "rules").mkdir()
-        (inventory / "rules/shop.yml").write_text(RULES)
+    if ".rules/shop.yml" in text:
+        (inventory / ".rules").mkdir()
+        (inventory / ".rules/shop.yml").write_text(RULES)
     if "prometheus1" in text:
         (inventory / "own.yml").write_text("own: {hosts: {prometheus1: {ansible_host: 10.40.0.5}}}")
 
@@ -129,6 +129,8 @@ def test_examples_of_its_manual_pass_with_this_package(previous, tests):
     if find_spec("pytest_asyncio") is None:
         pytest.skip("uv sync --group recipes")
     environment = {name: value for name, value in os.environ.items() if "PYTEST" not in name}
+    # Its examples print the durability of its `up`, which the changelog's upgrade step keeps.
+    environment["BROKER_TRIO__STORE__FLUSH_DISK_TYPE"] = "ASYNC_FLUSH"
     done = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "-m", "", f"tests/docs/{tests}"],
         cwd=previous, env=environment, capture_output=True, text=True, check=False,
