@@ -305,7 +305,7 @@ PAIRS = (
         description="It saved {{ $value | humanize1024 }}B to a file before it truncated its commit log.",
         dashboard="bt-ha",
         panel="Role changes and reconnects",
-        meaning="A replica, usually the former master, rejoined as the slave with messages that the new master never received. The rule ignores this for 20 minutes after an automatic failover (`takeover`) of a synchronous pair (`brokertrio_copies_wanted` above 1). Of acknowledged messages, such a failover loses only those sent with `WAIT=false`.",
+        meaning="A replica, usually the former master, rejoined as the slave with messages that the new master never received. The rule ignores this for 20 minutes after an automatic failover (`takeover`) of a synchronous pair (`brokertrio_copies_wanted` above 1). Such a failover loses no acknowledged message.",
         affected="Acknowledged messages may be lost if the pair is asynchronous or was degraded (acknowledging without its slave). Otherwise no producer received SEND_OK for them, and you need not send them again.",
         steps=[
             PAIR,
