@@ -4,6 +4,9 @@
     a     10.213.n.11 ──┼── bridge         nft in a host drops what comes from another one:
     b     10.213.n.12 ──┘                  silently, one way, as a broken cable or switch does
 
+The nameserver runs here, beside the clients. To cut a replica from it but not from them, give it a
+third host: `nameserver`, at 10.213.n.13.
+
 Needs root. All of it is taken down at the end, and nothing of this host is set but the bridge.
 """
 
@@ -29,27 +32,39 @@ add chain inet cut out { type filter hook postrouting priority 0; }
 class Network:
     """`a` and `b` are host names here; `HERE` is this host."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, has_nameserver_host: bool = False) -> None:
         number = os.getpid() % 250
         self.bridge = f"btbr{number}"
         self.names = {"a": f"bt-a-{number}", "b": f"bt-b-{number}"}
         self.addresses = {
             name: f"10.213.{number}.{last}" for name, last in (("here", 1), ("a", 11), ("b", 12))
         }
+        if has_nameserver_host:
+            self.names["nameserver"] = f"bt-n-{number}"
+            self.addresses["nameserver"] = f"10.213.{number}.13"
 
     @property
     def hosts(self) -> Hosts:
         """For a `Pair`."""
-        inside = [("ip", "netns", "exec", self.names[name]) for name in "ab"]
+        inside = {name: ("ip", "netns", "exec", space) for name, space in self.names.items()}
         addresses = self.addresses
-        return Hosts(addresses["here"], (addresses["a"], addresses["b"]), (inside[0], inside[1]))
+        return Hosts(
+            addresses.get("nameserver", addresses["here"]),
+            (addresses["a"], addresses["b"]),
+            (inside["a"], inside["b"]),
+            inside.get("nameserver", ()),
+        )
+
+    def _link(self, name: str) -> str:
+        """This end of a host's cable. The name of an interface has at most 15 characters."""
+        return f"{self.bridge}{name[0]}"
 
     def up(self) -> None:
         run("ip", "link", "add", self.bridge, "type", "bridge")
         run("ip", "addr", "add", f"{self.addresses['here']}/24", "dev", self.bridge)
         run("ip", "link", "set", self.bridge, "up")
         for name, space in self.names.items():
-            inside, outside = ("ip", "netns", "exec", space), f"{self.bridge}{name}"
+            inside, outside = ("ip", "netns", "exec", space), self._link(name)
             run("ip", "netns", "add", space)
             peer = ("type", "veth", "peer", "name", "eth0", "netns", space)
             run("ip", "link", "add", outside, *peer)
@@ -62,7 +77,7 @@ class Network:
     def down(self) -> None:
         """As far as it came up. The kernel ends a namespace later, so its link is ended first."""
         for name, space in self.names.items():
-            outside = f"{self.bridge}{name}"
+            outside = self._link(name)
             subprocess.run(["ip", "link", "del", outside], capture_output=True, check=False)
             subprocess.run(["ip", "netns", "del", space], capture_output=True, check=False)
         subprocess.run(["ip", "link", "del", self.bridge], capture_output=True, check=False)
@@ -94,12 +109,12 @@ class Network:
 
     def isolate(self, name: str) -> None:
         """From the other one and from here."""
-        run("ip", "link", "set", f"{self.bridge}{name}", "down")
+        run("ip", "link", "set", self._link(name), "down")
 
     def heal(self) -> None:
         for name, space in self.names.items():
             run("ip", "netns", "exec", space, "nft", "flush", "table", "inet", "cut")
-            run("ip", "link", "set", f"{self.bridge}{name}", "up")
+            run("ip", "link", "set", self._link(name), "up")
 
 
 def run(*command: str, reported: str = "") -> None:
@@ -120,9 +135,9 @@ def require_namespaces() -> None:
 
 
 @contextmanager
-def network() -> Iterator[Network]:
+def network(*, has_nameserver_host: bool = False) -> Iterator[Network]:
     require_namespaces()
-    made = Network()
+    made = Network(has_nameserver_host=has_nameserver_host)
     try:
         made.up()
         yield made

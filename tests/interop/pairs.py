@@ -28,6 +28,7 @@ from tests.speed import measure_slowness
 from tests.waiting import WAIT_S, let_last, wait_for
 
 NAME: Final = "broker-a"
+SLAVE_TIMEOUT: Final = "BROKER_TRIO__REPLICATION__SLAVE_TIMEOUT_MS"
 KEY: Final = bytes(range(32))
 RECOVERY_S_MAX: Final = 3.0  # decision to first SEND_OK; the goal is 1
 
@@ -44,6 +45,7 @@ class Hosts(NamedTuple):
     nameserver: str
     replicas: tuple[str, str]
     inside: tuple[tuple[str, ...], tuple[str, ...]] = ((), ())
+    inside_nameserver: tuple[str, ...] = ()
 
 
 LOOPBACK: Final = Hosts("127.0.0.1", ("127.0.0.1", "127.0.0.1"))
@@ -96,7 +98,7 @@ class Pair:
             "allow_insecure_listen": self.hosts != LOOPBACK,
             "data": str(directory / "data"),
         }
-        command = ours("nameserver", directory, config, http="")
+        command = [*self.hosts.inside_nameserver, *ours("nameserver", directory, config, http="")]
         with (directory / "config.toml").open("a") as file:
             file.write(f"\n[witness]\nnew = true\n{self.sections}")
         return ServerProcess(command, f"{host}:{port}", directory, {}, listening).start()
