@@ -5,7 +5,7 @@ A driver takes the lines `NUMBER COMMAND NAME key=value…`, where NAME is one o
     producer, simple, push   start it: endpoint, topics, timeout_s, tls, user, secret; for consumers
                              group, filter, wait_s
     send                     topic, body, repeat, tag, key, colour (a property), fifo, at_s,
-                             transaction; returns the message id
+                             transaction, async (not Node); returns the message id
     commit, rollback         message. A check commits a body that begins with "commit"
     receive, ack, change     of a simple consumer: invisible_s, message
     seen                     the deliveries to a push consumer. Its listener fails a body that

@@ -142,7 +142,7 @@ public class GrpcDriver {
         if (o.containsKey("lite")) m.setLiteTopic(o.get("lite"));
         if (o.containsKey("at_s")) m.setDeliveryTimestamp(Long.parseLong(o.get("at_s")) * 1000);
         if (!o.containsKey("transaction")) {
-            SendReceipt receipt = producer.send(m.build());
+            SendReceipt receipt = o.containsKey("async") ? producer.sendAsync(m.build()).join() : producer.send(m.build());
             SENT.put(receipt.getMessageId().toString(), receipt);
             return receipt.getMessageId().toString();
         }
@@ -154,8 +154,8 @@ public class GrpcDriver {
 
     /** TLS is this client's default, and it accepts any certificate. */
     static ClientConfiguration configuration(Map<String, String> o) {
-        ClientConfigurationBuilder settings = ClientConfiguration.newBuilder()
-            .setEndpoints(o.get("endpoint")).setRequestTimeout(seconds(o, "timeout_s"));
+        ClientConfigurationBuilder settings = ClientConfiguration.newBuilder().setEndpoints(o.get("endpoint"));
+        if (o.containsKey("timeout_s")) settings.setRequestTimeout(seconds(o, "timeout_s"));
         if (o.containsKey("plaintext")) settings.enableSsl(false);
         if (o.containsKey("user")) settings.setCredentialProvider(new StaticSessionCredentialsProvider(o.get("user"), o.get("secret")));
         return settings.build();

@@ -10,7 +10,7 @@ const clients = {}, seen = {}, received = {}, open = {}, paused = new Set();
 const configuration = o => ({
   endpoints: o.endpoint,
   namespace: '',
-  requestTimeout: o.timeout_s * 1000,
+  requestTimeout: o.timeout_s && o.timeout_s * 1000,
   sslEnabled: 'tls' in o,
   sessionCredentials: o.user && { accessKey: o.user, accessSecret: o.secret },
 });

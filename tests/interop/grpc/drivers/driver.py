@@ -41,7 +41,8 @@ def fields(m):
 
 def start(command, name, o):
     account = rocketmq.Credentials(o.get("user", ""), o.get("secret", ""))
-    settings = rocketmq.ClientConfiguration(o["endpoint"], account, "", int(o["timeout_s"]))
+    timeout = {"request_timeout": int(o["timeout_s"])} if "timeout_s" in o else {}
+    settings = rocketmq.ClientConfiguration(o["endpoint"], account, "", **timeout)
     topics, tls = o["topics"].split(","), {"tls_enable": "tls" in o}
     filters = {topic: rocketmq.FilterExpression(o.get("filter", "*")) for topic in topics}
     if command == "producer":
@@ -65,6 +66,8 @@ def send(producer, o):
         message.add_property("colour", o["colour"])
     if "at_s" in o:
         message.delivery_timestamp = int(o["at_s"])
+    if "async" in o:
+        return producer.send_async(message).result().message_id
     transaction = producer.begin_transaction() if "transaction" in o else None
     message_id = producer.send(message, transaction).message_id
     OPEN[message_id] = transaction
