@@ -1,7 +1,7 @@
 """A nameserver, a pair with automatic failover and a proxy, as processes that tests share."""
 
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -13,7 +13,8 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.pair import MemberStatus
 from broker_trio.wire.bodies import pair as bodies
 from tests.interop.clusters import ServerProcess, listens, ours
-from tests.interop.pairs import NAME, Pair
+from tests.interop.pairs import LOOPBACK, NAME, Hosts, Pair
+from tests.interop.stored import read_bodies
 from tests.ports import take_port
 from tests.waiting import wait_for
 
@@ -56,9 +57,16 @@ class GrpcSite(Pair):
     """With `files` it enforces accounts and TLS. `access` has the options of a gRPC client."""
 
     def __init__(
-        self, directory: Path, files: SecureFiles | None, stack: ExitStack, proxy_workers: int = 1
+        self,
+        directory: Path,
+        files: SecureFiles | None,
+        stack: ExitStack,
+        proxy_workers: int = 1,
+        *,
+        hosts: Hosts = LOOPBACK,
+        settings: Mapping[str, str] = {},
     ) -> None:
-        super().__init__(directory, settings=SETTINGS)
+        super().__init__(directory, settings={**SETTINGS, **settings}, hosts=hosts)
         self._files, self._stack = files, stack
         self.sections = "\n".join(files.toml_lines()) if files else ""
         self.start()
@@ -111,13 +119,7 @@ class GrpcSite(Pair):
 
     def stored(self, topic: str) -> list[str]:
         """The bodies of a topic, read over remoting; none if it does not exist yet."""
-        mq, found = self.mq, []
-        if self.routed(topic):
-            mq.wait(mq.client.session.routes.refresh, topic)
-            puller = mq.client.pull("inspector")
-            for queue in mq.wait(puller.queues, topic):
-                found += mq.wait(puller.pull, queue, 0).messages
-        return [message.body.decode() for message in found]
+        return read_bodies(self.mq, topic) if self.routed(topic) else []
 
     def unacknowledged(self, group: str, topic: str) -> int:
         """The messages of a topic from the group's oldest unacknowledged ones on."""
