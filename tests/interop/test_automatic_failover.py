@@ -99,7 +99,8 @@ def test_beside_an_older_release_the_pair_is_a_manual_one(pair: Pair) -> None:
     assert Probe(new.address).once() == "0"
 
     old.stop(kill=True)
-    assert Probe(new.address).once().startswith(("11:", "14:")), "it does not degrade"
+    failure = Probe(new.address).once()
+    assert failure.startswith(("1: SLAVE_NOT_AVAILABLE", "14:")), "it does not degrade"
     old.start()
     pair.wait_healthy(new)
     wait_for(lambda: Probe(new.address).once() == "0", "two copies")

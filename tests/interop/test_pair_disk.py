@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from broker_trio.model.codes import RequestCode
+from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.wire.frames.command import Command
 from tests.interop import raw
 from tests.interop.pairs import PROBE, Pair, tell
@@ -27,6 +27,7 @@ SMALL: Final = {
     "DISK_USED_RATIO_REFUSE": "0.999",
 }
 SENDS_MAX: Final = 200
+LATE_FOR_THE_SLAVE: Final = {"SLAVE_NOT_AVAILABLE", "FLUSH_SLAVE_TIMEOUT"}
 
 
 def on_a_small_disk(command: list[str], store: Path) -> list[str]:
@@ -56,12 +57,13 @@ def test_a_slave_with_a_full_disk_stops_the_pair_and_comes_back(
     """Indeterminate responses, then refusals before the append; both live; room brings SEND_OK."""
     codes: list[int] = []
     response = send(pair)
-    while response.code in {0, 11, 12}:
+    while response.code == 0 or response.ext.get("late") in LATE_FOR_THE_SLAVE:
         codes.append(response.code)
         assert len(codes) < SENDS_MAX, codes
         response = send(pair)
     assert codes.count(0) > 40
-    assert set(codes) <= {0, 11, 12}
+    assert set(codes) <= {0, ResponseCode.SYSTEM_ERROR}
+    assert response.code == ResponseCode.SERVICE_NOT_AVAILABLE
     assert "SLAVE_NOT_AVAILABLE" in (response.remark or ""), response.remark
     before = pair.log_end(pair.a)
     assert send(pair).code == response.code

@@ -1,6 +1,6 @@
 """A synchronous master without its slave, as Java producers meet it: they go to another pair.
 
-Responses 11 and 12 are for what was stored and may be lost; once no slave was in sync for
+Code 1 is for what was stored and may be lost; once no slave was in sync for
 `replication.slave_timeout_ms` nothing is stored any more, and the refusal is one that clients retry
 elsewhere (decision 10). The ones that have nowhere to go are told what is wrong and what to type.
 """

@@ -13,7 +13,7 @@ from tests.interop import raw
 from tests.interop.grpc.site import proxy_process
 from tests.interop.networks import network
 from tests.interop.overload.senders import GO, JAVA_4, JAVA_5, JAVA_GRPC, Job, sender_of
-from tests.interop.pairs import NAME, Pair
+from tests.interop.pairs import NAME, SLAVE_TIMEOUT, Pair
 from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
@@ -35,7 +35,7 @@ def cables():
 
 @pytest.fixture
 def pair(cables, tmp_path, slave_timeout_ms):
-    settings = {"BROKER_TRIO__REPLICATION__SLAVE_TIMEOUT_MS": str(slave_timeout_ms)}
+    settings = {SLAVE_TIMEOUT: str(slave_timeout_ms)}
     started = Pair(tmp_path / "pair", hosts=cables.hosts, settings=settings).start()
     try:
         done = started.command("topic", "create", TOPIC, "--queues", "1")
@@ -86,8 +86,11 @@ def test_send_returns_normally_only_if_the_new_master_has_its_message(cables, pa
     ("client", "mode", "slave_timeout_ms"),
     [(client, mode, SLAVE_TIMEOUTS_MS[client]) for client, mode in REMOTING],
 )
-def test_only_its_status_shows_that_a_send_has_one_copy(cables, pair, sender):
-    """This is why the production checklist tells the users of these clients to check it."""
+def test_send_with_one_copy_fails_instead_of_returning_a_status(cables, pair, sender):
+    """Apache's broker responds with code 11 or 12, at which these clients return normally."""
+    log_end = pair.log_end(pair.a)
     cables.cut("a", "b")
-    sender.begin()
-    assert has_returned_a_status(sender.wait_for_failures())
+    failures = sender.send_all()
+    assert pair.log_end(pair.a) > log_end, "the master has stored it"
+    assert failures.count == 1
+    assert not has_returned_a_status(failures)
