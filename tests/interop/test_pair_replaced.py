@@ -91,6 +91,6 @@ def test_send_with_one_copy_fails_instead_of_returning_a_status(cables, pair, se
     log_end = pair.log_end(pair.a)
     cables.cut("a", "b")
     failures = sender.send_all()
-    assert pair.log_end(pair.a) > log_end, "the master has stored it"
+    assert pair.log_end(pair.a) > log_end, f"it has failed before it was stored: {failures}"
     assert failures.count == 1
     assert not has_returned_a_status(failures)

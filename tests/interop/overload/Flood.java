@@ -28,6 +28,8 @@ public class Flood implements SendCallback {
         var input = new BufferedReader(new InputStreamReader(System.in));
         producer.setNamesrvAddr(nameserver);
         producer.setSendMsgTimeout(timeoutMs);
+        // A new JVM on a busy machine can need more than the default 3 s for its first route.
+        producer.setMqClientApiTimeout(Math.max(timeoutMs, producer.getMqClientApiTimeout()));
         producer.setHeartbeatBrokerInterval(Integer.getInteger("heartbeatMs", producer.getHeartbeatBrokerInterval()));
         if (Boolean.getBoolean("retriesBusy")) producer.addRetryResponseCode(2);
         producer.start();
