@@ -161,7 +161,7 @@ GROUPS: Final = (
     Group("clouds", 70, (*NETWORKS, Need.BALANCERS), _files("interop", "pair_clouds")),
     Group("pairs", 500, NETWORKS,
           (*_files("interop", "drill automatic_failover"), "tests/interop/test_pair"), workers=2),
-    Group("sends-kept", 190, NETWORKS, _files("interop", "sends_kept")),
+    Group("sends-kept", 190, NETWORKS, _files("interop", "sends_kept repeats")),
     Group("bucket", 130, (*CLIENTS, Need.S3), ("tests/interop/test_bucket",)),
     Group("overload", 170, CLIENTS, ("tests/interop/overload/",), workers=2),
     Group("promises", 40, CLIENTS, ("tests/interop/promises/",)),

@@ -131,6 +131,7 @@ public class Scenarios {
             case "planned": return Planned.run(w[1], w[2], opt);
             case "producer": return Producers.run(w[1], w[2], opt);
             case "defaults": return Defaults.send(w[1], w[2], w[3].split(","), opt);
+            case "repeats": return Repeats.run(w[1], w[2], w[3], opt);
             case "traced": return traced(w[1], opt);
             case "lite": return lite(w[1], w[2], opt);
             case "assign": return assign(w[1], w[2], opt);
