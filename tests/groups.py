@@ -174,7 +174,7 @@ GROUPS: Final = (
     Group("apache-5.4", 30, CLIENTS, _files("interop", "apache_5_4")),
     Group("interop-rest", 300, (*NETWORKS, Need.MICROMAMBA), ("tests/interop/",), workers=2),
     Group("sim-slow", 800, NATIVE, ("tests/sim/",), workers=2),
-    Group("bench", 380, (*CLIENTS, Need.MICROMAMBA, Need.RECENT_GO),
+    Group("bench", 410, (*CLIENTS, Need.MICROMAMBA, Need.RECENT_GO),
           ("tests/bench/test_smoke.py", "tests/bench/"), workers=2),
     Group("packaging", 350, (*CONDA, Need.EMULATOR), ("tests/install/", "tests/native/"),
           workers=3),

@@ -15,6 +15,7 @@ from tests.waiting import wait_for
 
 pytestmark = pytest.mark.bench
 ON_HOSTS = ("failover", "three-power")  # They need root, and tests/fleet covers their faults.
+APART = (*ON_HOSTS, "repeats")
 QUOTAS = "BROKER_TRIO__QUOTAS__TOPIC_BYTES_PER_S"
 
 
@@ -24,11 +25,20 @@ def run():
         yield run
 
 
-@pytest.mark.parametrize("name", [name for name in BENCHMARKS if name not in ON_HOSTS])
+@pytest.mark.parametrize("name", [name for name in BENCHMARKS if name not in APART])
 def test_quick_run_loses_no_message_and_has_figures_in_every_row(name):
     for title, *cells in command.measure(name, is_quick=True).rows:
         figures = [cell for cell in cells if isinstance(cell, int | float)]
         assert 0 < max(figures) < math.inf, title
+
+
+def test_send_that_succeeds_after_repeats_is_stored_once():
+    """Unlike a rate, this benchmark's result does not depend on the machine."""
+    rows = command.measure("repeats", is_quick=True).rows
+    for fault, client, _failed, succeeded, repeated, stored, _ratio in rows:
+        assert stored == succeeded, (fault, client)
+        # That master may go on without its slave before any send is repeated.
+        assert repeated or fault == "frozen slave, automatic failover", (fault, client)
 
 
 def test_each_kind_of_peak_is_served_by_a_secured_pair(run):

@@ -11,6 +11,7 @@ from tests.bench.benchmarks import (
     pauses,
     peaks,
     rate,
+    repeats,
     route,
     store,
     three,
@@ -30,6 +31,7 @@ BENCHMARKS = {
     "lite": lite.measure,
     "store": store.measure,
     "failover": failover.measure,
+    "repeats": repeats.measure,
     "three-cost": three.measure_cost,
     "three-power": three.measure_power_losses,
 }

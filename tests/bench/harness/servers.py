@@ -7,6 +7,7 @@ one only writes its settings. `start` starts it, and the end of its `with` block
 import base64
 import http.client
 import json
+import re
 import secrets
 import ssl
 import sys
@@ -113,7 +114,7 @@ class Cluster(ABC):
             server.start()
         self._finish_start()
         wait_for(self.accepts_send, "the first acknowledged send", START_SECONDS)
-        wait_for(self._has_route, "the route to the master", START_SECONDS)
+        wait_for(lambda: self.has_route_to(self.master), "the route to the master", START_SECONDS)
         if self.secure:
             self._add_account()
         return self
@@ -143,9 +144,10 @@ class Cluster(ABC):
     def accepts_send(self) -> bool:
         return self.ask(self.master, asks.send("Probe")).code == 0
 
-    def _has_route(self) -> bool:
+    def has_route_to(self, master: ServerProcess) -> bool:
         request = asks.ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, topic="TBW102")
-        return self.master.address.encode() in bytes(self.ask(self.nameserver, request).body)
+        route = bytes(self.ask(self.nameserver, request).body)
+        return re.search(rf'\b0"?:"{master.address}"', route.decode()) is not None  # by its id, 0
 
     def _add_account(self) -> None:
         user = UserInfo(username=USER, password=SECRET, user_type="Normal")
