@@ -52,6 +52,11 @@ AS_DEPLOYED = {
     "BROKER_TRIO__STORE__FLUSH_DISK_TYPE": "SYNC_FLUSH",
     "BROKER_TRIO__REPLICATION__TAKEOVER": "auto",
 }
+# What Apache's broker does by default, and so what a benchmark compares unless it names the modes.
+AS_APACHE = {
+    "BROKER_TRIO__STORE__FLUSH_DISK_TYPE": "ASYNC_FLUSH",
+    "BROKER_TRIO__REPLICATION__TAKEOVER": "manual",
+}
 # All clients have one address here, and a wave of reconnects overlaps with the one before it.
 MANY_CONNECTIONS = "[remoting]\nconnections_max = 8192\nconnections_per_address_max = 8192\n"
 # By default Apache refuses the sends that wait during a short stall, which would fail a turn.
@@ -169,7 +174,7 @@ class Cluster(ABC):
 
 
 class OurCluster(Cluster):
-    """Servers of ours, with the settings of `up`.
+    """Servers of ours, with the settings of `up` and the modes `AS_APACHE`.
 
     `settings` are environment variables of the brokers, and `sections` is TOML for brokers and
     nameserver. `module` runs in the place of `broker_trio`, for example to add instruments.
@@ -204,7 +209,9 @@ class OurCluster(Cluster):
             each.config.write_text(f"{text}\n{sections}")
             command = [releases.python_with(version), "-m", module, each.kind]
             command += ["--config", str(each.config)]
-            variables = environment_for(version) | dict(settings if each.kind == "broker" else {})
+            variables = environment_for(version)
+            if each.kind == "broker":
+                variables |= AS_APACHE | dict(settings)
             servers.append(ServerProcess(command, each.address, each.directory, variables, listens))
         self.nameserver, *self.brokers = servers
 

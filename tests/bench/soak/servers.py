@@ -17,8 +17,6 @@ START_S_MAX = 120
 LOG_BYTES_MAX = 8 << 20
 # The files are so small that retention deletes some of each kind in every cycle.
 BROKER_SETTINGS = f"""\
-takeover = "auto"
-
 [store]
 commit_log_segment_bytes = {512 << 10}
 message_size_max = {64 << 10}
@@ -86,7 +84,12 @@ class Servers:
 
     def __init__(self, directory):
         self.plan = plan_processes(directory)
-        self._cluster = OurCluster(directory, plan=self.plan, module="tests.bench.soak.short_hours")
+        self._cluster = OurCluster(
+            directory,
+            plan=self.plan,
+            settings={"BROKER_TRIO__REPLICATION__TAKEOVER": "auto"},
+            module="tests.bench.soak.short_hours",
+        )
         self.nameserver = self._cluster.nameserver.address
         self.sets = {
             name: [one for one in self.plan.brokers if one.broker_name == name]
