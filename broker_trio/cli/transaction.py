@@ -60,7 +60,7 @@ def list_undecided(*, group: str | None, target: ClusterTarget, as_json: bool) -
 @click.option("--id", "message_id", help="Only the one with this message id.")
 @cluster_command
 def resume(*, group: str, message_id: str | None, target: ClusterTarget, as_json: bool) -> None:
-    """Have the given-up transactions of a producer GROUP checked again."""
+    """Have the given-up transactions of a GROUP checked again."""
 
     async def work(cluster: Cluster) -> None:
         transactions = cluster.admin.transactions
@@ -87,7 +87,7 @@ def resume(*, group: str, message_id: str | None, target: ClusterTarget, as_json
 @click.argument("message_id")
 @confirmed_command
 def commit(*, message_id: str, confirmation: Confirmation) -> None:
-    """Commit a given-up or orphaned transaction, which delivers its message."""
+    """Deliver the message of a given-up or orphaned transaction."""
     _decide(message_id, confirmation, commits=True)
 
 
@@ -95,7 +95,7 @@ def commit(*, message_id: str, confirmation: Confirmation) -> None:
 @click.argument("message_id")
 @confirmed_command
 def rollback(*, message_id: str, confirmation: Confirmation) -> None:
-    """Roll back a given-up or orphaned transaction, which discards its message."""
+    """Discard the message of a given-up or orphaned transaction."""
     _decide(message_id, confirmation, commits=False)
 
 

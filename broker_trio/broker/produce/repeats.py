@@ -50,8 +50,8 @@ INDEXED_MAX: Final = 16  # records of one id, for each topic that may have the c
 RESULTS: Final = ("found", "not_found", "failed")
 
 
-class SentMessage(NamedTuple):
-    """What a record must have to be a copy of this message, and where it would have been stored."""
+class WantedRecord(NamedTuple):
+    """What a record must have to be a copy of a sent message, and where it would be stored."""
 
     body: bytes
     properties: dict[str, str]
@@ -89,7 +89,7 @@ def _describe_failure(cause: str) -> Refused:
     return Refused(ResponseCode.SYSTEM_BUSY, text)
 
 
-def _is_copy(record: MessageExt, sent: SentMessage, header: SendMessageRequestHeader) -> bool:
+def _is_copy(record: MessageExt, sent: WantedRecord, header: SendMessageRequestHeader) -> bool:
     topic: str | None = record.topic
     if topic in (SCHEDULE_TOPIC, TIMER_TOPIC):
         topic = record.properties.get(PROPERTY_REAL_TOPIC)
@@ -224,14 +224,14 @@ class Repeats:
                 search.copy = records
                 return
 
-    def _read_sent(self, search: CopySearch) -> list[SentMessage]:
+    def _read_sent(self, search: CopySearch) -> list[WantedRecord]:
         """Return the messages of a send, or none if it is malformed or a half message."""
         try:
             return list(self._scan_messages(search))
         except RemoteProtocolError:  # `Send` meets the same error, and reports it.
             return []
 
-    def _scan_messages(self, search: CopySearch) -> Iterator[SentMessage]:
+    def _scan_messages(self, search: CopySearch) -> Iterator[WantedRecord]:
         header = search.header
         body = search.request.command.body
         messages = [(body, (header.properties or "").encode())]
@@ -245,7 +245,7 @@ class Repeats:
             for name in ADDED_NAMES:  # The other replica may have added other values.
                 del properties[name]
             system_topic = SCHEDULE_TOPIC if scanned.delay_level else scanned.diverted_to
-            yield SentMessage(own_body, properties, system_topic or header.topic)
+            yield WantedRecord(own_body, properties, system_topic or header.topic)
 
     async def _query_index(self, topic: str, message_id: bytes) -> list[int]:
         """Return the offsets of recent records that may have this id. Raises `OSError`.

@@ -67,6 +67,7 @@ def sound(_net: FakeNet) -> None:
 
 def one_closes(net: FakeNet) -> None:
     """One broker takes sends and closes: retries are on the way, too."""
+    net.apache.add("b0:10911")  # A repeat would not leave one of ours.
     net.mood["b0:10911"] = CLOSING
 
 

@@ -154,7 +154,7 @@ def test_screen_shows_addresses_and_next_steps(
         f"gRPC clients: {PROXY}",
         "nameserver-1",
         "4711",
-        "ASYNC_FLUSH",
+        "with SYNC_FLUSH",
         "broker-trio consume hello",
     ):
         assert expected in text
