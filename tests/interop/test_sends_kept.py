@@ -2,7 +2,7 @@
 
 All clients send at once, in all their ways, to one pair. Its master is cut from the slave and the
 nameserver, but not from the clients, so it stores messages that the slave never gets. Then the
-slave replaces it, and those messages are lost: the *tail*.
+slave replaces it, and that tail of its commit log is lost.
 """
 
 import re
