@@ -25,6 +25,9 @@ PROXY_FAMILIES: Final = table(
         "Clients connected to this proxy.", "type", "producer consumer"),
     gauge("brokertrio_proxy_calls_waiting_for_master",
         "Calls waiting for their broker to have a master, as during a failover."),
+    gauge("brokertrio_proxy_doubted_sends",
+        "Sends that may be stored although their clients have had no success, and whose repeats "
+        "would be marked."),
     gauge("brokertrio_proxy_nameservers_reachable", "1 while at least one nameserver responds."),
     gauge("brokertrio_proxy_buffered_bytes",
         "Bytes in use, limited by grpc.buffered_bytes_max and grpc.working_bytes_max.",

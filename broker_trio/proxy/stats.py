@@ -30,6 +30,7 @@ class ProxyStats:
         self.accepted = self.bytes_in = self.bytes_out = 0
         self.buffered_bytes = 0
         self.messages_in = self.messages_out = self.waiting_for_master = 0
+        self.doubted_sends = 0
 
     @property
     def calls_count(self) -> int:
@@ -56,6 +57,7 @@ class ProxyStats:
         yield sample("brokertrio_proxy_buffered_bytes", self.working_bytes, "working")
         yield sample("brokertrio_connections_accepted_total", self.accepted)
         yield sample("brokertrio_proxy_calls_waiting_for_master", self.waiting_for_master)
+        yield sample("brokertrio_proxy_doubted_sends", self.doubted_sends)
 
 
 def summed(samples: Iterable[Sample]) -> list[Sample]:

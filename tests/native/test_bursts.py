@@ -97,6 +97,15 @@ def test_many_fields_do_not_overflow_the_decoder(serialize):
     assert {count_if_equal(whole_send(serialize, 1, more=more)) for more in fields} == {0, 1}
 
 
+@pytest.mark.parametrize("serialize", Serialize)
+@pytest.mark.parametrize("code", [10, 310])
+@pytest.mark.parametrize(("mark", "count"), [(True, 0), (False, 1)])
+def test_marked_repeat_joins_no_burst(serialize, code, mark, count):
+    frame = whole_send(serialize, 1, code=code, more={"repeat": mark})
+    sends, _ = same(read_burst, frame, 0, 1, FRAME_MAX)
+    assert len(sends) == count
+
+
 @pytest.mark.parametrize("other", [(Serialize.CBOR, 310), (Serialize.JSON, 10)])
 def test_another_code_or_serialisation_ends_a_burst(other):
     serialize, code = other

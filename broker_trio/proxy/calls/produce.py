@@ -89,7 +89,7 @@ class ProduceCalls:
         self._run_in_task = run_in_task
         self._masters = context.masters
         self._windows = defaultdict[str, SendWindow](SendWindow)  # The key is the broker's name.
-        self._doubts = SendDoubts()
+        self._doubts = SendDoubts(context.stats)
 
     def _authorize(self, sender: CallSender, resource: Proto) -> str:
         """Return the topic's name if the sender may publish to it. Raises `CallRefused`."""

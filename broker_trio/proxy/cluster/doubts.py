@@ -11,6 +11,7 @@ from collections import OrderedDict
 from typing import Final, NamedTuple, final
 
 from broker_trio.proxy.cluster.facts import BrokerQueue
+from broker_trio.proxy.stats import ProxyStats
 
 STAY_S: Final = 5.0  # By default, a gRPC client begins its last attempt after 6 s.
 DOUBTS_MAX: Final = 20_000  # Beyond it the oldest is forgotten, and its repeat goes unmarked.
@@ -27,7 +28,8 @@ class Doubt(NamedTuple):
 class SendDoubts:
     """The doubts of one proxy, by topic and message id."""
 
-    def __init__(self) -> None:
+    def __init__(self, stats: ProxyStats) -> None:
+        self._stats = stats
         self._doubts: OrderedDict[tuple[str, str], Doubt] = OrderedDict()
 
     def find(self, topic: str, message_id: str) -> Doubt | None:
@@ -39,8 +41,10 @@ class SendDoubts:
             self._doubts[topic, message_id] = doubt
         if len(self._doubts) > DOUBTS_MAX:
             self._doubts.popitem(last=False)
+        self._stats.doubted_sends = len(self._doubts)
 
     def resolve(self, topic: str, message_id: str) -> None:
         """Forget a send whose client is told of success: the same id is now a new message."""
         if self._doubts:
             self._doubts.pop((topic, message_id), None)
+            self._stats.doubted_sends = len(self._doubts)
