@@ -307,15 +307,26 @@ class ProduceCalls:
         return header
 
     def _choose_queue_again(self, send: OpenSend, message: BrokerMessage) -> BrokerQueue:
-        """Choose as `_choose_queue` does, unless a repeat must stay with its first copy."""
+        """Choose as `_choose_queue` does, unless a repeat must stay with its first copy.
+
+        Another broker would store it again, which only the client may decide by a new call. Raises
+        `CallRefused`.
+        """
         doubt = self._doubts.find(send.topic, message.id)
-        if doubt is not None:
-            masters = self._masters
-            broker = doubt.queue.broker_name
-            may_wait = masters.may_fail_over(broker) and masters.now() < doubt.since + STAY_S
-            if may_wait or not masters.is_away(broker):
-                return doubt.queue
-        return self._choose_queue(send.topic, send.facts, message)
+        if doubt is None:
+            return self._choose_queue(send.topic, send.facts, message)
+        masters = self._masters
+        broker = doubt.queue.broker_name
+        may_wait = masters.may_fail_over(broker) and masters.now() < doubt.since + STAY_S
+        if may_wait or not masters.is_away(broker):
+            return doubt.queue
+        other = self._choose_queue(send.topic, send.facts, message)
+        if other.broker_name == broker:
+            return doubt.queue
+        if doubt.since >= send.call.began:
+            text = f"{broker}: it has no master; the outcome is unknown"
+            raise CallRefused(StatusCode.PROXY_TIMEOUT, text)
+        return other
 
     def _choose_queue(self, topic: str, facts: KnownTopic, message: BrokerMessage) -> BrokerQueue:
         """Choose the queue for a message. Raises `CallRefused` if none is writable.

@@ -2,7 +2,8 @@
 
 The proxy repeats such a send until the call's deadline, and a gRPC client then repeats it with the
 same id. Each repeat goes to the same pair, and is marked so that its master finds the first copy.
-While that pair has no master, a repeat waits up to `STAY_S` for its slave to take over.
+While that pair has no master, a repeat waits up to `STAY_S` for its slave to take over. After
+that, a client's repeat may go to another pair. The proxy's own never does.
 
 This file does no I/O. Another proxy, or another worker of this one, knows nothing of these sends.
 """

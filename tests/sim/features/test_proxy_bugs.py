@@ -9,6 +9,7 @@ import trio
 
 from broker_trio.proxy.calls import delivery, produce, receive, reservations
 from broker_trio.proxy.calls.telemetry import TelemetryCalls
+from broker_trio.proxy.cluster.doubts import SendDoubts
 from broker_trio.proxy.cluster.masters import BrokerMasters, MasterAway
 from broker_trio.proxy.status import StatusCode
 from broker_trio.sim.checkers.verdict import Violation
@@ -23,11 +24,8 @@ from tests.simulated import simulated
 pytestmark = pytest.mark.slow
 
 
-def a_send_of_unknown_outcome_is_repeated(patch):
-    retry = BrokerMasters.retry
-    patch.setattr(
-        BrokerMasters, "retry", lambda *given, first=None, **_: retry(*given, first=first)
-    )
+def a_repeat_is_not_marked(patch):
+    patch.setattr(SendDoubts, "find", lambda *_: None)
 
 
 def a_send_without_a_master_is_confirmed(patch):
@@ -81,7 +79,7 @@ def the_first_master_stays_the_master(patch):
 
 
 BUGS = [
-    (a_send_of_unknown_outcome_is_repeated, "proxy", 17, "twice"),
+    (a_repeat_is_not_marked, "proxy", 17, "twice"),
     (a_send_without_a_master_is_confirmed, "proxy", 0, "not consumed"),
     (a_rollback_commits, "proxy", 0, "not sent or committed"),
     (checks_reach_no_producer, "proxy", 0, r"not consumed.*'t\d"),

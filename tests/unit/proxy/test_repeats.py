@@ -62,21 +62,30 @@ async def test_refused_repeat_has_an_unknown_outcome(rig, monkeypatch, code):
 
 
 @pytest.mark.rocketmq(proxies=1, brokers=2)
-async def test_repeat_leaves_a_dead_broker_that_has_no_slave(rig):
-    caller = await rig.caller()
+async def test_only_the_client_s_repeat_leaves_a_dead_broker_that_has_no_slave(rig):
+    async def send(message_id):
+        codes[message_id] = (
+            await caller.status("SendMessage", requests.send("t", message_id))
+        ).code
+
+    def list_at(broker):
+        return {one.message_id for one in rig.mq.messages("t", broker=broker)} & codes.keys()
+
+    caller, codes = await rig.caller(), {}
     while not rig.mq.messages("t", broker="broker-b") or len(list_stored(rig)) < 2:
         await caller.send(f"before {len(list_stored(rig))}")
     rig.network.cut_one_way("broker-a", "proxy-1")
     async with trio.open_nursery() as nursery:
         for number in range(4):
-            nursery.start_soon(caller.send, f"m{number}")
+            nursery.start_soon(send, f"m{number}")
         await trio.sleep(0.2)
-        assert any(one.message_id[0] == "m" for one in rig.mq.messages("t", broker="broker-a"))
-        rig.network.heal("broker-a", "proxy-1")
         rig.network.reset("proxy-1", "broker-a")
         await rig.mq.kill_broker("broker-a")
-    at_the_other = {one.message_id for one in rig.mq.messages("t", broker="broker-b")}
-    assert at_the_other >= {"m0", "m1", "m2", "m3"}
+    doubted = {message_id for message_id, code in codes.items() if code == StatusCode.PROXY_TIMEOUT}
+    assert (len(doubted), list_at("broker-b")) == (2, codes.keys() - doubted)
+    for message_id in sorted(doubted):
+        await caller.send(message_id)
+    assert list_at("broker-b") == codes.keys()
 
 
 async def test_oldest_doubt_is_forgotten_at_the_limit(rig, monkeypatch):
