@@ -20,7 +20,8 @@ from zlib import crc32
 
 from broker_trio.model.route import MessageQueue
 
-ATTEMPT_LEAST_S: Final = 3.0  # unless less time is left
+ATTEMPT_LEAST_S: Final = 3.5
+"""Unless less time is left. By default a master reports a late slave after 3 s, with the cause."""
 PAUSE_FIRST_S: Final = 0.1
 PAUSE_MAX_S: Final = 2.0
 SUSPECTS_MAX: Final = 1_024

@@ -6,6 +6,7 @@ from contextlib import suppress
 import pytest
 import trio
 
+from broker_trio.client.errors import NotDurable
 from broker_trio.client.produce.message import DelayLevel
 from broker_trio.model.names import TIMER_TOPIC
 from broker_trio.proxy.status import StatusCode
@@ -161,6 +162,19 @@ async def test_sends_through_a_proxy_are_stored_once(world, mode, fault):
         await assert_stored_once(cluster, await send_around(cluster, fault, PROXIES[0], send))
         tasks.cancel_scope.cancel()
     assert count_found(cluster) or (mode, fault) == (BrokerMode.PAIR, freeze_the_slave)
+
+
+@simulated(1)
+async def test_send_that_outwaits_a_frozen_slave_names_the_cause(world):
+    """An attempt that ended just before the master's response would only report no answer."""
+    cluster = await start_two_pairs(world, BrokerMode.MANUAL_PAIR)
+    async with client(cluster, "producer") as mq:
+        queue = min(await mq.pull("reader").queues(TOPIC))
+        cluster.node(SLAVE).freeze()
+        with pytest.raises(NotDurable, match="SLAVE"):
+            await mq.send(TOPIC, "doubtful", queue=queue)
+        cluster.node(SLAVE).thaw()
+    await assert_stored_once(cluster, ["doubtful"])
 
 
 @pytest.mark.parametrize("delay", [20, DelayLevel.S10])

@@ -106,7 +106,7 @@ def test_ordering_keys_spread_over_all_queues():
 
 @pytest.mark.parametrize(
     ("left", "attempts", "expected"),
-    [(10.0, 5, 3.0), (30.0, 5, 6.0), (4.0, 4, 3.0), (1.0, 3, 1.0), (7.0, 1, 7.0)],
+    [(10.0, 5, 3.5), (30.0, 5, 6.0), (4.0, 4, 3.5), (1.0, 3, 1.0), (7.0, 1, 7.0)],
 )
 def test_an_attempt_leaves_time_for_the_next(left: float, attempts: int, expected: float):
     """An equal share, three seconds at least, never more than there is."""
