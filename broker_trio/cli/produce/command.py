@@ -216,7 +216,7 @@ def refuse_more(ctx: click.Context, _param: click.Parameter, words: tuple[str, .
 @click.option(
     "--resend-unknown",
     is_flag=True,
-    help="Also retry a line when no response came; it may then be stored twice.",
+    help="Also retry a line when no response came; it is stored once while its pair has a master.",
 )
 @click.option("--quiet", is_flag=True, help="Print only the summary, no receipts.")
 @cluster_command
@@ -333,8 +333,9 @@ class Sending:
             receipt = await mq.send(self.topic, line.body, **named)
         except BrokerTrioError as error:
             self.tally.note(line, error, failure_of(error, self.target, changes=True))
-            if isinstance(error, NotDurable) and not self.quiet:
-                print_receipt(error.receipts[0], as_json=self.as_json)
+            # As text, its receipt would look like that of a success. JSON has the status.
+            if isinstance(error, NotDurable) and self.as_json and not self.quiet:
+                print_receipt(error.receipts[0], as_json=True)
             return
         self.tally.stored += 1
         if not self.quiet:

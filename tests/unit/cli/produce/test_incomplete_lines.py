@@ -31,6 +31,12 @@ def test_incomplete_line_is_sent_again_before_the_next(cluster, run):
     assert [body for _, _, body, _ in cluster.stored] == [b"a", b"a", b"b"]
 
 
+def test_line_that_stays_incomplete_prints_no_receipt_that_looks_like_a_success(cluster, run):
+    respond_late(cluster, 1_000)
+    result = run("produce", "orders", "--deadline", "0.05", stdin="a\n", code=5)
+    assert "offset" not in result.stdout
+
+
 def test_line_that_stays_incomplete_has_a_receipt_and_an_unknown_outcome(cluster, run, tmp_path):
     respond_late(cluster, 1_000)
     rejected = tmp_path / "rejected"
