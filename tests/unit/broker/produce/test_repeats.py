@@ -1,6 +1,7 @@
 """A repeat gets the receipt of its first copy, and any other send is stored."""
 
 import errno
+import random
 from contextlib import asynccontextmanager
 from unittest.mock import AsyncMock, Mock
 
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 
 from broker_trio.broker.pair.acks import Acks, MustForward
 from broker_trio.broker.produce import repeats
+from broker_trio.broker.produce.properties import Scanner
 from broker_trio.broker.produce.unanswered import PATIENCE_S
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
@@ -29,6 +31,7 @@ TIMEOUT_S = 3
 SYNC = replace(SMALL, flush_disk_type="SYNC_FLUSH", flush_timeout_ms=TIMEOUT_S * 1_000)
 LITE = "__LITE_TOPIC\x01a\x02"
 MARKED = {"repeat": "true"}
+DAMAGED = Refused(ResponseCode.SYSTEM_ERROR, "it awaits a repair")
 RECEIPT = ("msgId", "queueId", "queueOffset", "transactionId", "recallHandle")
 
 
@@ -202,6 +205,48 @@ async def test_repeat_on_a_new_connection_is_recognised_at_once(autojump_clock, 
         assert rig.stored == 1
 
 
+async def test_listed_send_is_not_repeated_by_one_right_behind_it(autojump_clock, way):
+    async with master(way) as rig:
+        rig.producer.send(message())
+        rig.broker.parts.send.unanswered.list_waiting()
+        assert [one.code for one in await rig.send(message())] == [0, 0]
+        assert rig.stored == 2
+
+
+async def test_repeat_is_found_in_a_record_of_a_replica_with_other_settings(autojump_clock):
+    async with master() as rig:
+        await rig.send(message())
+        send = rig.broker.parts.send
+        send.repeats._scanner = Scanner(random.Random(1), "another region", "true", "cluster")
+        await rig.send(message(**MARKED))
+        assert (rig.stored, send.repeats.counts["found"]) == (1, 1)
+
+
+async def test_replica_that_may_not_write_refuses_a_repeat_without_a_search(autojump_clock):
+    async with master() as rig:
+        rig.role.has_lease = False
+        (refused,) = await rig.send(message(**MARKED))
+        assert refused.code == ResponseCode.SERVICE_NOT_AVAILABLE
+        assert not any(rig.broker.parts.send.repeats.counts.values())
+
+
+async def test_send_without_properties_is_stored_while_others_are_unanswered(autojump_clock):
+    fields = send_fields()
+    del fields["i"]
+    async with master() as rig:
+        await rig.fail_to_confirm(message())
+        (response,) = await rig.send(encode(Command(310, ext=fields, body=b"x")))
+        assert (response.code, rig.stored) == (0, 2)
+
+
+async def test_send_behind_two_repeats_of_one_message_keeps_its_turn(autojump_clock):
+    later = encode(Command(310, ext=send_fields(i="UNIQ_KEY\x01L\x02"), body=b"later"))
+    async with master() as rig:
+        responses = await rig.send(message(**MARKED) * 2 + later)
+        assert [one.ext["queueOffset"] for one in responses] == ["0", "0", "1"]
+        assert not rig.broker.parts.send._born_hosts  # A closed connection would stay cached.
+
+
 async def test_success_that_found_its_connection_closed_does_not_count(autojump_clock, way):
     async with master(way) as rig:
         rig.producer.send(message())
@@ -356,8 +401,9 @@ async def hang(*_arguments):
             lambda index: setattr(index, "query", AsyncMock(side_effect=OSError(errno.EIO, "bad"))),
             "bad",
         ),
+        (lambda index: setattr(index, "query", AsyncMock(side_effect=DAMAGED)), "awaits a repair"),
     ],
-    ids=["rebuild", "hung disk", "read error"],
+    ids=["rebuild", "hung disk", "read error", "damage"],
 )
 async def test_repeat_that_cannot_be_looked_up_is_refused(autojump_clock, obstacle, cause):
     async with master() as rig:
@@ -366,6 +412,7 @@ async def test_repeat_that_cannot_be_looked_up_is_refused(autojump_clock, obstac
         (refused,) = await rig.send(message(**MARKED), repeats.SEARCH_S + 0.5)
         assert (refused.code, rig.stored) == (ResponseCode.SYSTEM_BUSY, 1)
         assert cause in refused.remark
+        assert rig.broker.parts.send.repeats.counts["failed"] == 1
 
 
 def slow_down_searches(rig):
