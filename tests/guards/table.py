@@ -224,7 +224,7 @@ LOST_MASTER = {
     },
 }
 SHORTER = "[store]\nretention_hours = 0\n"
-TINY_DISK = "disk_used_ratio_delete = 0.01\ndisk_used_ratio_force = 0.01"
+TINY_DISK = 'disk_used_ratio_delete = 0.01\ndisk_used_ratio_force = 0.01\nwhen_disk_full = "delete"'
 ORDERS = {"group": "billing", "topic": "orders"}
 
 GUARDED = [
