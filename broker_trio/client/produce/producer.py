@@ -214,7 +214,7 @@ class Producer:
             message = self._encode_message(topic, body, message_id, carried, **named)
 
             async def carry(
-                address: str, queue: MessageQueue, within_s: float, *_repetition: int
+                address: str, queue: MessageQueue, within_s: float, _attempt: int, _is_repeat: bool
             ) -> None:
                 await self._session.calls.tell(
                     address,
@@ -436,7 +436,7 @@ class Producer:
         )
 
         async def carry(
-            address: str, queue: MessageQueue, within_s: float, *_repetition: int
+            address: str, queue: MessageQueue, within_s: float, _attempt: int, _is_repeat: bool
         ) -> bool:
             header = self._make_header(queue, message.properties, message.sys_flag)
             code = RequestCode.SEND_REPLY_MESSAGE_V2

@@ -74,7 +74,9 @@ async def recall(
         producer_group=group, topic=topic, recall_handle=handle, bname=broker_name
     )
 
-    async def carry(address: str, _queue: MessageQueue, within_s: float, *_repetition: int) -> None:
+    async def carry(
+        address: str, _queue: MessageQueue, within_s: float, _attempt: int, _is_repeat: bool
+    ) -> None:
         try:
             await calls.ask(address, RequestCode.RECALL_MESSAGE, header, within_s=within_s)
         except BrokerRefused as refusal:

@@ -188,7 +188,7 @@ class ClientTransactions:
         is_ours = receipt.durability is not Durability.NOT_TOLD
 
         async def carry(
-            address: str, _queue: MessageQueue, within_s: float, *_repetition: int
+            address: str, _queue: MessageQueue, within_s: float, _attempt: int, _is_repeat: bool
         ) -> ClientError | None:
             """Send the decision once. Raise a failure that is worth a retry; return any other."""
             try:

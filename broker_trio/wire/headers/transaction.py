@@ -79,7 +79,7 @@ class UndecidedTransaction(msgspec.Struct, frozen=True, rename="camel"):
     checks: int  # how often a producer has responded to a check that it does not know
     given_up: bool
     unanswered: int = 0  # checks since the last response, or since this broker became the master
-    orphaned: bool = False  # no producer has responded for so long that an operator may decide
+    orphaned: bool = False  # its checks get no response, so an operator may decide it
 
     @property
     def state(self) -> Literal["open", "orphaned", "given up"]:
