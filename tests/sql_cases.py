@@ -23,6 +23,31 @@ NOISE = (
     "/* ' */", "/*/", "\t", "\x0b", "007", "0L", "1e", "1e999", "9223372036854775808", "a.b", "é",
     '"a"', "NULL",
 )  # fmt: skip
+MISLEADING = {
+    "region LIKE 'eu%'": "at character 8 (\"LIKE 'eu%'\"): expected AND, OR or the end",
+    "a = 1 AND b LIKE 'x'": "a property is not a condition",
+    "n > 1 + 5": "there is no arithmetic",
+    "upper(a) = 'X'": "no function",
+    "a = 1 b = 2": "expected AND, OR or the end",
+    "n = 3) AND FALSE": "expected AND, OR or the end",
+    "zip = 01234": "expected AND, OR or the end",
+    "vip": "compare it, as in a = TRUE",
+    "a = 'x' OR y": "a property is not a condition",
+    "NOT a = 1": "as in NOT (a = 1)",
+    "NOT a IS NULL": "as in NOT (a = 1)",
+    "-n < 0": "only before a number",
+    "'region' = 'eu'": "whose name has no quotes",
+    "'region' IS NULL": "whose name has no quotes",
+    "'region' CONTAINS 'eu'": "need the name of a property",
+    "a STARTSWITH ''": "not empty",
+    "a = 1 = 1": "cannot be compared with a number",
+    "a BETWEEN -1 AND -5": "first bound of BETWEEN",
+    "a NOT BETWEEN 5 AND 1": "first bound of BETWEEN",
+    "a = ''": "IS NULL for none",
+    "TAGS = 'new' AND TAGS = 'paid'": "write OR or IN for several",
+    "a IN ('x', 'y') AND b > 1 AND (a = 'z' OR a = 'w')": "no message can pass",
+}
+"""Filters that Apache's brokers accept, though they cannot mean what they say, and our refusals."""
 
 
 def operand(rng: Random, depth: int) -> str:

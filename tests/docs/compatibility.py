@@ -216,8 +216,24 @@ CHOICES: Final = (
         "a consumer has an [SQL92 filter](client/filters.md)",
         "refused unless `enablePropertyFilter` is set; the constant `0.0` is a compile error",
         "always on, and `0.0` is allowed. Code 23 names the position and cause of an error, and "
-        "also refuses more than 32,768 characters, 1,024 operators or 64 levels. As at Apache, "
-        "trailing words are ignored",
+        "also refuses more than 32,768 characters, 1,024 operators or 64 levels",
+    ),
+    (
+        "a filter cannot select what it says, as `a LIKE 'x%'`, `NOT a = 1` or the tag `a,b`",
+        "it is accepted, and its group skips the messages",
+        "[23, and the messages wait](client/filters.md#refused-filters)",
+    ),
+    (
+        "an SQL92 filter compares a property with a number",
+        "the property is read as the constant's type, and if that fails the message is skipped: "
+        "`a > 10` skips `10.5` and `3000000000`. `NaN` is above all numbers, and `-0.0` below 0",
+        "they are compared by value, and whole numbers of 64 bits exactly. Any other text, and "
+        "`NaN`, is unequal to every number and has no order; the rest of the filter still counts",
+    ),
+    (
+        "an SQL92 filter has `a = b` and both are absent, or it has `TRUE = a`",
+        "the first is TRUE, and the second skips every message",
+        "the first is NULL, and the second means `a = TRUE`",
     ),
     (
         "a transaction is committed twice, or after its rollback",

@@ -1,11 +1,13 @@
 """SQL92 filters: our compiler beside Apache's, and Java's and our client at both brokers."""
 
+import re
 from random import Random
 
 import pytest
 import trio
 
 from broker_trio import Message, connect, sql
+from broker_trio.model.sql.compiler import compile_sql
 from tests import sql_cases
 from tests.interop.clusters import PATIENT, Cluster
 from tests.interop.driver import Driver
@@ -13,6 +15,24 @@ from tests.seeds import drawn
 
 FILTER = "price BETWEEN 1990 AND 1993 AND TAGS <> 'odd'"
 SEEDS = [0, *drawn(2, pytest.mark.slow)]
+DIFFERENCES = {
+    "price > 10 and 10.5": ("a > 10", b"a\x0110.5", "E", "1"),
+    "more than 32 bits": ("a > 10", b"a\x013000000000", "E", "1"),
+    "no number beside a true part": ("a > 10 OR b = 'x'", b"a\x01free\x02b\x01x", "E", "1"),
+    "no number is unequal": ("a <> 10", b"a\x01free", "E", "1"),
+    "TRUE on the left": ("TRUE = a", b"a\x01true", "E", "1"),
+    "the constant 0.0": ("a > 0.0", b"a\x01.5", "refused", "1"),
+    "two absent properties": ("a = b", b"c\x011", "1", "0"),
+    "NaN": ("a > 1.0", b"a\x01NaN", "1", "0"),
+    "minus zero": ("a >= b", b"a\x01-0.0\x02b\x010", "0", "1"),
+    "more than 53 bits": ("a > 9007199254740992.0", b"a\x019007199254740993", "0", "1"),
+}
+"""Each deliberate difference: an expression, properties, Apache's result, and ours.
+
+At `E` Apache's evaluation fails, and its broker skips the message.
+"""
+OTHER_NUMBERS = re.compile(rb"\x01(-?NaN|-0|-0\.0|9007199254740993|9223372036854775808)\x02")
+EQUAL_TO_A_VARIABLE = re.compile(r"(?<![<>])(=|<>) (?!([-+\d.']\S*|TRUE|false)( \)| AND| or|$))")
 
 
 def apaches(driver: Driver, cluster: Cluster, texts: list[str], rows: list[bytes]) -> list[str]:
@@ -22,22 +42,60 @@ def apaches(driver: Driver, cluster: Cluster, texts: list[str], rows: list[bytes
     )
 
 
+def is_comparable(text: str, row: bytes) -> bool:
+    """Whether the case is free of those `DIFFERENCES` at which Apache's evaluation succeeds."""
+    may_equate_two_absent = EQUAL_TO_A_VARIABLE.search(text) and any(
+        f"\x02{name}\x01".encode() not in b"\x02" + row and name in text.split()
+        for name in sql_cases.NAMES
+    )
+    compares_beyond_53_bits = "9007199254740993" in text and "9007199254740992.0" in text
+    return not (may_equate_two_absent or compares_beyond_53_bits or OTHER_NUMBERS.search(row))
+
+
+def find_refusal(text: str) -> str:
+    with pytest.raises(ValueError, match="SQL92 filter") as caught:
+        compile_sql(text)
+    return str(caught.value).rpartition("): ")[2]
+
+
 @pytest.mark.parametrize("seed", SEEDS)
-def test_both_compilers_agree(ours: Cluster, driver: Driver, seed: int) -> None:
-    """They refuse the same of 5,000 generated expressions, and select the same of 62 messages."""
+def test_both_compilers_agree_but_for_the_listed_differences(
+    ours: Cluster, driver: Driver, seed: int
+) -> None:
+    """Of 10,000 generated expressions, on 62 messages."""
     rng = Random(seed)
-    rows, texts = sql_cases.rows(rng), [sql_cases.expression(rng) for _ in range(5_000)]
+    rows, texts = sql_cases.rows(rng), [sql_cases.expression(rng) for _ in range(10_000)]
     theirs = apaches(driver, ours, texts, rows)
-    responses = zip(texts, theirs, (sql_cases.evaluate(text, rows) for text in texts), strict=True)
-    assert [each for each in responses if each[1] != each[2]][:5] == []
+    listed_refusals = set(map(find_refusal, sql_cases.MISLEADING))
+    selective = 0
+    for text, their in zip(texts, theirs, strict=True):
+        our = sql_cases.evaluate(text, rows)
+        if their == "refused":
+            assert our == "refused", text
+        elif our == "refused":
+            assert find_refusal(text) in listed_refusals, text
+        else:
+            selective += "0" in their and "1" in their
+            for row, one, other in zip(rows, our, their, strict=True):
+                assert other in {one, "E"} or not is_comparable(text, row), (text, row)
     assert theirs.count("refused") > 500
-    assert sum("0" in each and "1" in each for each in theirs) > 1_000
+    assert selective > 1_000
 
 
-def test_only_apache_refuses_the_number_zero_with_a_point(ours: Cluster, driver: Driver) -> None:
-    """It is the one difference in the language."""
-    assert apaches(driver, ours, ["a > 0.0"], [b"a\x01.5"]) == ["refused"]
-    assert sql_cases.evaluate("a > 0.0", [b"a\x01.5"]) == "1"
+@pytest.mark.parametrize("case", DIFFERENCES.values(), ids=DIFFERENCES)
+def test_each_listed_difference_exists(
+    ours: Cluster, driver: Driver, case: tuple[str, bytes, str, str]
+) -> None:
+    text, row, their, our = case
+    assert apaches(driver, ours, [text], [row]) == [their]
+    assert sql_cases.evaluate(text, [row]) == our
+
+
+def test_only_apache_accepts_the_misleading_filters(ours: Cluster, driver: Driver) -> None:
+    texts = list(sql_cases.MISLEADING)
+    theirs = dict(zip(texts, apaches(driver, ours, texts, [b"a\x011"]), strict=True))
+    assert [text for text in texts if theirs[text] == "refused"] == []
+    assert {sql_cases.evaluate(text, []) for text in texts} == {"refused"}
 
 
 def test_consumers_get_the_few_messages_that_match(

@@ -18,10 +18,13 @@ from broker_trio.model.group import SubscriptionGroupConfig, is_paused
 from broker_trio.model.lite import bound_parent
 from broker_trio.model.route import Perm
 from broker_trio.model.subscription import TAG, SubscriptionData, build_subscription
+from broker_trio.model.tag_mistakes import find_tag_mistake
 from broker_trio.store.log.reader import GetResult, GetStatus, StoreReader
 from broker_trio.wire.records.record import queue_offset_of
 
 KEPT_CHARS_MAX: Final = 256  # An expression up to this length is parsed once for many requests.
+# Every request's tags are searched for mistakes, so only as much of them as a person would type.
+SEARCHED_CHARS_MAX: Final = 1_024
 BACKLOG_MIN: Final = 64  # A read that leaves at least this many messages yields to other requests.
 READ_PERMISSION: Final = int(Perm.READ)
 
@@ -33,6 +36,7 @@ BROADCASTING: Final = 4
 SUBSCRIBED: Final = 5
 
 _kept_subscription: Final = lru_cache(256)(build_subscription)
+_kept_tag_mistake: Final = lru_cache(1_024)(find_tag_mistake)
 
 
 @final
@@ -161,7 +165,13 @@ def wanted_by(subscription: SubscriptionData) -> Wanted:
         expression = sql_of(subscription)
         if expression is not None:
             return expression
-    return codes_of(subscription)
+    codes = codes_of(subscription)
+    if codes is not None:
+        # The cut may fall inside a separator.
+        mistake = _kept_tag_mistake(subscription.sub_string[:SEARCHED_CHARS_MAX].rstrip("|"))
+        if mistake is not None:
+            raise Refused(ResponseCode.SUBSCRIPTION_PARSE_FAILED, mistake)
+    return codes
 
 
 def codes_of(subscription: SubscriptionData) -> frozenset[int] | None:

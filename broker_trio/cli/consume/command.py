@@ -121,10 +121,7 @@ def parse_filter(tags: str, expression: str | None) -> Filter:
     """The filter of --tag or --sql. Raises `InvalidArgument`."""
     if expression is not None:
         return sql(expression)
-    wanted = TagFilter.parse(tags)
-    if wanted.warning:
-        click.echo(f"warning: {wanted.warning}", err=True)
-    return wanted
+    return TagFilter.parse(tags)
 
 
 def confirm_beside_members(target: ClusterTarget, topic: str, group: str) -> None:

@@ -10,8 +10,6 @@ from collections.abc import Awaitable, Callable
 from datetime import datetime
 from typing import Concatenate, Literal, NamedTuple, ParamSpec, TypeVar, final
 
-import anyio
-
 from broker_trio.client.arguments import (
     check_number,
     check_queue,
@@ -21,12 +19,11 @@ from broker_trio.client.arguments import (
     with_plain_arguments,
     wrong,
 )
-from broker_trio.client.consume.error_log import ConsumerLog
 from broker_trio.client.consume.group_calls import GroupCalls
 from broker_trio.client.consume.queues.process_queue import PULL_MAX
 from broker_trio.client.consume.received import Received
 from broker_trio.client.consume.sql_filter import SqlFilter
-from broker_trio.client.consume.tag_filter import TagFilter, filter_of
+from broker_trio.client.consume.tag_filter import filter_of
 from broker_trio.client.errors import ClientError, InvalidArgument, InvalidName, NoRoute
 from broker_trio.client.routes.nameservers import read_queues
 from broker_trio.client.routes.session import ClientSession
@@ -79,7 +76,6 @@ class Puller:
         self._session = session
         self.group = group
         self._calls = GroupCalls(session.calls, group, session.client_id)
-        self._log = ConsumerLog(group)
 
     async def queues(self, topic: str) -> list[MessageQueue]:
         """The topic's readable queues, in the order of broker name and queue id."""
@@ -151,8 +147,6 @@ class Puller:
                 f"wait_s = {wait_s} (0 to {WAIT_MAX_S:g})"
             )
         wanted = filter_of(filter)
-        if isinstance(wanted, TagFilter) and wanted.warning:
-            self._log.advise(wanted.warning, anyio.current_time())
         wait_ms = int(wait_s * 1_000)
         pulled = await self._ask(
             self._calls.pull, queue, offset, filter=wanted, count=count, wait_ms=wait_ms

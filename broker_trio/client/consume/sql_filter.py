@@ -6,7 +6,7 @@ from typing import ClassVar, final
 from broker_trio.client.arguments import read_text
 from broker_trio.client.errors import InvalidArgument
 from broker_trio.model.message import MessageExt
-from broker_trio.model.sql.compiler import SHOWN, compile_sql
+from broker_trio.model.sql.compiler import compile_sql
 from broker_trio.model.subscription import SQL92, SubscriptionData, build_subscription
 
 
@@ -30,18 +30,12 @@ class SqlFilter:
 def sql(expression: str) -> SqlFilter:
     """A filter by properties: `mq.subscribe(…, filter=sql("price > 10 AND region = 'eu'"))`.
 
-    Raises `InvalidArgument` for a syntax error, with its position, and for an expression whose end
-    the brokers would silently ignore.
+    Raises `InvalidArgument` for a mistake, with its position.
     """
     expression = read_text("expression", expression)
     try:
         expression.encode()
-        ignored = compile_sql(expression).ignored
+        compile_sql(expression)
     except ValueError as error:
         raise InvalidArgument(str(error)) from error
-    if ignored:
-        raise InvalidArgument(
-            f"SQL92 filter: brokers would ignore everything from {ignored[:SHOWN]!r} on; the "
-            "language has no arithmetic, no functions, and CONTAINS or STARTSWITH instead of LIKE"
-        )
     return SqlFilter(expression)

@@ -43,7 +43,6 @@ from broker_trio.client.consume.queues.in_flight import InFlightMessages
 from broker_trio.client.consume.queues.offsets import MemberOffsets
 from broker_trio.client.consume.queues.pulled_queues import BackgroundTask, PulledQueues
 from broker_trio.client.consume.sql_filter import SqlFilter
-from broker_trio.client.consume.tag_filter import TagFilter
 from broker_trio.client.consume.workers import HandlerWorkers
 from broker_trio.client.errors import (
     AccessRefused,
@@ -308,9 +307,6 @@ class Subscription:
         message that is sent after joining.
         """
         self._in_flight.join_gate()
-        for wanted in self.options.filters.values():
-            if isinstance(wanted, TagFilter) and wanted.warning:
-                self._member.log.advise(wanted.warning, anyio.current_time())
         await self._find_topics()
         if self._lite_topics is not None:
             await self._lite_topics.join()

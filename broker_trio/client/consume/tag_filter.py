@@ -4,7 +4,6 @@ Brokers compare only the hashes of tags, which different tags may share. So the 
 tags themselves once more.
 """
 
-import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import ClassVar, Final
@@ -14,13 +13,7 @@ from broker_trio.client.consume.sql_filter import SqlFilter
 from broker_trio.client.errors import InvalidArgument
 from broker_trio.model.message import MessageExt
 from broker_trio.model.subscription import ALL, TAG, SubscriptionData, build_subscription
-
-SQL: Final = re.compile(
-    r"[<>]|\s=\s|='|\b(in\s*\(|is\s+(not\s+)?null\b|between\s.+\sand\s|like\s*')", re.IGNORECASE
-)
-"""Matches operators of SQL92 that no tag contains. Words such as `in` and `or` may be tags."""
-LIKE_A_LIST: Final = re.compile(r"[,;|*]|&&|\sor\s", re.IGNORECASE)
-"""Matches tags that are legal, but were probably meant as several tags or as a pattern."""
+from broker_trio.model.tag_mistakes import find_tag_mistake
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,30 +28,16 @@ class TagFilter:
     def parse(cls, expression: str) -> "TagFilter":
         """Parse a filter by tags.
 
-        Raises `InvalidArgument` for an illegal expression, and for one of SQL92.
+        Raises `InvalidArgument` for an illegal expression, and for SQL92, a list or a pattern.
         """
         expression = read_text("filter", expression)
-        if SQL.search(expression):
-            raise InvalidArgument(
-                f"filter = {expression!r} reads like SQL: write filter=sql(…), or --sql in a "
-                "command, or name tags, as in 'new || paid'"
-            )
+        if mistake := find_tag_mistake(expression):
+            raise InvalidArgument(f"filter = {expression!r}: {mistake}")
         try:
             built = build_subscription("any", expression)
         except ValueError as error:
             raise InvalidArgument(f"filter = {expression!r}: {error}") from error
         return cls(built.sub_string, built.tags_set)
-
-    @property
-    def warning(self) -> str:
-        """Why the filter probably matches less than was meant; empty for an ordinary one."""
-        for tag in sorted(self.tags):
-            if LIKE_A_LIST.search(tag):
-                return (
-                    f"filter {self.expression!r} takes {tag!r} as one literal tag: separate tags "
-                    "with ||, as in 'new || paid'; there are no patterns"
-                )
-        return ""
 
     def only(self, messages: list[MessageExt]) -> list[MessageExt]:
         """The messages that have one of the tags."""

@@ -2,8 +2,8 @@
 
     from the weakest binding:  OR │ AND │ = <> IS │ < <= > >= BETWEEN IN CONTAINS … │ NOT + -
 
-As in Apache's broker, the expression ends at the first token that cannot continue it, and the rest
-is ignored. Unlike there, the number 0.0 is allowed, and size and depth have limits.
+Apache's broker ignores everything from the first token that cannot continue the expression, so
+`a LIKE 'x%'` means `a` there, and selects nothing. Here the whole text must be understood.
 """
 
 import re
@@ -18,6 +18,10 @@ from broker_trio.model.sql.terms import Term
 
 CHARACTERS_MAX: Final = 32_768
 SHOWN: Final = 24  # characters of the expression in an error
+UNEXPECTED: Final = (
+    "expected AND, OR or the end; there is no arithmetic, no function, and CONTAINS, STARTSWITH or "
+    "ENDSWITH instead of LIKE"
+)
 
 _CONSTANTS: Final = {
     "TRUE": terms.literal("boolean", True),
@@ -52,7 +56,6 @@ class Selector(NamedTuple):
 
     matches: partial[bool]
     operators: int
-    ignored: str  # the text behind the end of the expression
 
 
 def length_problem(text: str) -> str | None:
@@ -75,7 +78,7 @@ def compile_sql(text: str) -> Selector:
             f"character {parser.at + 1} ({rest!r})" if rest else f"its end ({text[-SHOWN:]!r})"
         )
         raise ValueError(f"SQL92 filter, at {location}: {error}") from error
-    return Selector(matcher(term.evaluate, parser.names), term.operators, text[parser.at :])
+    return Selector(matcher(term.evaluate, parser.names), term.operators)
 
 
 @final
@@ -93,7 +96,10 @@ class _SqlParser:
 
     def parse(self) -> Term:
         self._advance()
-        return terms.condition(self._parse_expression())
+        term = self._parse_expression()
+        if self._kind != "end":
+            raise ValueError(UNEXPECTED)
+        return terms.satisfiable(terms.condition(term))
 
     def _advance(self) -> str:
         """Go to the next token, and return the present one."""
@@ -203,9 +209,9 @@ class _SqlParser:
     def _parse_number(self) -> Term:
         digits = self._token.rstrip("lL")
         if self._kind == "double" and not isinf(float(digits)):
-            return terms.literal("double", float(digits))
+            return terms.literal("number", float(digits))
         if self._kind == "whole" and len(digits) < 20 and int(digits) < 1 << 63:
-            return terms.literal("int" if int(digits) < 1 << 31 else "long", int(digits))
+            return terms.literal("number", int(digits))
         raise ValueError("this number does not fit into 64 bits")
 
     def _text(self) -> bytes:

@@ -33,10 +33,7 @@ class Verdicts(dict[bytes, bool]):
         for pair in pairs.split(b"\x02")[1:]:
             name, _, value = pair.partition(b"\x01")
             found[name] = value
-        try:
-            verdict = self._evaluate(found) is True
-        except ValueError:  # by the language's rules, a property that does not fit is no match
-            verdict = False
+        verdict = self._evaluate(found) is True
         if len(self) < VERDICTS_MAX and len(pairs) <= VERDICT_BYTES_MAX:
             self[pairs] = verdict
         return verdict

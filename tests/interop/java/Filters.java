@@ -14,7 +14,7 @@ class Filters {
         return new String(HexFormat.of().parseHex(hex), StandardCharsets.UTF_8);
     }
 
-    /** evaluate expressions=A,B rows=X,Y: for each expression "refused", or 1 or 0 for each row of properties. */
+    /** evaluate expressions=A,B rows=X,Y: for each expression "refused", or 1, 0 or E (failed) for each row of properties. */
     static Object evaluate(Map<String, String> opt) {
         List<Row> rows = new ArrayList<>();
         for (String hex : opt.get("rows").split(",", -1)) {
@@ -25,7 +25,7 @@ class Filters {
             try {
                 Expression compiled = new SqlFilter().compile(decoded(hex));
                 StringBuilder answer = new StringBuilder();
-                for (Row row : rows) answer.append(matches(compiled, row) ? '1' : '0');
+                for (Row row : rows) answer.append(verdict(compiled, row));
                 answers.add(answer.toString());
             } catch (MQFilterException e) {
                 answers.add("refused");
@@ -34,11 +34,11 @@ class Filters {
         return answers;
     }
 
-    static boolean matches(Expression compiled, Row row) {
+    static char verdict(Expression compiled, Row row) {
         try {
-            return Boolean.TRUE.equals(compiled.evaluate(row));
+            return Boolean.TRUE.equals(compiled.evaluate(row)) ? '1' : '0';
         } catch (Exception e) { // the broker skips such a message
-            return false;
+            return 'E';
         }
     }
 }

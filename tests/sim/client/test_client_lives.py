@@ -8,7 +8,7 @@ import trio
 from broker_trio.client.consume.queues.delivered import Delivered
 from broker_trio.client.consume.queues.process_queue import Limits
 from broker_trio.client.consumer_events import TopicMissing
-from broker_trio.client.errors import ClientClosed
+from broker_trio.client.errors import ClientClosed, InvalidArgument
 from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import World
 from tests.sim.clients import TOPIC, Member, client, committed, numbered, send
@@ -221,12 +221,13 @@ async def test_first_message_of_a_late_topic_arrives_within_two_seconds(
 
 
 @simulated(40)
-async def test_filter_with_a_comma_logs_a_warning(
-    cluster: SimCluster, caplog: pytest.LogCaptureFixture
+async def test_filter_with_one_bar_is_refused_before_it_skips_a_message(
+    cluster: SimCluster,
 ) -> None:
-    await send(cluster, ["m0"])
     async with client(cluster, "c1") as mq:
-        async with mq.subscribe(TOPIC, group="g", filter="new || paid"):
-            assert "separate tags" not in caplog.text
-        async with mq.subscribe(TOPIC, group="g", filter="new,paid"):
-            assert "takes 'new,paid' as one literal tag: separate tags with ||" in caplog.text
+        await mq.send(TOPIC, "m0", tag="placed")
+        with pytest.raises(InvalidArgument, match="would be one literal tag"):
+            mq.subscribe(TOPIC, group="g", filter="placed|refunded", start="first")
+        mended = mq.subscribe(TOPIC, group="g", filter="placed||refunded", start="first")
+        async with mended, await anext(mended) as message:
+            assert message.body == b"m0"

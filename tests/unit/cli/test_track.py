@@ -132,9 +132,10 @@ def test_consume_asks_or_warns_while_the_group_has_members(
         assert cluster.run(*words, "--yes").stderr == ""
 
 
-def test_consume_warns_of_a_comma_between_tags(cluster: Live) -> None:
+def test_consume_refuses_a_comma_between_tags(cluster: Live) -> None:
     cluster.run("message", "send", "tagged", "x")
-    assert "separate tags with ||" in cluster.run("consume", "tagged", "--tag", "new,paid").stderr
+    refused = cluster.run("consume", "tagged", "--tag", "new,paid", code=1)
+    assert "separate tags with ||" in refused.stderr
 
 
 def test_track_takes_the_offset_id_of_a_dead_letter(cluster: Live) -> None:

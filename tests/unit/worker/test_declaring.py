@@ -50,6 +50,11 @@ def test_wrong_options_raise_at_the_declaration():
         Worker(send_timeout_s=-1)
 
 
+def test_handler_with_one_bar_between_its_tags_is_refused():
+    with pytest.raises(InvalidArgument, match="would be one literal tag"):
+        Worker().handler("orders", group="g", filter="placed|refunded")(bill)
+
+
 @pytest.mark.parametrize(
     ("first", "second", "text"),
     [

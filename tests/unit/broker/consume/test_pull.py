@@ -164,6 +164,25 @@ async def test_held_pull_skips_nothing_after_another_member_changed_the_filter(
     assert [(one.code, one.ext["nextBeginOffset"]) for one in responses] == [(20, "0")]
 
 
+@pytest.mark.parametrize("tags", ["eu|us", "eu,us", "e*", "TAGS = 'eu'"])
+async def test_pull_with_mistaken_tags_is_refused_and_skips_nothing(autojump_clock, broker, tags):
+    """Java's push consumer names its filter in heartbeats, and other clients in each pull."""
+    broker.parts.topics.put_many([TopicConfig("T")])
+    session = FakeSession()
+    subscribe(broker, session, tags, 1, kind="TAG")
+    broker.put(TAGS="eu")
+    for fields in (pull_fields(sysFlag="2", subVersion="1"), pull_fields(subscription=tags)):
+        response = broker.ask(11, fields, session=session)
+        assert (response.code, tags in response.remark) == (23, True)
+
+
+@pytest.mark.parametrize("first", ["e", "eu", "eur"])
+async def test_long_list_of_tags_is_no_mistake_wherever_it_is_cut(autojump_clock, broker, first):
+    broker.parts.topics.put_many([TopicConfig("T")])
+    broker.put(TAGS=first)
+    assert broker.ask(11, pull_fields(subscription=first + "||x" * 1_000)).code == 0
+
+
 async def test_pull_that_is_ahead_of_its_heartbeat_gets_all_tags(autojump_clock, broker):
     broker.parts.topics.put_many([TopicConfig("T")])
     session = FakeSession()

@@ -136,8 +136,13 @@ async def test_a_damaged_record_is_skipped_and_counted(autojump_clock, broker, a
 
 @pytest.mark.parametrize(
     ("text", "cause"),
-    [("n >", "expected a property"), ("(" * 1_000, "64 levels"), ("n" * 100_000, "limit 32768")],
-    ids=["cut", "brackets", "100 kB"],
+    [
+        ("n >", "expected a property"),
+        ("(" * 1_000, "64 levels"),
+        ("n" * 100_000, "limit 32768"),
+        ("region LIKE 'eu%'", "instead of LIKE"),
+    ],
+    ids=["cut", "brackets", "100 kB", "like"],
 )
 async def test_a_compile_error_reaches_the_consumer(autojump_clock, broker, text, cause):
     """The check, a pull with the filter and a pull by heartbeat all get code 23 and the text."""

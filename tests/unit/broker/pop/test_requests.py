@@ -157,6 +157,7 @@ async def test_filter_skips_a_long_backlog_and_a_tag_with_the_same_hash(
     [
         ({"count": 33}, 29), ({"count": 0}, 29), ({"queue_id": 1}, 29), ({"topic": "U"}, 17),
         ({"exp": "||"}, 23), ({"exp": "a >", "exp_type": "SQL92"}, 23), ({"holder": "x" * 256}, 29),
+        ({"exp": "a|b"}, 23), ({"exp": "a LIKE 'x%'", "exp_type": "SQL92"}, 23),
         ({"consumer_group": "a b"}, 29), ({"consumer_group": "off"}, 16),
         ({"consumer_group": "barred"}, 16), ({"attempt_id": "\ud800"}, 29),
     ],

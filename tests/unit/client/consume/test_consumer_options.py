@@ -113,6 +113,16 @@ def test_sql_is_distinguished_from_tags(expression: str) -> None:
     assert TagFilter.parse("log in || log out").tags == {"log in", "log out"}
     assert TagFilter.parse("salt and pepper").tags == {"salt and pepper"}
     assert TagFilter.parse("k=v || not paid || in-time").tags == {"k=v", "not paid", "in-time"}
+    assert TagFilter.parse("new->paid || R&D").tags == {"new->paid", "R&D"}
+
+
+@pytest.mark.parametrize(
+    "expression",
+    ["a|b", "a ||| b", "a,b", "a; b", "a && b", "a OR b", "order*", "a || *", "a\uff5c\uff5cb"],
+)
+def test_a_list_or_a_pattern_is_not_taken_for_one_tag(expression: str) -> None:
+    with pytest.raises(InvalidArgument, match=r"would be one literal tag: separate tags with \|\|"):
+        filters_of("orders", expression)
 
 
 def test_tags_with_the_same_hash_are_distinguished() -> None:

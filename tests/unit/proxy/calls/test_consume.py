@@ -93,11 +93,14 @@ async def test_filters_select_and_a_bad_one_is_refused(rig):
         ("g1", pb.FilterType.TAG, "a || c", (OK, ["a"])),
         ("g2", pb.FilterType.SQL, "TAGS = 'b'", (OK, ["b"])),
         ("g3", pb.FilterType.SQL, "= =", (40010, [])),
+        ("g4", pb.FilterType.SQL, "TAGS LIKE 'a%'", (40010, [])),
+        ("g5", pb.FilterType.TAG, "a|b", (40010, [])),
+        ("g5", pb.FilterType.TAG, "a||b", (OK, ["a", "b"])),
     ):
         request = requests.receive(group, "t")
         request.filter_expression.type, request.filter_expression.expression = kind, text
         status, messages = await caller.receive_by(request)
-        assert (status.code, ids(messages)) == expected
+        assert (status.code, sorted(ids(messages))) == expected
 
 
 @pytest.mark.rocketmq(proxies=1, brokers=2)
