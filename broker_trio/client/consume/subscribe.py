@@ -332,6 +332,7 @@ class Subscription:
             await self._pulled.wait_until_begun()
             if self._pollers is not None:
                 await self._pollers.wait_until_begun()
+        self._offsets.log_skipped()
         # Some queues have no starting offset yet. Broadcast and lite members commit none anyway.
         if waiting.cancelled_caught and not (self.options.broadcast or self.options.is_lite):
             self._warn_of_missing_starts()

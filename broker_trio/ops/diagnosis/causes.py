@@ -111,6 +111,9 @@ class Diagnosis(NamedTuple):
             verdict = "is healthy, as far as it could be checked"
         else:
             verdict = "is healthy"
+        skipped = sum(sum(balance.skipped.values()) for balance in self.balances)
+        if self.healthy and skipped:
+            verdict += f", but has skipped {counted(skipped, 'message')}"
         state = f"{counted(self.members, 'member')} online, a lag of {counted(self.lag, 'message')}"
         return f"group {self.group} {verdict}: {state}"
 

@@ -335,7 +335,7 @@ def unmatched_filters(facts: GroupFacts) -> Iterator[GroupCause]:
 
 
 def started_behind(facts: GroupFacts) -> Iterator[GroupCause]:
-    """Report that a new group has skipped the older messages, until it consumes its first one."""
+    """Report stored messages from before the group's start: a warning until it consumes one."""
     for name in facts.topics:
         queues = {
             queue: progress for queue, progress in facts.offsets.items() if queue.topic == name
@@ -345,14 +345,19 @@ def started_behind(facts: GroupFacts) -> Iterator[GroupCause]:
         skipped = sum(before.values())
         if name in facts.balances and all(progress.lag is not None for progress in queues.values()):
             skipped = min(skipped, facts.balances[name].skipped.get("started_later", 0))
-        if skipped and all(queues[queue].consumer_offset == starts[queue] for queue in queues):
-            text = (
-                f"the group skipped {counted(skipped, 'message')} that {name} had before it "
-                "started, and gets only newer ones"
-            )
-            evidence = some(f"{queue_text(q)}: it started at offset {starts[q]}" for q in before)
-            advice = command("offset", "reset", facts.group, name, "--to", "first")
+        if not skipped:
+            continue
+        text = (
+            f"the group skipped {counted(skipped, 'message')} that {name} had before it started, "
+            "and gets only newer ones"
+        )
+        evidence = some(f"{queue_text(q)}: it started at offset {starts[q]}" for q in before)
+        advice = command("offset", "reset", facts.group, name, "--to", "first")
+        if all(queues[queue].consumer_offset == starts[queue] for queue in queues):
             yield GroupCause("started_behind", "warn", text, evidence, advice)
+        else:
+            repeats = "a reset also repeats what the group has consumed since"
+            yield GroupCause("started_behind", "info", text, (*evidence, repeats), advice)
 
 
 def retries(facts: GroupFacts) -> Iterator[GroupCause]:

@@ -11,6 +11,7 @@ from broker_trio.client.consumer_events import TopicMissing
 from broker_trio.client.errors import ClientClosed, InvalidArgument
 from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import World
+from broker_trio.worker import Worker
 from tests.sim.clients import TOPIC, Member, client, committed, numbered, send
 from tests.simulated import simulated
 from tests.waiting import until
@@ -231,3 +232,24 @@ async def test_filter_with_one_bar_is_refused_before_it_skips_a_message(
         mended = mq.subscribe(TOPIC, group="g", filter="placed||refunded", start="first")
         async with mended, await anext(mended) as message:
             assert message.body == b"m0"
+
+
+@pytest.mark.parametrize("options", [{}, {"mode": "pop"}, {"ordered": True}], ids=str)
+@simulated(41, brokers=2)
+async def test_first_worker_of_a_new_group_logs_once_what_lies_before_its_start(
+    cluster: SimCluster, caplog: pytest.LogCaptureFixture, options: dict[str, object]
+) -> None:
+    def handle(_body: bytes) -> None: ...
+
+    async with client(cluster, "c1") as mq:
+        for _ in range(6):
+            await mq.send_batch(TOPIC, numbered(100))
+        app = Worker()
+        app.handler(TOPIC, group="late", **options)(handle)
+        app.handler(TOPIC, group="complete", start="first", **options)(handle)
+        for _ in range(2):  # the second time, the groups are not new
+            async with app.running(mq):
+                await trio.sleep(20)
+    (line,) = [line for line in caplog.messages if "older messages" in line]
+    assert line.startswith("group late: it is new to topic t, and skips the older messages")
+    assert ": 600. To get them, run `broker-trio offset reset late t --to first`" in line

@@ -56,8 +56,9 @@ async def test_a_group_under_load_is_healthy_at_every_moment(cluster: SimCluster
         await send(cluster, numbered(4), tag="other")
         await trio.sleep(7)
         found = await why(cluster)
-        assert (found.causes, found.unchecked) == ((), ())
-    assert found.summary.startswith("group g is healthy: 2 members online")
+        assert (found.healthy, found.unchecked) == (True, ())
+        only(found, "started_behind", "info")
+    assert found.summary.startswith("group g is healthy, but has skipped 8 messages: 2 members")
     assert sum(queue.topic == TOPIC for queue in found.holders) == 4
     assert all(member.got for member in members)
 
@@ -176,7 +177,7 @@ async def test_a_rare_tag_in_a_long_topic_is_only_a_hint(
     await send(cluster, numbered(6), tag="paid")
     await reading(cluster, filter="refund")
     assert "none of 5 recent" in only(await why(cluster), "filter_matches_nothing", "info").text
-    await reading(cluster, "c2", group="typo", filter="new,PAID")
+    await reading(cluster, "c2", group="typo", filter="new || PAID")
     only(await why(cluster, "typo"), "filter_matches_nothing", "warn")
 
 
@@ -365,6 +366,26 @@ async def test_a_start_behind_the_messages_counts_them(cluster: SimCluster) -> N
     cause = only(await why(cluster), "started_behind", "warn")
     assert "skipped 5 messages that t had before it started" in cause.text
     assert words(cause) == "offset reset g t --to first"
+
+
+@simulated(16)
+async def test_a_group_that_consumes_is_not_plainly_healthy_beside_what_it_skipped(
+    cluster: SimCluster,
+) -> None:
+    await create(cluster, 2)
+    await send(cluster, numbered(5))
+    member = await reading(cluster, start="last")
+    await send(cluster, ["new"])
+    await trio.sleep(6)
+    found = await why(cluster)
+    assert found.summary.startswith("group g is healthy, but has skipped 5 messages: 1 member")
+    assert words(only(found, "started_behind", "info")) == "offset reset g t --to first"
+    async with client(cluster, "operator") as mq:
+        await mq.admin.offsets.reset("g", await mq.admin.offsets.plan_reset("g", TOPIC, "first"))
+    await until(lambda: set(numbered(5)) <= set(member.bodies))
+    await trio.sleep(6)
+    found = await why(cluster)
+    assert (found.causes, found.summary.partition(":")[0]) == ((), "group g is healthy")
 
 
 @simulated(17)

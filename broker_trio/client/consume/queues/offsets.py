@@ -10,8 +10,12 @@ because it is new or its broker was away, begins at the first message stored sin
 clock. If the group has started in the topic before, the broker names the first message since then,
 and no queue begins later. The retry topic always begins at its first message. A broadcast member
 commits nothing: its offsets are kept as long as the subscription.
+
+A member that starts a group at "last" logs how many older messages the group thereby skips.
 """
 
+import shlex
+from collections import Counter
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Final, final
@@ -40,6 +44,8 @@ class MemberOffsets:
         self.pulled_before: dict[MessageQueue, int] = {}
         self._failed: set[MessageQueue] = set()  # Queues whose failed commit was reported.
         self._starting: set[MessageQueue] = set()  # Queues whose first commit is still due.
+        self._uncounted: dict[MessageQueue, int] = {}  # Starts that may have skipped messages.
+        self._skipped = Counter[str]()  # By topic: the messages before starts, until it is logged.
         self._joined_ms = member.session.wall_ms()
 
     # ---- beginning
@@ -67,13 +73,31 @@ class MemberOffsets:
             if not isinstance(member.options.start, Mapping):
                 offset = position.limit(offset)
             self._starting.add(queue)
+            if member.options.start == "last" and offset > 0:
+                self._uncounted[queue] = offset
         # Repeat a failed first commit even if the broker now reports that offset: the broker also
         # reports an offset that it could not confirm.
         if queue in self._starting:
             await member.calls.commit(address, queue, offset)
             self._starting.discard(queue)
+        if queue in self._uncounted:
+            first = await member.calls.begin(address, queue)
+            self._skipped[queue.topic] += max(self._uncounted.pop(queue, first) - first, 0)
         self.known[queue] = offset
         return offset
+
+    def log_skipped(self) -> None:
+        """Log, in one line for each topic, the messages that lie before this member's starts."""
+        group = self._member.group
+        for topic, count in (+self._skipped).items():
+            reset = shlex.join(["broker-trio", "offset", "reset", group, topic, "--to", "first"])
+            self._member.log.advise(
+                f"it is new to topic {topic}, and skips the older messages in this member's "
+                f'queues: {count}. To get them, run `{reset}`. With start="first", a new group '
+                "gets them by itself",
+                anyio.current_time(),
+            )
+        self._skipped.clear()
 
     async def _start(self, queue: MessageQueue, *, late: bool) -> int:
         """Return the offset that the option `start` means in this queue."""
@@ -165,3 +189,4 @@ class MemberOffsets:
         while True:
             await anyio.sleep(self._member.options.commit_s)
             await self.commit_all()
+            self.log_skipped()  # of queues that began after joining
