@@ -10,8 +10,9 @@ from broker_trio.client.admin.loss.holdings import AllHoldings, Unread
 from broker_trio.client.admin.loss.pending import counts_in
 from broker_trio.client.admin.offsets import Lag
 from broker_trio.client.admin.problems import NoSuchBroker
+from broker_trio.client.errors import NoRoute
 from broker_trio.model.group import SubscriptionGroupConfig
-from broker_trio.model.route import MessageQueue
+from broker_trio.model.route import BrokerData, MessageQueue, TopicRouteData
 from broker_trio.model.topic import TopicConfig
 from broker_trio.wire.bodies.offsets import OffsetWrapper
 from broker_trio.wire.bodies.topic_config import TopicOffset
@@ -42,6 +43,32 @@ def test_a_group_without_an_offset_has_read_nothing() -> None:
 
 def test_expired_messages_do_not_count_as_unread() -> None:
     assert count_topic("t", {queue("t"): bounds(5, 9)}, lag("g", t=1)).unread == 4
+
+
+@pytest.mark.rocketmq(brokers=2)
+async def test_count_is_refused_while_another_broker_of_the_topic_has_no_master(
+    cluster: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """That broker may be the only one that knows a group, which has read nothing at this one."""
+    await cluster.topic("orders")
+    await cluster.admin.groups.put(SubscriptionGroupConfig("billing"))
+    await cluster.send("orders", b"1")
+    await cluster.commit(1)
+    holdings = AllHoldings(cluster.calls, cluster.nameservers)
+    assert (await holdings.of("broker-a")).unread == []
+    real = cluster.nameservers.route
+
+    def depose(data: BrokerData) -> BrokerData:
+        left = {1: "127.0.0.1:1"} if data.broker_name == "broker-b" else data.broker_addrs
+        return BrokerData(data.cluster, data.broker_name, left)
+
+    async def route(topic: str) -> TopicRouteData:
+        found = await real(topic)
+        return TopicRouteData(found.queue_datas, [depose(each) for each in found.broker_datas])
+
+    monkeypatch.setattr(cluster.nameservers, "route", route)
+    with pytest.raises(NoRoute, match="broker broker-b has no master"):
+        await holdings.of("broker-a")
 
 
 async def test_topics_without_readers_are_listed_separately(cluster: Running) -> None:
