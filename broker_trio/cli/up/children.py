@@ -22,8 +22,10 @@ from typing import Final, final
 import msgspec
 import trio
 
+from broker_trio.cli.up.disk_limits import choose_disk_limits
 from broker_trio.cli.up.plan import Process, UpPlan, environment_of, toml_of
 from broker_trio.runtime.children import ChildProcess, start_server, stop_all
+from broker_trio.runtime.disk import RealDisk
 
 STOP_GRACE_S: Final = 20.0  # more than the children's own grace, then they are killed
 TAIL_LINES: Final = 20
@@ -136,6 +138,7 @@ class Fleet:
         self._restarted = restarted
         self._restart_after_s = restart_after_s
         self._new = not any((process.store / PAIR_FILE).exists() for process in plan.brokers)
+        self._disk_limits: dict[str, float] | None = None
         self._stopping = False
 
     async def start(self, nursery: trio.Nursery) -> None:
@@ -159,9 +162,17 @@ class Fleet:
         process.store.mkdir(exist_ok=True)
         if process.peer and not process.key_link.exists():
             process.key_link.symlink_to(Path("..", process.key.name))
-        process.config.write_text(
-            toml_of(process, self.plan.nameservers, new=self._new, secure=self.plan.secure)
+        if self._disk_limits is None:  # Measured once, so that all replicas have the same.
+            usage = RealDisk(str(process.store), read_only=True).usage()
+            self._disk_limits = choose_disk_limits(usage, self._environ)
+        text = toml_of(
+            process,
+            self.plan.nameservers,
+            new=self._new,
+            secure=self.plan.secure,
+            disk_limits=self._disk_limits,
         )
+        process.config.write_text(text)
         command = [sys.executable, "-m", "broker_trio", process.kind]
         command += ["--config", str(process.config), "--child"]
         with process.log.open("ab") as log:

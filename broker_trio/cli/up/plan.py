@@ -15,7 +15,7 @@ pair itself knows its master.
 """
 
 import json
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -222,6 +222,7 @@ def toml_of(
     *,
     new: bool = False,
     secure: SecureFiles | None = None,
+    disk_limits: Mapping[str, float] | None = None,
 ) -> str:
     """The child's configuration file. Strings are written as JSON, which TOML reads alike.
 
@@ -252,6 +253,8 @@ def toml_of(
     if process.kind == "nameserver":
         others = [each.local_address for each in nameservers if each is not process]
         lines += ["[witness]", f"others = {json.dumps(others)}", f"new = {json.dumps(new)}", ""]
+    if process.kind == "broker" and disk_limits:
+        lines += ["[store]", *(f"{key} = {ratio}" for key, ratio in disk_limits.items()), ""]
     if process.peer:
         lines += _replication(process)
     if secure is not None:

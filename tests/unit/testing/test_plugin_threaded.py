@@ -15,6 +15,7 @@ from broker_trio.testing.embedded import LoopbackMachines
 from broker_trio.testing.options import NotRunning, Options
 from broker_trio.testing.rocketmq import RocketMQ
 from broker_trio.testing.threaded import ThreadedRocketMQ, open_threaded
+from tests.nearly_full_disk import FREE_BYTES, count_allocated_bytes, fill_disks
 from tests.unit.testing.talk import bodies, talk_to
 
 
@@ -29,6 +30,22 @@ def test_a_client_on_asyncio_sends_and_reads(rocketmq_threaded: ThreadedRocketMQ
 
     assert sorted(asyncio.run(main())) == [b"one", b"two"]
     assert bodies(rocketmq, "orders") == [b"one", b"two"]
+
+
+@pytest.mark.parametrize("has_folder", [False, True])
+def test_a_nearly_full_disk_refuses_no_send(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, has_folder: bool
+) -> None:
+    fill_disks(monkeypatch, tmp_path / "site", total_bytes=1 << 40)
+
+    async def main() -> None:
+        async with rocketmq.connect() as mq:
+            await mq.send("orders", "one")
+
+    with open_threaded(Options(folder=tmp_path if has_folder else None)) as rocketmq:
+        asyncio.run(main())
+        assert bodies(rocketmq, "orders") == [b"one"]
+        assert count_allocated_bytes(tmp_path) < FREE_BYTES / 10
 
 
 def test_client_follows_a_jump(rocketmq_threaded: ThreadedRocketMQ) -> None:

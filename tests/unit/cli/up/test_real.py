@@ -15,6 +15,7 @@ from urllib.request import urlopen
 import pytest
 
 from broker_trio.runtime.network import split_address
+from tests.nearly_full_disk import FREE_BYTES, count_allocated_bytes, fill_disks
 from tests.unit.cli.commands import invoke
 from tests.unit.cli.up.real_up import COMMAND, DEADLINE_S, Up, running
 from tests.waiting import wait_for
@@ -82,6 +83,22 @@ def test_nearly_full_disk_takes_sends_while_a_group_lags(
         assert sent.returncode == 0, sent.stderr
         rest = up.run(*consume, "--count", "2")
         assert sorted((first.stdout + rest.stdout).split()) == ["one", "three", "two"]
+
+
+@pytest.mark.parametrize("total_bytes", [6 << 30, 1 << 40], ids=["95 %", "99.97 %"])
+def test_disk_that_other_files_have_nearly_filled_takes_sends_with_no_option(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, total_bytes: int
+) -> None:
+    fill_disks(monkeypatch, tmp_path / "site", total_bytes)
+    with running(tmp_path / "up") as up:
+        option = ("-n", ";".join(up.line()["nameservers"]))
+        sent = up.run("produce", "hello", *option, stdin="one\ntwo\n")
+        assert sent.returncode == 0, sent.stderr
+        got = up.run("consume", "hello", "--group", "g", "--from-first", *option)
+        assert sorted(got.stdout.split()) == ["one", "two"], got.stderr
+        (row, *_) = json.loads(up.run("cluster", "list", "--json", *option).stdout)["brokers"]
+        assert row["disk_used_ratio"] > 0.95
+        assert count_allocated_bytes(tmp_path / "up") < FREE_BYTES / 2
 
 
 def list_outputs(ready: dict[str, Any]) -> Iterator[tuple[str, str]]:
