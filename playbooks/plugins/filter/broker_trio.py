@@ -162,6 +162,7 @@ FILTERS = (
     placement.reserved_brokers,
     placement.topic_retention_hours,
     defaults.list_changing_defaults,
+    deletions.find_keeping_retentions,
     deletions.stranded_topic_problems,
     deletions.uncounted_deletions,
     preflight.bundle_facts,
