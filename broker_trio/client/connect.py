@@ -408,7 +408,8 @@ class Client:
         """Send a message that is delivered only if the `async with` block succeeds.
 
         It takes the arguments of `send` except a delay, and needs `answer_checks` for the topic.
-        An exception rolls it back. After a cancellation or a crash, a check decides.
+        After an exception, a cancellation or a crash, a check decides, unless the block has called
+        `roll_back`.
 
         Entering raises what `send` raises, and then the block does not run. Leaving raises
         `BrokerRefused` if a check has rolled the message back or its broker has lost it.

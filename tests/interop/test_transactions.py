@@ -222,9 +222,8 @@ def test_our_client_at_apache(sides, topic):
         async with mq.transaction(topic, "commit") as sent:
             pass
         assert sent.confirmed
-        with pytest.raises(KeyError):
-            async with mq.transaction(topic, "no"):
-                raise KeyError
+        async with mq.transaction(topic, "no") as declined:
+            declined.roll_back()
         with trio.CancelScope() as scope:
             async with mq.transaction(topic, "checked"):
                 scope.cancel()

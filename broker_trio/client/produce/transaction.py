@@ -1,8 +1,11 @@
 """Sends a message that consumers see only if a block of the program succeeds.
 
     enter ─▶ half message ─▶ block ─┬─ ends ──────▶ commit
-                                    ├─ raises ────▶ rollback
-                                    └─ cancelled, or the process dies ─▶ a broker's check decides
+                                    ├─ calls `roll_back` ─▶ rollback
+                                    └─ raises, is cancelled, or dies ─▶ a broker's check decides
+
+An exception does not show that the block's work has failed: a database may commit, and lose the
+connection before it says so. Only the check can find out, so, as in Java's client, it decides.
 
 This implements `mq.transaction` and `mq.answer_checks`. A half message is hidden from consumers
 until its decision. A check (broker/transactions/) may go to any producer of the group.
@@ -73,6 +76,11 @@ class Transaction:
 
     receipt: Receipt
     confirmed: bool = False
+    is_rolled_back: bool = False
+
+    def roll_back(self) -> None:
+        """Roll the message back when the block ends, because its work was surely not committed."""
+        self.is_rolled_back = True
 
     @property
     def message_id(self) -> str:
@@ -157,13 +165,16 @@ class ClientTransactions:
             except NotDurable as error:  # that half message is rolled back below
                 (receipt,) = error.receipts
             transaction, header = Transaction(receipt), _header_of(receipt, group)
+            if not receipt.complete:  # A crash could take it away, so the block must not run.
+                await self._end(transaction, header, timeout_s, commit=False)
+                raise _build_refusal(receipt)
             try:
-                _check_complete(receipt)
                 yield transaction
             except Exception:
-                await self._end(transaction, header, timeout_s, commit=False)
+                if transaction.is_rolled_back:
+                    await self._end(transaction, header, timeout_s, commit=False)
                 raise
-            await self._end(transaction, header, timeout_s, commit=True)
+            await self._end(transaction, header, timeout_s, commit=not transaction.is_rolled_back)
         finally:
             for message_id in ids:
                 del self._deciding[message_id]
@@ -309,13 +320,11 @@ def _is_final(error: ClientError) -> bool:
     return isinstance(error, BrokerRefused) and error.code in FINAL_REFUSALS
 
 
-def _check_complete(receipt: Receipt) -> None:
-    """Keep the block from running on a half message that a crash could take away."""
-    if not receipt.complete:
-        text = "the half message is not safely stored, so the block did not run"
-        refusal = BrokerRefused(receipt.broker_name, ResponseCode[receipt.status], text)
-        refusal.retriable = True
-        raise refusal
+def _build_refusal(receipt: Receipt) -> BrokerRefused:
+    text = "the half message is not safely stored, so the block did not run"
+    refusal = BrokerRefused(receipt.broker_name, ResponseCode[receipt.status], text)
+    refusal.retriable = True
+    return refusal
 
 
 def _header_of(receipt: Receipt, group: str) -> EndTransactionRequestHeader:

@@ -31,7 +31,7 @@ class Stock(BaseModel):
 
 
 async def check_transaction(message: Received) -> bool | None:
-    """The broker asks this about a message whose sender died before it decided."""
+    """The broker asks this about a message whose sender failed or died before it decided."""
     if await asyncio.to_thread(database.is_committed, message.message_id):
         return True
     may_still_commit = datetime.now(UTC) - message.born_at < LONGEST_TRANSACTION
@@ -82,11 +82,12 @@ async def place_order(new: NewOrder, mq: Mq) -> Order:
 @app.post("/orders/{order_id}/payment", status_code=204)
 async def pay_order(order: ExistingOrder, mq: Mq) -> None:
     event = OrderPaid(order_id=order.id)
-    try:
-        async with mq.transaction(Topic.ORDERS, event, tag=Tag.PAID, keys=[order.id]) as sent:
+    async with mq.transaction(Topic.ORDERS, event, tag=Tag.PAID, keys=[order.id]) as sent:
+        try:
             await asyncio.to_thread(database.pay, order.id, sent.message_id)
-    except database.NotPayable as error:  # the message is rolled back
-        raise HTTPException(409, str(error)) from error
+        except database.NotPayable as error:
+            sent.roll_back()
+            raise HTTPException(409, str(error)) from error
 
 
 @app.get("/orders/{order_id}")

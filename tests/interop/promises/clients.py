@@ -119,15 +119,18 @@ class PythonProducer:
     def begin(self, body: str) -> str:
         transaction = self._mq.client.transaction(self._topic, body)
         block = self._mq.portal.wrap_async_context_manager(transaction)
-        message_id = block.__enter__().message_id
-        self._blocks[message_id] = block
-        return message_id
+        sent = block.__enter__()
+        self._blocks[sent.message_id] = (block, sent)
+        return sent.message_id
 
     def commit(self, message_id: str) -> None:
-        self._blocks.pop(message_id).__exit__(None, None, None)
+        block, _ = self._blocks.pop(message_id)
+        block.__exit__(None, None, None)
 
     def rollback(self, message_id: str) -> None:
-        self._blocks.pop(message_id).__exit__(ValueError, ValueError("the work failed"), None)
+        block, sent = self._blocks.pop(message_id)
+        sent.roll_back()
+        block.__exit__(None, None, None)
 
     def set_verdict(self, verdict: str) -> None:
         self._verdict = verdict

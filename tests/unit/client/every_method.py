@@ -210,10 +210,9 @@ async def commit_again(scene: Scene) -> None:
 
 async def roll_back_again(scene: Scene) -> None:
     scene.mq.answer_checks(TOPIC, lambda _: anyio.lowlevel.checkpoint(), group="shop")
-    with suppress(InterruptedError):
-        async with scene.mq.transaction(TOPIC, b"x"):
-            lists = (await scene.admin.transactions.undecided()).all()
-            raise InterruptedError
+    async with scene.mq.transaction(TOPIC, b"x") as sent:
+        lists = (await scene.admin.transactions.undecided()).all()
+        sent.roll_back()
     for listed in lists.values():
         await scene.admin.transactions.roll_back(listed.transactions[-1])
 

@@ -305,6 +305,8 @@ def test_a_transaction_commits_rolls_back_or_waits_for_a_check_in_a_thread(
         with mq.transaction("t", [1], codec=JSON, tag="new") as sent:
             assert bodies() == []
         assert (sent.confirmed, bodies()) == (True, [b"[1]"])
+        with mq.transaction("t", "rolled back") as declined:
+            declined.roll_back()
         for error in (KeyError, KeyboardInterrupt):
             with pytest.raises(error), mq.transaction("t", error.__name__):
                 raise error
@@ -312,7 +314,7 @@ def test_a_transaction_commits_rolls_back_or_waits_for_a_check_in_a_thread(
 
         def is_checked():
             rocketmq_threaded.jump("1m")
-            return len(bodies()) == 2
+            return len(bodies()) == 3
 
-        wait_for(is_checked, "the check's commit")
-    assert (bodies()[1:], set(asked)) == ([b"KeyboardInterrupt"], {b"KeyboardInterrupt"})
+        wait_for(is_checked, "the checks' commits")
+    assert set(bodies()[1:]) == set(asked) == {b"KeyError", b"KeyboardInterrupt"}

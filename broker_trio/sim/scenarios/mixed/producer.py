@@ -40,8 +40,8 @@ DELAY_S: Final = {MessageForm.DELAYED: 4.9, MessageForm.TIMER: 7.0}  # a little 
 TRANSACTIONS: Final = (MessageForm.COMMITTED, MessageForm.ROLLED_BACK, MessageForm.CHECKED)
 
 
-class RollBack(Exception):
-    """Ends the block of a transaction that is to be rolled back."""
+class FailedBlock(Exception):
+    """Ends the block of a transaction, before or after its work is done."""
 
 
 def _note_receipt(message: ModelMessage, receipt: Receipt, *, is_delayed: bool) -> None:
@@ -144,12 +144,16 @@ class MixedProducer:
 
     async def _transact(self, message: ModelMessage, form: MessageForm) -> None:
         message.may_arrive = False
-        with suppress(RollBack), trio.CancelScope() as scope:
-            async with self._client.transaction(TOPIC, message.name, tag=message.tag):
+        with suppress(FailedBlock), trio.CancelScope() as scope:
+            async with self._client.transaction(TOPIC, message.name, tag=message.tag) as sent:
                 if form is MessageForm.ROLLED_BACK:
-                    raise RollBack
+                    sent.roll_back()
+                    raise FailedBlock
                 message.may_arrive = True
-                # Send no decision, so that the broker's check must ask for it.
+                # Send no decision, so that the broker's check must ask for it. Every second such
+                # block raises after its work is done, and the others are cancelled.
+                if form is MessageForm.CHECKED and len(self._model.messages) % 2:
+                    raise FailedBlock
                 if form is MessageForm.CHECKED:
                     scope.cancel()
                     await trio.lowlevel.checkpoint()

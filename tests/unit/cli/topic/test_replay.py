@@ -5,7 +5,6 @@ import subprocess
 import sys
 import tracemalloc
 import zlib
-from contextlib import suppress
 
 import pytest
 
@@ -125,9 +124,8 @@ def test_only_delivered_timers_and_committed_transactions_come_back(tmp_path):
             mq.answer_checks("t", never_decide, group="shop")
             async with mq.transaction("t", "committed"):
                 await mq.send("t", "timer", delay="77s")
-            with suppress(KeyError):
-                async with mq.transaction("t", "rolled back"):
-                    raise KeyError
+            async with mq.transaction("t", "rolled back") as sent:
+                sent.roll_back()
             await mq.send("t", "level", delay=DelayLevel(5))
             await mq.send("t", "pending", delay="9h")
         await running.rocketmq.jump("2m")

@@ -40,8 +40,13 @@ def bodies(rocketmq):
 
 
 @pytest.mark.parametrize("backend", ["trio", "asyncio"])
-def test_success_commits_and_an_exception_rolls_back(backend):
+def test_success_commits_and_roll_back_does_not(backend):
     """Both event loops give the same result, and nothing stays undecided."""
+
+    async def roll_back_and_raise(mq):
+        async with mq.transaction("orders", "no") as failed:
+            failed.roll_back()
+            raise KeyError
 
     async def main():
         async with cluster.connect() as mq:
@@ -49,8 +54,9 @@ def test_success_commits_and_an_exception_rolls_back(backend):
             async with mq.transaction("orders", [1], codec=Json(list[int]), tag="new") as sent:
                 assert bodies(cluster) == []
             with pytest.raises(KeyError):
-                async with mq.transaction("orders", "no"):
-                    raise KeyError
+                await roll_back_and_raise(mq)
+            async with mq.transaction("orders", "nor this") as declined:
+                declined.roll_back()
             assert (await mq.admin.transactions.undecided()).all()["broker-a"].transactions == []
             return sent
 
@@ -59,6 +65,25 @@ def test_success_commits_and_an_exception_rolls_back(backend):
         (message,) = cluster.messages("orders")
     assert (message.body, message.message_id, sent.confirmed) == (b"[1]", sent.message_id, True)
     assert (message.tag, message.user_properties) == ("new", {})
+
+
+@pytest.mark.parametrize("has_committed", [True, False])
+async def test_message_of_a_block_that_raises_shares_the_fate_of_its_row(rocketmq, has_committed):
+    """A database whose connection breaks during the commit raises in either case."""
+    orders = Orders()
+
+    async def place():
+        async with mq.transaction("orders", "o-17") as sent:
+            orders.ids |= {sent.message_id} if has_committed else set()
+            raise ConnectionResetError
+
+    async with rocketmq.connect() as mq:
+        mq.answer_checks("orders", orders.has, group="shop")
+        with pytest.raises(ConnectionResetError):
+            await place()
+        await trio.sleep(ROUND_S)
+        assert (await mq.admin.transactions.undecided()).all()["broker-a"].transactions == []
+    assert bodies(rocketmq) == ([b"o-17"] if has_committed else [])
 
 
 async def test_a_later_process_answers_the_checks(rocketmq):
