@@ -2,7 +2,9 @@
 
 import logging
 from collections.abc import AsyncGenerator, Sequence
-from typing import Final, Unpack
+from contextvars import ContextVar
+from functools import partial
+from typing import Any, Final, Unpack, final
 
 from broker_trio.client.connect import Client, connect
 from broker_trio.client.consume.error_log import one_line
@@ -16,12 +18,38 @@ from broker_trio.installation import install_hint
 
 try:
     from taskiq import AckableMessage, AsyncBroker, BrokerMessage, SmartRetryMiddleware
+    from taskiq.result_backends.dummy import DummyResultBackend
 except ModuleNotFoundError as error:
     error.add_note(f"broker_trio.taskiq needs the package taskiq: {install_hint('taskiq')}")
     raise
 
 LOG: Final = logging.getLogger("broker_trio.taskiq")
 DEFAULTS: Final[SubscribeNames] = {"start": "first", "concurrency": 100, "handover": True}
+
+# Taskiq runs, saves and acknowledges each task in one asyncio task of its own.
+_failure: Final = ContextVar[BaseException | None]("failure", default=None)
+
+
+@final
+class _FailureNoter(DummyResultBackend[Any]):
+    """Takes the results while there is no result backend, and notes a failure for `_settle`.
+
+    Taskiq saves no result for a run that its middleware retries.
+    """
+
+    async def set_result(self, task_id: str, result: Any) -> None:
+        _failure.set(result.error)
+
+
+def _settle(message: Delivered) -> None:
+    """Acknowledge a task, or keep one whose failure is stored nowhere else as a dead letter."""
+    failure = _failure.get()
+    if failure is None:
+        message.ack()
+    else:
+        cause = one_line(f"{type(failure).__name__}: {failure}")
+        LOG.warning("%s is now a dead letter: %s", one_line(repr(message)), cause)
+        message.reject(cause)
 
 
 class RocketMQBroker(AsyncBroker):
@@ -42,6 +70,7 @@ class RocketMQBroker(AsyncBroker):
         **named: Unpack[SubscribeNames],
     ) -> None:
         super().__init__()
+        self.result_backend = _FailureNoter()
         self.topic = topic
         self.group = group or topic
         self._named: SubscribeNames = {**DEFAULTS, **named}
@@ -120,7 +149,7 @@ class RocketMQBroker(AsyncBroker):
             self._subscription = await subscription.start()
         async for message in self._subscription:
             if self._is_runnable(message):
-                yield AckableMessage(data=message.body, ack=message.ack)
+                yield AckableMessage(data=message.body, ack=partial(_settle, message))
 
     def _is_runnable(self, message: Delivered) -> bool:
         """Return whether this worker can run the task. If not, reject or retry its message.

@@ -30,6 +30,8 @@ async def note(text: str):
     if text == "flaky" and not os.path.exists("failed"):
         open("failed", "w").close()
         raise ConnectionError("once")
+    if text == "broken":
+        raise KeyError("always")
     with open("done", "a") as file:
         print(text, time.time(), file=file)
 """
@@ -91,6 +93,21 @@ def test_tasks_run_with_delays_and_retries_and_none_is_dropped(run, rocketmq_thr
     assert running.stop() == 0
     assert [one.body for one in rocketmq_threaded.dead_letters("jobs")] == [b"no task"]
     assert with_broker(run, committed) == len(rocketmq_threaded.messages("jobs")) == 6
+
+
+def test_a_task_that_fails_for_good_is_kept_as_one_dead_letter(run, rocketmq_threaded):
+    async def send(_broker, note):
+        await note.kicker().with_task_id("retried").kiq("broken")
+        await note.kicker().with_task_id("once").with_labels(retry_on_error=False).kiq("broken")
+        await note.kiq("fine")
+
+    with_broker(run, send)
+    running = worker(run).wait_for("is now a dead letter")
+    wait_for(lambda: len(rocketmq_threaded.dead_letters("jobs")) == 2, "both have failed")
+    assert running.stop() == 0
+    letters = rocketmq_threaded.dead_letters("jobs")
+    assert sorted(json.loads(one.body)["task_id"] for one in letters) == ["once", "retried"]
+    assert (running.output.count("began broken"), list(done(run))) == (3 + 1, ["fine"])
 
 
 def test_a_task_is_acknowledged_only_after_it_has_run(run):
