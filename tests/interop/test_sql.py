@@ -10,7 +10,7 @@ from broker_trio import Message, connect, sql
 from broker_trio.model.sql.compiler import compile_sql
 from tests import sql_cases
 from tests.interop.clusters import PATIENT, Cluster
-from tests.interop.driver import Driver
+from tests.interop.driver import ClientError, Driver
 from tests.seeds import drawn
 
 FILTER = "price BETWEEN 1990 AND 1993 AND TAGS <> 'odd'"
@@ -122,6 +122,29 @@ def test_consumers_get_the_few_messages_that_match(
     got = driver.ask(cluster, "got", group, count=2)
     driver.ask(cluster, "stop", group)
     assert sorted(message["body"] for message in got) == ["1990", "1992"]
+
+
+def test_java_consumers_with_mistaken_filters_skip_nothing(
+    ours: Cluster, driver: Driver, topic: str, group: str
+) -> None:
+    """Java checks an SQL92 filter when it starts. It does not check tags, so its pulls fail."""
+
+    async def send() -> None:
+        async with connect(ours.nameserver) as mq:
+            await mq.send(topic, "wanted", tag="placed", properties={"region": "eu-west"})
+            await mq.session.routes.get_new(topic)
+
+    trio.run(send)
+    like = b"region LIKE 'eu%'".hex()
+    with pytest.raises(ClientError, match="instead of LIKE"):
+        driver.ask(ours, "subscribe", f"{group}-sql", topic, group=f"{group}-sql", sql=like)
+    driver.ask(ours, "subscribe", group, topic, group=group, filter="placed|refunded")
+    assert driver.ask(ours, "got", group, count=1, ms=3_000) == []
+    driver.ask(ours, "stop", group)
+    driver.ask(ours, "subscribe", group, topic, group=group, filter="placed||refunded")
+    got = driver.ask(ours, "got", group, count=1)
+    driver.ask(ours, "stop", group)
+    assert [message["body"] for message in got] == ["wanted"]
 
 
 def test_idle_java_consumer_loses_nothing_when_it_changes_its_filter(

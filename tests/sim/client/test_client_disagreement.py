@@ -33,6 +33,7 @@ async def test_members_with_different_tags_log_it_and_set_the_gauge(
 ) -> None:
     await send(cluster, ["m0"])
     first = await Member(cluster, "c1", filter="new || paid").joined()
+    caplog.clear()  # of the line on what lies before the new group's start
     same = await Member(cluster, "c2", filter="paid||new").joined()
     assert (gauge(cluster), first.heard(SubscriptionsDiffer)) == ({}, [])
     other = await Member(cluster, "c3", filter="sent").joined()
