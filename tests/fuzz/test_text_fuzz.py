@@ -54,6 +54,8 @@ TRACES = [
 FILTERS = [
     b"(a BETWEEN 0x1F AND 3.5e2 OR b NOT IN ('x', 'it''s')) AND c IS NOT NULL -- comment",
     b"NOT TAGS STARTSWITH 'a' /* comment */ AND -1L <> d OR e = TRUE",
+    b"a BETWEEN 31 AND 3.5e2 OR b NOT IN ('x', 'it''s') -- comment\n",
+    b"NOT (TAGS STARTSWITH 'a') /* comment */ AND -1L <> d",
     DIGITS,
 ]
 PROPERTIES = [b"# comment\na=1\nb : two\\\n  lines\nc\\u00e4 = \\ud83d\\t\r\n"]
