@@ -35,6 +35,7 @@ from broker_trio.broker.admin.topics import TopicAdmin
 from broker_trio.broker.apache.follower import ApacheFollower
 from broker_trio.broker.balance.balances import Balances
 from broker_trio.broker.balance.dismissals import Dismissals
+from broker_trio.broker.balance.expiring_tags import ExpiringTags
 from broker_trio.broker.balance.returned_requests import ReturnedRequests
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.consume.crashes import ConsumerCrashes
@@ -43,6 +44,7 @@ from broker_trio.broker.consume.offset_requests import OffsetRequests
 from broker_trio.broker.consume.pull import PullRequests
 from broker_trio.broker.consume.query import Query
 from broker_trio.broker.consume.stopping import StopRefusals
+from broker_trio.broker.consume.tag_reads import TagReads
 from broker_trio.broker.core import BrokerCore
 from broker_trio.broker.forwarding.consumers import ConsumerForwarder
 from broker_trio.broker.forwarding.draining import Draining
@@ -58,6 +60,7 @@ from broker_trio.broker.pairing import Pairing
 from broker_trio.broker.pending.delayed import DelayedWork
 from broker_trio.broker.pending.register import PendingWork
 from broker_trio.broker.pipeline import Pipeline
+from broker_trio.broker.pop.missed import PopTagPlanner
 from broker_trio.broker.pop.service import BrokerPop
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.produce.congestion import Congestion
@@ -148,6 +151,7 @@ class BrokerParts(BrokerCore):
                 unread=self._unread,
                 offsets=self.offsets,
                 lite=self.lite,
+                expiring=ExpiringTags(self.store, self.offsets, self.sql),
             )
         )
 
@@ -226,6 +230,7 @@ class BrokerParts(BrokerCore):
         topics = self.topics
         groups = self.groups
         stats = self.stats
+        tags = TagReads(self.tags, self.sessions, self.offsets, store.queues)
         self.pull = PullRequests(
             role=self.role,
             store=store,
@@ -235,7 +240,8 @@ class BrokerParts(BrokerCore):
             offsets=self.offsets,
             sessions=self.sessions,
             losses=self._loss_guard,
-            waits=self.filter_waits,
+            tags=tags,
+            confirmer=self.confirmer,
             held=self.held,
             sql=self.sql,
             stats=stats,
@@ -249,6 +255,7 @@ class BrokerParts(BrokerCore):
             groups,
             store,
             sessions=self.sessions,
+            tags=tags,
             locks=self.locks,
             starts=self.offsets.starts,
             losses=self._loss_guard,
@@ -289,6 +296,14 @@ class BrokerParts(BrokerCore):
             state,
             dead_letters=self._dead_letters,
             waits=self.filter_waits,
+            tags=PopTagPlanner(
+                tags=self.tags,
+                sessions=sessions,
+                offsets=self.offsets,
+                confirmer=self.confirmer,
+                sql=self.sql,
+                clock=clock,
+            ),
             reader=self._reader,
             groups=groups,
             sessions=sessions,

@@ -16,6 +16,7 @@ from broker_trio.broker.balance.wanted import WantedMessages
 from broker_trio.broker.config import BrokerConfig, Settings
 from broker_trio.broker.confirming import ChangeConfirmer
 from broker_trio.broker.consume.filter_waits import FilterWaits
+from broker_trio.broker.consume.group_tags import GroupTags
 from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.consume.loss_causes import LossCauses
 from broker_trio.broker.consume.loss_guard import LossGuard
@@ -185,12 +186,13 @@ class BrokerCore:
         )
         self._dead_letters = DeadLetterWriter(self.store, self.admission, self.topics, self.stats)
         self.filter_waits = FilterWaits(
+            sessions=self.sessions, groups=self.groups, tags=self.offsets.tags, clock=clock
+        )
+        self.tags = GroupTags(
             sessions=self.sessions,
-            groups=self.groups,
             offsets=self.offsets,
+            waits=self.filter_waits,
             queues=self.store.queues,
-            sql=self.sql,
-            dead_letters=self._dead_letters,
             role=self.role,
             clock=clock,
         )

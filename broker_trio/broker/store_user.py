@@ -8,6 +8,7 @@ other replica, or by pending work.
 from collections.abc import Mapping
 from typing import Final, final
 
+from broker_trio.broker.balance.expiring_tags import ExpiringTags
 from broker_trio.broker.balance.unread import UnreadFinder
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.lite.service import BrokerLite
@@ -35,12 +36,14 @@ class BrokerStoreUser:
         unread: UnreadFinder,
         offsets: ConsumerOffsets,
         lite: BrokerLite,
+        expiring: ExpiringTags,
     ) -> None:
         self._role = role
         self._pending = pending
         self._unread = unread
         self._offsets = offsets
         self._lite = lite
+        self._expiring = expiring
 
     def choose_space_policy(self) -> SpacePolicy:
         return self._role.choose_space_policy()
@@ -57,6 +60,10 @@ class BrokerStoreUser:
         """Return the other replica's range of commit-log offsets; None if it does not respond."""
         pair = self._role.pair
         return range(0) if pair is None else await pair.ask_other_log()
+
+    async def note_deleting(self, end: int) -> None:
+        if self._role.is_master():  # A slave gets the count from the master.
+            await self._expiring.count_before(end)
 
     async def note_expired(self, expired: Mapping[ConsumeQueue, range]) -> None:
         """Record an event if groups had not consumed these messages, naming those that lose most.

@@ -176,8 +176,8 @@ BROKER_FAMILIES: Final = table(
         "A topic's messages by their state for a group, such as done or waiting. Master only; "
         "absent if unknown.", "topic consumer_group state"),
     gauge("brokertrio_consumer_skipped_messages",
-        "Messages that the group skipped undelivered: started_later, reset, retention, damaged or "
-        "expired. Master only; absent if 0.",
+        "Messages that the group skipped undelivered: started_later, reset, retention, damaged, "
+        "expired or unselected. Master only; absent if 0.",
         "topic consumer_group cause"),
     gauge("brokertrio_consumer_subscriptions",
         "Different subscriptions among the group's members; absent while they agree.",

@@ -9,12 +9,10 @@ from broker_trio.model.message import DELAY_LEVELS_S
 PAUSED_SINCE: Final = "paused.since"
 """The attribute of a disabled group that makes it a paused one: a time in ms since 1970."""
 FILTER_WAIT: Final = "filter.wait.seconds"
-"""The attribute that says how long a message waits for a member whose filter selects it, while the
-group's members differ. With 0 it is skipped."""
-FILTER_WAIT_DEFAULT_S: Final = 600  # if the attribute is not set, and a member asks for a wait
+"""The attribute that says how long a queue waits before a message that only another member selects,
+while the group's members differ. With 0 later messages overtake it."""
+FILTER_WAIT_DEFAULT_S: Final = 600
 FILTER_WAIT_MAX_S: Final = 86_400
-DIFFERING_FILTERS: Final = "filter.differing"
-"""The attribute in which a master saves the filters of such a group, for as long as they differ."""
 
 
 class ExponentialRetryPolicy(msgspec.Struct, frozen=True, rename="camel", gc=False):
@@ -89,7 +87,7 @@ def is_paused(config: SubscriptionGroupConfig) -> bool:
 
 
 def filter_wait_s(config: SubscriptionGroupConfig) -> int | None:
-    """The attribute `FILTER_WAIT`; None if it is not set, and the group's members decide."""
+    """The attribute `FILTER_WAIT`; None if it is not set."""
     text = config.attributes.get(FILTER_WAIT, "")
     is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(FILTER_WAIT_MAX_S))
     return int(text) if is_number else None

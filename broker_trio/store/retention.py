@@ -506,6 +506,7 @@ class Retention:
         if self._log.segments.all[:1] != [oldest]:
             return
         openings = self._log.openings
+        await self._user.note_deleting(oldest.end)
         await self._log.release_first()
         if openings != self._log.openings or self._log.segments.all[:1] != [oldest]:
             return

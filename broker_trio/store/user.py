@@ -46,6 +46,10 @@ class StoreUser(Protocol):
         """Return the offsets that the other replica has, or None if it does not respond."""
         ...
 
+    async def note_deleting(self, end: int, /) -> None:
+        """Take a last look at the messages before this commit-log offset, which are about to go."""
+        ...
+
     async def note_expired(self, expired: Mapping[ConsumeQueue, range], /) -> None:
         """Take note that retention has deleted the messages at these queue offsets."""
         ...
@@ -78,6 +82,9 @@ class NoBroker:
 
     async def ask_other_log(self) -> range | None:
         return range(0)
+
+    async def note_deleting(self, _end: int, /) -> None:
+        """Nobody has missed a message."""
 
     async def note_expired(self, _expired: Mapping[ConsumeQueue, range], /) -> None:
         """No group has missed them."""

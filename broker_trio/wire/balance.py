@@ -20,6 +20,8 @@ SkipCause = Literal["started_later", "reset", "retention", "damaged", "expired"]
 SKIP_CAUSES: Final[tuple[SkipCause, ...]] = get_args(SkipCause)
 LOSSES: Final[tuple[SkipCause, ...]] = ("retention", "damaged", "expired")
 """The causes that neither an operator nor a consumer has chosen."""
+UNSELECTED: Final = "unselected"
+"""A further cause, of which only the count is kept: messages expired that a tag had missed."""
 
 MessageState = Literal[
     "done", "waiting", "in_flight", "retrying", "dead", "filtered", "skipped", "unknown"
@@ -58,6 +60,7 @@ class Balance(msgspec.Struct, kw_only=True, rename="camel"):
     unreadable: int = 0  # of `waiting`: in queues that the topic no longer lets groups read
     dead_deleted: int = 0  # of `dead`: retention has deleted their dead letters
     dead_dismissed: int = 0  # of `dead`: still stored, and dismissed by an operator
+    unselected_tags: frozenset[str] = frozenset()  # They may get some of `filtered` later.
     has_started: bool = True  # the group has an offset in the topic, or has asked for messages
     has_left: bool = False  # its members read other topics, so the rest here is filtered out
     lost_at_ms: int | None = None  # when the group last passed deleted or damaged messages
@@ -186,6 +189,7 @@ def add_up(topic: str, shares: Iterable[Balance]) -> Balance:
         total.dead_dismissed += share.dead_dismissed
         total.has_started |= share.has_started
         total.has_left |= share.has_left
+        total.unselected_tags |= share.unselected_tags
         if share.skipped:
             skipped.update(share.skipped)
         for state in sorted(share.estimated):

@@ -173,12 +173,7 @@ class HandlerGroup:
     def subscribe(self, mq: Client, drain_s: float | None) -> Subscription:
         """The one subscription of all handlers. Each applies its own `retry_delay`."""
         joined = {topic: handlers.join_filters() for topic, handlers in self.topics.items()}
-        options = replace(
-            self.first.options,
-            filters=filters_of(joined, joined),
-            retry_delay=None,
-            asks_for_filter_wait=True,
-        )
+        options = replace(self.first.options, filters=filters_of(joined, joined), retry_delay=None)
         if drain_s is not None:
             options = replace(options, drain_s=drain_s)
         return mq.subscribe_with(options)

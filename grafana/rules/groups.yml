@@ -54,7 +54,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Members of consumer group {{ $labels.consumer_group }} have different subscriptions"
-          description: "They use {{ $value }} different sets of topics and filters, so messages wait or are skipped."
+          description: "They use {{ $value }} different sets of topics and filters, so messages wait."
           next: "broker-trio client consumers {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
           dashboard: bt-lag
           panel: "Different subscriptions"
@@ -94,7 +94,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: MessagesSkipped
-        expr: "(sum by (cluster, topic, consumer_group, cause) (max by (cluster, node_id, topic, consumer_group, cause) (brokertrio_consumer_skipped_messages{cause!=\"reset\"}) - max by (cluster, node_id, topic, consumer_group, cause) (max_over_time(brokertrio_consumer_skipped_messages{cause!=\"reset\"}[1h] offset 15m)) > 0 or (max by (cluster, node_id, topic, consumer_group, cause) (brokertrio_consumer_skipped_messages{cause!=\"reset\"}) unless max by (cluster, node_id, topic, consumer_group, cause) (max_over_time(brokertrio_consumer_skipped_messages{cause!=\"reset\"}[1h] offset 15m)))) and on (cluster, topic, consumer_group) max_over_time(brokertrio_consumer_offset[1h] offset 20m)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"MessagesSkipped\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
+        expr: "(sum by (cluster, topic, consumer_group, cause) (max by (cluster, node_id, topic, consumer_group, cause) (brokertrio_consumer_skipped_messages{cause!~\"reset|unselected\"}) - max by (cluster, node_id, topic, consumer_group, cause) (max_over_time(brokertrio_consumer_skipped_messages{cause!~\"reset|unselected\"}[1h] offset 15m)) > 0 or (max by (cluster, node_id, topic, consumer_group, cause) (brokertrio_consumer_skipped_messages{cause!~\"reset|unselected\"}) unless max by (cluster, node_id, topic, consumer_group, cause) (max_over_time(brokertrio_consumer_skipped_messages{cause!~\"reset|unselected\"}[1h] offset 15m)))) and on (cluster, topic, consumer_group) max_over_time(brokertrio_consumer_offset[1h] offset 20m)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"MessagesSkipped\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 0s
         labels: {severity: ticket}
         annotations:

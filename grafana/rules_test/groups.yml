@@ -131,7 +131,7 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"MessagesSkipped\",alertstate=\"firing\"})"
         eval_time: 30m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(max by (cluster, node_id, topic, consumer_group, cause)(brokertrio_consumer_skipped_messages{cause!=\"reset\"}) - max by (cluster, node_id, topic, consumer_group, cause)(max_over_time(brokertrio_consumer_skipped_messages{cause!=\"reset\"}[1h] offset 15m)) > 0) > bool 0"
+      - expr: "count(max by (cluster, node_id, topic, consumer_group, cause)(brokertrio_consumer_skipped_messages{cause!~\"reset|unselected\"}) - max by (cluster, node_id, topic, consumer_group, cause)(max_over_time(brokertrio_consumer_skipped_messages{cause!~\"reset|unselected\"}[1h] offset 15m)) > 0) > bool 0"
         eval_time: 30m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "MessagesSkipped fires"
@@ -143,13 +143,14 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"MessagesSkipped\",alertstate=\"firing\"})"
         eval_time: 30m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(max by (cluster, node_id, topic, consumer_group, cause)(brokertrio_consumer_skipped_messages{cause!=\"reset\"}) unless  max by (cluster, node_id, topic, consumer_group, cause)(max_over_time(brokertrio_consumer_skipped_messages{cause!=\"reset\"}[1h] offset 15m))) > bool 0"
+      - expr: "count(max by (cluster, node_id, topic, consumer_group, cause)(brokertrio_consumer_skipped_messages{cause!~\"reset|unselected\"}) unless  max by (cluster, node_id, topic, consumer_group, cause)(max_over_time(brokertrio_consumer_skipped_messages{cause!~\"reset|unselected\"}[1h] offset 15m))) > bool 0"
         eval_time: 30m
         exp_samples: [{labels: "{}", value: 1}]
   - name: "MessagesSkipped is silent"
     interval: 15s
     input_series:
       - {series: "brokertrio_consumer_skipped_messages{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"billing\",cause=\"reset\"}", values: "_x100 120x30"}
+      - {series: "brokertrio_consumer_skipped_messages{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"billing\",cause=\"unselected\"}", values: "_x100 120x30"}
       - {series: "brokertrio_consumer_skipped_messages{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"billing\",cause=\"retention\"}", values: "5x40 stale _x30 5x60"}
       - {series: "brokertrio_consumer_offset{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"billing\"}", values: "7x130"}
       - {series: "brokertrio_consumer_skipped_messages{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"popping\",cause=\"started_later\"}", values: "_x100 120x30"}

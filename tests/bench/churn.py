@@ -57,7 +57,7 @@ def orderly_consumer(number):
     group, tags = group_of(number), f"paid || tag{number}"
     wanted = {"topic": PRICED, "subString": tags, "subVersion": number}
     lock = asks.lock(group, PRICED, client=f"10.0.0.1@{number}")
-    asked = [heartbeat(number, wanted), lock, asks.commit(group, PRICED, 0)]
+    asked = [heartbeat(number, wanted), lock, asks.commit(group, PRICED, PRICES)]
     return asked, [asks.pull(PRICED, group, tags=tags, offset=PRICES, hold_ms=15_000)]
 
 

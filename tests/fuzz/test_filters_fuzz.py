@@ -5,9 +5,9 @@ import random
 import cbor2
 import msgspec
 
-from broker_trio.broker.consume.known_filters import GroupFilters, decode_filters, encode_filters
 from broker_trio.broker.groups.queue_tally import FilteredRange, QueueTally, SkippedRange
 from broker_trio.broker.groups.table import _parse_tallies
+from broker_trio.broker.groups.tags import SavedTags, Tag, TagState, TopicTags
 from broker_trio.client.admin.connections import Track, judge_passed
 from broker_trio.model.group import FILTER_WAIT, SubscriptionGroupConfig, filter_wait_s
 from broker_trio.model.message import MessageExt
@@ -17,7 +17,13 @@ from broker_trio.wire.frames.command import Serialize
 from tests.fuzz.mutate import forge, hunt, survives
 from tests.seeds import short_and_long
 
-SAVED = [["orders", "TAG", "a || b"], ["orders", "TAG", "*"], ["orders", "SQL92", "amount > 5"]]
+TAGS = SavedTags(
+    [
+        TagState(Tag("orders", "TAG", "*"), is_selected=True, stops={0: 7}),
+        TagState(Tag("orders", "SQL92", "amount > 5"), starts={0: 3}),
+    ],
+    expired={0: 2},
+)
 TALLY = QueueTally(
     0, start=1, has_filter=True, filtered=6, filtered_from=2, filtered_to=20, rejected=2,
     skips=[SkippedRange(20, 22, 0)], seen_to=30, unseen=((24, 26),),
@@ -26,6 +32,7 @@ TALLY = QueueTally(
         FilteredRange(8, 12, None),
         FilteredRange(12, 20, "amount > 5"),
     ),
+    tags=TAGS,
 )  # fmt: skip
 MESSAGES = [
     MessageExt(
@@ -34,26 +41,6 @@ MESSAGES = [
     )
     for offset in range(0, 40, 3)
 ]  # fmt: skip
-
-
-def adopt_filters(data):
-    """What a new master has read, it saves again for the next one."""
-    group = GroupFilters(SubscriptionGroupConfig("g"), 600)
-    for subscription in decode_filters(data.decode(errors="replace")):
-        group.note(subscription, 0.0, has_room=True)
-    differing = group.list_differing()
-    if differing:
-        try:
-            assert decode_filters(encode_filters(differing))
-        except ValueError as error:
-            raise AssertionError("what it has saved is refused") from error
-
-
-@short_and_long(1, 300, 30_000)
-def test_forged_saved_filters_are_adopted_or_a_value_error(seed, rounds):
-    rng = random.Random(seed)
-    forged = (forge(rng, SAVED, msgspec.json.encode) for _ in range(rounds))
-    assert {survives(adopt_filters, one, ValueError) for one in forged} == {True, False}
 
 
 @short_and_long(1, 300, 30_000)
@@ -82,7 +69,12 @@ def is_tally_used(data):
         for serialize in Serialize:
             decode_body(encode_body(progress, serialize), serialize, OffsetWrapper)
         tally.add_filtered(30, 35, frozenset({97}), 0)
+        tally.catch_up(range(5, 15), 2, frozenset({99}))
         tally.rewind(10)
+        tags = TopicTags(tally.tags)
+        tags.stop(list(tags.states), 0, 5)
+        tags.plan_state(Tag("orders", "TAG", "a"), {0: range(40)}, from_first=False)
+        assert tags.find_selected_stop(0) in {None, *range(6)}
     return tallies is not None
 
 

@@ -100,7 +100,7 @@ TREES: Final[dict[int, Any]] = {
             {
                 "groupName": "hostile", "consumeType": "CONSUME_PASSIVELY",
                 "messageModel": "CLUSTERING", "consumeFromWhere": "CONSUME_FROM_LAST_OFFSET",
-                "unitMode": False, "subscriptionDataSet": [SUBSCRIPTION], "asksForFilterWait": True,
+                "unitMode": False, "subscriptionDataSet": [SUBSCRIPTION],
             }
         ],
     },

@@ -13,7 +13,6 @@ import trio
 from broker_trio import __version__
 from broker_trio.client import blocking
 from broker_trio.client.admin.pairs.verdict import verdict
-from broker_trio.model.group import DIFFERING_FILTERS
 from broker_trio.ops.backup.locations import open_backups
 from broker_trio.ops.backup.recovery import choose_backup
 from broker_trio.runtime.disk import RealDisk
@@ -236,8 +235,7 @@ def waiting_for_filters(cluster):
             mq.subscribe("tagged", group="differing", filter="a"),
             other.subscribe("tagged", group="differing", filter="b"),
         ):
-            (config,) = mq.wait(mq.client.admin.groups.configs, "differing").values()
-            assert DIFFERING_FILTERS in config.attributes
+            assert mq.wait(mq.client.admin.connections.consumers, "differing").disagreement
             yield
 
 

@@ -5,9 +5,6 @@ from pathlib import Path
 
 from broker_trio import __version__
 from broker_trio.client import blocking
-from broker_trio.client.consume.options import ConsumerOptions
-from broker_trio.client.consume.tag_filter import filters_of
-from broker_trio.model.group import DIFFERING_FILTERS
 from tests.interop.command_runs import run
 from tests.releases import running
 from tests.unit.cli.commands import invoke
@@ -64,32 +61,28 @@ def test_dismissed_dead_letters_wait_during_a_rollback_and_not_after_it(tmp_path
         assert count_waiting(new.nameserver) == 1
 
 
-def test_release_without_filter_waits_opens_a_store_in_the_middle_of_one(tmp_path: Path) -> None:
+def test_release_without_tags_opens_a_store_with_a_stopped_one(tmp_path: Path) -> None:
+    def consume_one(mq: blocking.BlockingClient, wanted: str) -> None:
+        with mq.subscribe("t", group="g", filter=wanted) as messages:
+            mq.send("t", "x", tag="noise" if "b" in wanted else "b")
+            mq.send("t", "x", tag="a")
+            with messages.handling(next(messages)) as message:
+                assert message.tag == "a"
+
     data = tmp_path / "data"
-    options = ConsumerOptions(group="g", filters=filters_of("t", "a"), asks_for_filter_wait=True)
-
-    def consume_one(mq: blocking.BlockingClient) -> None:
-        async def consume() -> None:
-            async with mq.client.subscribe_with(options) as messages:
-                await mq.client.send("t", "x", tag="noise")
-                await mq.client.send("t", "x", tag="a")
-                (await anext(messages)).ack()
-
-        mq.wait(consume)
-
     with running(__version__, data) as new, blocking.connect(new.nameserver) as mq:
         run(new.nameserver, "topic", "create", "t", "--queues", "1")
-        run(new.nameserver, "group", "create", "g", "--filter-wait", "1m")
-        consume_one(mq)
-        with (
-            blocking.connect(new.nameserver) as other,
-            mq.subscribe("t", group="g", filter="a"),
-            other.subscribe("t", group="g", filter="b"),
-        ):
-            (config,) = mq.wait(mq.client.admin.groups.configs, "g").values()
-            assert DIFFERING_FILTERS in config.attributes
-    with running("0.12.0", data) as old, blocking.connect(old.nameserver) as mq:
-        run(old.nameserver, "group", "change", "g", "--retries", "3")
-        consume_one(mq)
+        consume_one(mq, "a || b")
+        consume_one(mq, "a")
+    with running("0.13.0", data) as old, blocking.connect(old.nameserver) as mq:
+        consume_one(mq, "a")
         (balance,) = lag_of(old.nameserver)["balances"]
-        assert (balance["done"], balance["filtered"], balance["unknown"]) == (2, 2, 0)
+        assert (balance["done"], balance["filtered"], balance["unknown"]) == (3, 3, 0)
+    # Its tags are not known any more, which must not make `start="first"` repeat their messages.
+    with (
+        running(__version__, data) as new,
+        blocking.connect(new.nameserver) as mq,
+        mq.subscribe("t", group="g", filter="a", start="first") as messages,
+    ):
+        mq.send("t", "last", tag="a")
+        assert next(messages).body == b"last"

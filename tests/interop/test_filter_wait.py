@@ -1,4 +1,4 @@
-"""Real clients deploy a wider filter, and roll it back, in a group with a filter wait.
+"""Real clients deploy a wider filter, roll it back and deploy it again, with no setting.
 
 The deployments mostly wait, so all that were selected run at the same time on one cluster.
 """
@@ -12,20 +12,13 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-import trio
 
-from broker_trio import connect
-from broker_trio.broker.consume.sorting import MEMBER_LEFT
 from broker_trio.client.admin.dead_letters import cause_of
-from broker_trio.client.consume.options import ConsumerOptions
-from broker_trio.client.consume.tag_filter import filters_of
 from broker_trio.model.codes import RequestCode
-from broker_trio.model.group import FILTER_WAIT
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.pop.bodies import POP, RequestMode
 from tests.interop import raw
-from tests.interop.clusters import PATIENT
 from tests.interop.go_programs import go_program
 from tests.interop.promises import clients
 from tests.interop.promises.promise import Kind
@@ -33,8 +26,9 @@ from tests.interop.promises.trial import PAUSE_S, Site, Trial, list_bodies
 from tests.waiting import leave_time_for, wait_for
 
 QUEUES = 4
-PATIENCE_S = 150  # A rollback waits for 45 s, after a gRPC client has taken 20 s to close.
+PATIENCE_S = 150  # A gRPC client takes 20 s to close, and its reservations last a minute.
 AT_ONCE = 8
+BOTH = ("placed", "refunded")
 TAGS = ({"tags": "placed"}, {"tags": "placed||refunded"})
 SQL = ({"sql": "TAGS = 'placed'"}, {"sql": "TAGS IN ('placed', 'refunded')"})
 KINDS = {
@@ -89,36 +83,66 @@ class Deployment:
         self._directory = directory
         self._client = client
         self._stack = stack
-        self._trial = Trial(site, KINDS[client])
+        self.trial = Trial(site, KINDS[client])
         self.sent: dict[str, str] = {}  # message ids by body
+        self.assigned: list[str] = []  # what consumers with `assign` have got
 
-    def begin(self, filters: tuple[dict[str, str], ...], wait_s: int = 600) -> list[Any]:
-        """Start both members, and send to all queues once the broker knows that they differ."""
-        trial = self._trial
-        trial.create(queues=QUEUES)
-        attributes = {f"+{FILTER_WAIT}": str(wait_s)}
-        trial.mq.wait(trial.admin.groups.change, trial.group, {}, attributes=attributes)
+    def create(self) -> None:
+        self.trial.create(queues=QUEUES)
         if self._client == "java-pop":
-            mode = encode_body(RequestMode(trial.topic, trial.group, POP), Serialize.JSON)
-            with raw.connected(self._site.broker) as broker:
-                assert broker.ask(RequestCode.SET_MESSAGE_REQUEST_MODE, {}, mode).code == 0
-        members = [self._start(number, one) for number, one in enumerate(filters)]
-        until(self._describe_difference, lambda: "members that differ")
+            self.let_pop(self.trial.topic)
+
+    def let_pop(self, topic: str) -> None:
+        mode = encode_body(RequestMode(topic, self.trial.group, POP), Serialize.JSON)
+        with raw.connected(self._site.broker) as broker:
+            assert broker.ask(RequestCode.SET_MESSAGE_REQUEST_MODE, {}, mode).code == 0
+
+    def ask_java(self, command: str, **options: object) -> Any:
+        words = [self.trial.group, self.trial.topic]
+        asked = self._site.remoting.request(
+            command, *words, namesrv=self._site.nameserver, **options
+        )
+        return asked.result(PATIENCE_S)
+
+    def assign_until_consumed(self, wanted: str) -> None:
+        def list_got() -> list[str]:
+            got = self._site.remoting.request("got", self.trial.group, count=0, ms=0)
+            return [one["body"] for one in got.result(PATIENCE_S)]
+
+        self.ask_java("assign", filter=wanted)
+        due = self.list_tagged(*wanted.split("||")) - set(self.assigned)
+        until(lambda: set(list_got()) >= due, list_got)
+        self.trial.wait_until_consumed()
+        self.assigned += list_got()
+        self._site.remoting.request("enough", self.trial.group).result(PATIENCE_S)
+        until(lambda: not self.is_online(), lambda: "the consumer's end")
+
+    def is_online(self) -> bool:
+        return (
+            self.trial.mq.wait(self.trial.admin.connections.consumers, self.trial.group) is not None
+        )
+
+    def begin(self, filters: tuple[dict[str, str], ...]) -> list[Any]:
+        """Start both members, and send to all queues once the broker knows that they differ."""
+        self.create()
+        members = [self.start(number, one) for number, one in enumerate(filters)]
+        until(self.describe_difference, lambda: "members that differ")
         leave_time_for("the rebalance", 3)
         for tag in ("placed", "refunded", "noise") * 3:
             for queue_id in range(QUEUES):
-                self._send(tag, queue_id)
+                self.send(tag, queue_id)
         leave_time_for("the old member to skip and commit", 7)
         return members
 
-    def _send(self, tag: str, queue_id: int) -> None:
-        trial = self._trial
+    def send(self, tag: str, queue_id: int) -> str:
+        trial = self.trial
         body = f"{tag}-{queue_id}-{len(self.sent):02}"
         queue = trial.mq.wait(trial.mq.client.pull("inspector").queues, trial.topic)[queue_id]
         self.sent[body] = trial.mq.send(trial.topic, body, tag=tag, queue=queue).message_id
+        return body
 
-    def _start(self, number: int, wanted: dict[str, Any]) -> Any:
-        trial = self._trial
+    def start(self, number: int, wanted: dict[str, Any]) -> Any:
+        trial = self.trial
         site = self._site
         member: GoMember | JavaMember
         if self._client.startswith("go"):
@@ -128,7 +152,7 @@ class Deployment:
             member = GoMember([str(go_program("member")), *words], output)
         elif self._client == "java-pop":
             settings = clients.ConsumerSettings(
-                topic=trial.topic, group=trial.group, pops=True, **wanted
+                group=trial.group, pops=True, **{"topic": trial.topic} | wanted
             )
             member = JavaMember(clients.RemotingConsumer(site.remoting, site.nameserver, settings))
         else:
@@ -136,8 +160,8 @@ class Deployment:
             member = JavaMember(trial.start_consumer(is_ordered=is_ordered, **wanted))
         return self._stack.enter_context(closing(member))
 
-    def _describe_difference(self) -> str | None:
-        trial = self._trial
+    def describe_difference(self) -> str | None:
+        trial = self.trial
         online = trial.mq.wait(trial.admin.connections.consumers, trial.group)
         return online and online.disagreement
 
@@ -145,10 +169,10 @@ class Deployment:
         return {body for body in self.sent if body.startswith(tags)}
 
     def read_dead_letters(self) -> dict[str, str]:
-        return {one.body.decode(): cause_of(one) for one in self._trial.read_dead_letters()}
+        return {one.body.decode(): cause_of(one) for one in self.trial.read_dead_letters()}
 
     def list_called_consumed(self) -> set[str]:
-        trial = self._trial
+        trial = self.trial
         consumed = set()
         for body, message_id in self.sent.items():
             find = trial.admin.messages.by_key
@@ -184,25 +208,54 @@ def deploy_in_order(deployment: Deployment) -> None:
 def roll_back(deployment: Deployment) -> None:
     old, new = deployment.begin(TAGS)
     new.close()
-    left = deployment.list_tagged("placed", "refunded") - set(new.list_bodies())
-    assert left & deployment.list_tagged("refunded")
-
-    def list_finished() -> set[str]:
-        return {*old.list_bodies(), *deployment.read_dead_letters()}
-
-    until(lambda: list_finished() >= left, lambda: sorted(left - list_finished()))
-    refunds = left & deployment.list_tagged("refunded")
-    assert deployment.read_dead_letters() == dict.fromkeys(refunds, MEMBER_LEFT)
-
-
-def deploy_without_a_wait(deployment: Deployment) -> None:
-    """This shows that the other deployments would lose messages, and that tools then say so."""
-    old, new = deployment.begin(TAGS, wait_s=0)
+    missed = {deployment.send(tag, queue_id) for tag in BOTH for queue_id in range(QUEUES)}
+    placed = deployment.list_tagged("placed") - set(new.list_bodies())
+    until(lambda: set(old.list_bodies()) >= placed, lambda: placed - set(old.list_bodies()))
+    deployment.trial.wait_until_consumed()
     old.close()
-    leave_time_for("the new member to take all queues", 7)
-    handled = {*old.list_bodies(), *new.list_bodies()}
-    assert deployment.list_tagged("refunded") - handled
-    assert deployment.list_called_consumed() == handled
+    refunds = deployment.list_tagged("refunded") - set(new.list_bodies())
+    assert refunds & missed
+    again = deployment.start(2, TAGS[1])
+    until(lambda: set(again.list_bodies()) >= refunds, lambda: refunds - set(again.list_bodies()))
+    deployment.trial.wait_until_consumed()
+    assert set(again.list_bodies()) <= deployment.list_tagged("refunded")
+    assert deployment.read_dead_letters() == {}
+    assert deployment.list_called_consumed() <= deployment.list_tagged(*BOTH)
+
+
+def pull_beside_a_heartbeat_for_all(deployment: Deployment) -> None:
+    """`DefaultMQPullConsumer` names `*` in its heartbeat, whatever its pulls select."""
+    deployment.create()
+    for tag in ("refunded", "placed") * 2:
+        deployment.send(tag, 0)
+    for tag in BOTH:
+        pulled = deployment.ask_java("pull", filter=tag)
+        assert {one["body"] for one in pulled} == deployment.list_tagged(tag)
+    assert deployment.read_dead_letters() == {}
+
+
+def assign_with_a_filter(deployment: Deployment) -> None:
+    """The lite pull consumer names no filter in its heartbeat for queues that it assigns itself."""
+    deployment.create()
+    for wanted in ("placed||refunded", "placed", "placed||refunded"):
+        for tag in BOTH * 2:
+            deployment.send(tag, 0)
+        deployment.assign_until_consumed(wanted)
+    assert sorted(deployment.assigned) == sorted(deployment.sent)
+
+
+def pop_different_topics(deployment: Deployment) -> None:
+    """Their heartbeats say `CONSUME_PASSIVELY`, like those of members that share queues."""
+    deployment.create()
+    trial = deployment.trial
+    other = f"{trial.topic}-other"
+    trial.mq.wait(trial.admin.topics.create, other, {})
+    deployment.let_pop(other)
+    members = [deployment.start(0, TAGS[0]), deployment.start(1, {"topic": other})]
+    deployment.send("placed", 0)
+    trial.mq.send(other, "other")
+    until(lambda: all(one.list_bodies() for one in members), lambda: "a message for each")
+    until(lambda: not deployment.describe_difference(), deployment.describe_difference)
 
 
 class Case(NamedTuple):
@@ -220,9 +273,10 @@ CASES = {
         for client in KINDS.keys() - {"java-orderly", "go-untyped"}
     },
     "java-orderly": Case("java-orderly", deploy_in_order),
-    "java-rollback": Case("java", roll_back),
-    "go-rollback": Case("go", roll_back),
-    "java-without-a-wait": Case("java", deploy_without_a_wait),
+    **{f"{client}-rollback": Case(client, roll_back) for client in KINDS.keys() - {"go-untyped"}},
+    "java-pull": Case("java", pull_beside_a_heartbeat_for_all),
+    "java-assign": Case("java", assign_with_a_filter),
+    "java-pop-topics": Case("java-pop", pop_different_topics),
 }
 
 
@@ -249,19 +303,3 @@ def results(request, tmp_path_factory) -> Iterator[dict[str, Future[None]]]:
 @pytest.mark.parametrize("name", sorted(CASES))
 def test_no_wanted_message_is_skipped_unnoticed(results, name):
     assert results[name].result() is None
-
-
-def test_broker_of_apache_serves_a_member_that_asks_for_a_filter_wait(apache, topic, group):
-    filters = filters_of(topic, "placed")
-    options = ConsumerOptions(
-        group=group, filters=filters, start="first", asks_for_filter_wait=True
-    )
-
-    async def consume() -> bytes:
-        async with connect(apache.nameserver, **PATIENT) as mq:
-            await mq.send(topic, "one", tag="placed")
-            with trio.fail_after(PATIENCE_S):
-                async with mq.subscribe_with(options) as messages, await anext(messages) as message:
-                    return message.body
-
-    assert trio.run(consume) == b"one"

@@ -9,8 +9,7 @@ the known ones.
 
 from typing import Final
 
-from broker_trio.broker.consume.known_filters import decode_filters
-from broker_trio.model.group import DIFFERING_FILTERS, PAUSED_SINCE
+from broker_trio.model.group import PAUSED_SINCE
 from broker_trio.model.settings.attribute_values import (
     GROUP_VALUES,
     TOPIC_VALUES,
@@ -20,12 +19,8 @@ from broker_trio.model.settings.attribute_values import (
 )
 
 OF_TOPICS: Final = TOPIC_VALUES
-# Brokers set the last two themselves. A tool sends them back when it copies a group.
-OF_GROUPS: Final[dict[str, Values]] = {
-    **GROUP_VALUES,
-    PAUSED_SINCE: range(10**18),
-    DIFFERING_FILTERS: decode_filters,
-}
+# Brokers set the last one themselves. A tool sends it back when it copies a group.
+OF_GROUPS: Final[dict[str, Values]] = {**GROUP_VALUES, PAUSED_SINCE: range(10**18)}
 
 
 def merged_attributes(

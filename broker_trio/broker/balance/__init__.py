@@ -12,6 +12,6 @@ Two sources feed a balance (broker/groups/ keeps the tallies):
     delay levels, timers, retry and                              ├─▶ balances.py ─▶ lag, overview,
     dead-letter topics ────────────────▶ copies.py: by origin ───┘                  metrics
 
-wanted.py decides which messages a group still wants.
+wanted.py decides which messages a group still wants. expiring_tags.py counts what a tag loses.
 docs/operating/balance.md says what each state means.
 """

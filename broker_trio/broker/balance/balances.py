@@ -77,7 +77,7 @@ class GroupCopies:
     dismissed: Counter[str] = field(default_factory=Counter)  # of `dead`
     dead_deleted: int = 0
     uncounted: int = 0  # an upper bound of further retries that wait for their delay
-    unproven: int = 0  # retries that were skipped, or passed without a recorded delivery
+    unproven: int = 0  # retries that were skipped or missed, or passed without a recorded delivery
 
 
 @final
@@ -273,7 +273,8 @@ class Balances:
         self._count_pop_retries(group, sheets, copies)
         for topic, sheet in sheets.items():
             if names.is_retry(topic):
-                copies.unproven += sum(sheet.total.skipped.values()) + sheet.total.unobserved
+                total = sheet.total
+                copies.unproven += sum(total.skipped.values()) + total.unobserved + total.filtered
         copies.dead = self._count_stored(names.TOOL_GROUP, dlq_topic)
         if copies.dead:
             copies.dismissed = self._count_dismissed(dlq_topic)

@@ -10,23 +10,27 @@ The states lie along the queue's offsets as follows, for a group that pulls and 
 
 `offset` is that of the group's first unconsumed message (wanted.py). Later messages that the
 group's filter rejects count as in flight or waiting until that one is consumed. Under pop, `cursor`
-is the queue's cursor (broker/pop/).
+is the queue's cursor (broker/pop/). While a selected tag catches up (broker/groups/tags.py), the
+filtered messages that it may have missed count as waiting, which is an estimate.
 
 The counts before the offset come from the queue's tally. balances.py adds up the queues of a topic.
 """
 
 from typing import Final, NamedTuple
 
-from broker_trio.broker.balance.wanted import find_first_wanted
+from broker_trio.broker.balance.wanted import find_first_unpassed
 from broker_trio.broker.groups.collaborators import PopProgress
 from broker_trio.broker.groups.offsets import NONE, ConsumerOffsets
 from broker_trio.broker.groups.queue_tally import QueueTally
+from broker_trio.broker.groups.tags import TopicTags
 from broker_trio.store.queues.consume_queue import ConsumeQueue
-from broker_trio.wire.balance import Balance
+from broker_trio.wire.balance import UNSELECTED, Balance
 
 FILTERED_OR_DONE: Final = ("filtered", "done")
 SKIPPED_OR_DONE: Final = ("skipped", "done")
+MISSED_OR_NOT: Final = ("waiting", "filtered", "done")
 IN_FLIGHT_OR_WAITING: Final = ("in_flight", "waiting")
+SHOWN_CHARS_MAX: Final = 100  # of a tag's expression
 
 
 class QueueProgress(NamedTuple):
@@ -39,10 +43,11 @@ class QueueProgress(NamedTuple):
     end: int
     popped: PopProgress | None
     is_read_here: bool  # this process knows of the group's pulls or pops
+    missed: int  # an upper bound of the messages before `offset` that selected tags have missed
 
     @property
     def waiting(self) -> int:
-        return self.end - self.waiting_from
+        return self.end - self.waiting_from + self.missed
 
     @property
     def in_flight(self) -> int:
@@ -62,7 +67,7 @@ def find_progress(offsets: ConsumerOffsets, group: str, queue: ConsumeQueue) -> 
     first = min(queue.min_offset, end)
     reads = offsets.tallies.find_reads(key, queue.queue_id)
     tally = offsets.tallies.find(key, queue.queue_id) or QueueTally(queue.queue_id)
-    offset = find_first_wanted(offsets, group, queue)
+    offset = find_first_unpassed(offsets, group, queue)
     if offsets.query_chosen(group, queue.topic, queue.queue_id) == NONE:
         # No consumer has committed in this queue yet, so count as if the group started at `offset`.
         tally = offsets.tallies.plan_start(key, queue.queue_id, offset)
@@ -77,7 +82,16 @@ def find_progress(offsets: ConsumerOffsets, group: str, queue: ConsumeQueue) -> 
         pulled = min(max(reads.end, offset), end)
     waiting_from = max(pulled, first)
     is_read_here = popped is not None or reads is not None
-    return QueueProgress(tally, offset, pulled, waiting_from, end, popped, is_read_here)
+    stop = max(offsets.limit_to_stops(group, queue.topic, queue.queue_id, offset), first)
+    missed = _count_missed(tally, stop, offset) if stop < offset else 0
+    return QueueProgress(tally, offset, pulled, waiting_from, end, popped, is_read_here, missed)
+
+
+def _count_missed(tally: QueueTally, stop: int, offset: int) -> int:
+    """Return how many messages a tag may have missed between its stop and the group's offset."""
+    seen, unseen = tally.count_passed(offset)
+    is_counted = stop >= tally.counted_from and seen and not tally.has_gap
+    return min(offset - stop, tally.filtered + unseen) if is_counted else offset - stop
 
 
 def queue_balance(
@@ -93,6 +107,8 @@ def queue_balance(
         retry_leases=progress.retry_leases,
     )
     _add_tally(balance, progress)
+    if (tags := offsets.tags.find(group, queue.topic)) is not None:
+        _add_tags(balance, progress, tags, queue)
     deleted = progress.waiting_from - progress.pulled
     deleted -= progress.tally.skipped_within(progress.pulled, progress.waiting_from)
     if has_left:
@@ -105,6 +121,24 @@ def queue_balance(
         # The members may have pulled before a restart, or from the other replica.
         balance.mark_estimates(IN_FLIGHT_OR_WAITING, balance.waiting)
     return balance
+
+
+def _add_tags(
+    balance: Balance, progress: QueueProgress, tags: TopicTags, queue: ConsumeQueue
+) -> None:
+    """Take the missed messages that wait or have expired out of the filtered ones."""
+    expired = tags.expired.get(queue.queue_id, 0)
+    if expired:
+        balance.skipped[UNSELECTED] = expired
+    if expired or progress.missed:
+        balance.filtered = max(balance.filtered - expired - progress.missed, 0)
+        balance.mark_estimates(MISSED_OR_NOT, progress.missed)
+    if balance.filtered:
+        balance.unselected_tags = frozenset(
+            tag.expression[:SHOWN_CHARS_MAX]
+            for tag, stop in tags.find_stops(queue.queue_id).items()
+            if stop < progress.tally.filtered_to and not tags.states[tag].is_selected
+        )
 
 
 def _add_tally(balance: Balance, progress: QueueProgress) -> None:

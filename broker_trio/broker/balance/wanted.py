@@ -8,7 +8,8 @@ Three modules use this one answer, so that the lag, its age and retention agree:
 
 A group wants the topics that it subscribes to or has offsets in, unless its members show that it
 has left one. In each readable queue it wants the messages from its offset on, without those that
-its filter has rejected right behind that offset. A message is wanted in case of doubt.
+its filter has rejected right behind that offset, and those that a selected tag has missed. A
+message is wanted in case of doubt.
 """
 
 from collections.abc import Iterable
@@ -33,6 +34,17 @@ def find_first_wanted(
     offsets: ConsumerOffsets, group: str, queue: ConsumeQueue, *, queue_start: int | None = None
 ) -> int:
     """Return the offset of the group's first unconsumed message, which may have been deleted.
+
+    A tag that its members select may have to catch up from an earlier one than the group's own.
+    """
+    offset = find_first_unpassed(offsets, group, queue, queue_start=queue_start)
+    return offsets.limit_to_stops(group, queue.topic, queue.queue_id, offset)
+
+
+def find_first_unpassed(
+    offsets: ConsumerOffsets, group: str, queue: ConsumeQueue, *, queue_start: int | None = None
+) -> int:
+    """Return the offset of the first message that the group has not passed.
 
     That is its committed offset, moved past the messages that the queue's tally shows as filtered
     out. Without a commit it is where a connected member began to pull, or else the queue's start.

@@ -19,10 +19,7 @@ from broker_trio.broker.consume.subscriptions import (
 )
 from broker_trio.model.subscription import SubscriptionData
 from broker_trio.remoting.dispatch import Caller, Session
-from broker_trio.wire.bodies.heartbeat import (
-    CONSUME_POP,
-    ConsumerData,
-)
+from broker_trio.wire.bodies.heartbeat import ConsumerData
 
 log = structlog.get_logger()
 
@@ -66,15 +63,19 @@ class OnlineGroup(msgspec.Struct):
     disagreed: bool = False  # as last logged
     notifications: int = 0  # notifications since `notified_since` (monotonic seconds)
     notified_since: float = float("-inf")
-    asks_for_filter_wait: bool = False  # A member has, since the group was last without members.
     # filter_waits.py sets the following.
     filter_wait_s: int = 0
     waited_s: float | None = None  # the longest present wait of a queue for another member
-    turn: frozenset[str] | None = None  # If set, only members with these topics get queues.
+    turn: VariantKey | None = None  # If set, only the members of this variant get queues.
 
     @property
     def is_broadcasting(self) -> bool:
         return self.message_model == "BROADCASTING"
+
+    @property
+    def pops(self) -> bool:
+        """Whether all members pop, so that no queue belongs to one of them."""
+        return all(variant.pops for variant in self.variants.values())
 
     @property
     def disagrees(self) -> bool:
@@ -82,7 +83,7 @@ class OnlineGroup(msgspec.Struct):
 
         Broadcasting members may differ, as long as each pull brings its own filter.
         """
-        if len(self.variants) > 1 and self.consume_type == CONSUME_POP:  # no queue is left out
+        if len(self.variants) > 1 and self.pops:  # no queue is left out
             filters = {one for key in self.variants for one in key.filters}
             return len(filters) > len({topic for topic, _ in filters})
         return len(self.variants) > 1 and (
@@ -94,13 +95,13 @@ class OnlineGroup(msgspec.Struct):
         """The topics of all members; `subscriptions` has only those of the last heartbeat."""
         if len(self.variants) <= 1:
             return self.subscriptions
-        return {one.topic for variant in self.variants.values() for one in variant.subscriptions}
+        return {topic for variant in self.variants.values() for topic in variant.subscriptions}
 
     def is_resting(self, channel: Channel) -> bool:
-        """Whether a member gets no queues, because members with other topics have their turn."""
+        """Whether a member gets no queues, because members that differ from it have their turn."""
         if self.turn is None or channel.variant is None:
             return False
-        return channel.variant.key.topics != self.turn
+        return channel.variant.key != self.turn
 
     def disagreement(self) -> str | None:
         """How the members differ, and what waits for that, in one line; None if neither."""
@@ -117,9 +118,7 @@ class OnlineGroup(msgspec.Struct):
                 f"a queue has waited {waited_s:.0f} s of {self.filter_wait_s} s for a member that "
                 "wants its messages"
             )
-        outcome = "messages become dead letters"
-        if self.turn is not None:
-            outcome = "members with different topics take turns"
+        outcome = "messages no longer wait" if self.turn is None else "the members take turns"
         return f"the filter wait of {self.filter_wait_s} s is over, so {outcome}"
 
     def _describe_members(self) -> str:

@@ -11,6 +11,7 @@ from typing import Any, Final, final
 from broker_trio.broker.confirming import ChangeConfirmer
 from broker_trio.broker.consume.loss_guard import LossGuard
 from broker_trio.broker.consume.sessions import Sessions
+from broker_trio.broker.consume.tag_reads import GroupQueue, TagReads
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.groups.peer_starts import PeerStarts
 from broker_trio.broker.groups.topic_starts import TopicStarts
@@ -50,6 +51,7 @@ class OffsetRequests:
         store: Store,
         *,
         sessions: Sessions,
+        tags: TagReads,
         locks: Locks,
         losses: LossGuard,
         starts: TopicStarts,
@@ -64,6 +66,7 @@ class OffsetRequests:
         self._groups = groups
         self._store = store
         self._sessions = sessions
+        self._tags = tags
         self._locks = locks
         self._starts = starts
         self._peers = peers
@@ -79,9 +82,7 @@ class OffsetRequests:
                   processor="offset"),
         )  # fmt: skip
 
-    def query(
-        self, _request: Request, header: QueryConsumerOffsetRequestHeader
-    ) -> Response | Later:
+    def query(self, request: Request, header: QueryConsumerOffsetRequestHeader) -> Response | Later:
         """QUERY_CONSUMER_OFFSET (14): the committed offset, or else where the group goes on.
 
         QUERY_NOT_FOUND (22) lets the client choose its start. A tool that only wants to see the
@@ -90,6 +91,9 @@ class OffsetRequests:
         """
         group = header.consumer_group
         offset = self._offsets.query_chosen(group, header.topic, header.queue_id)
+        queue_name = GroupQueue(group, header.topic, header.queue_id)
+        if (start := self._tags.find_start(request.session, queue_name, offset)) < offset:
+            return _build_offset_response(start)  # The member's tags have missed messages.
         if offset >= 0 and header.find_start:
             pulled = self._offsets.query_last_read(group, header.topic, header.queue_id)
             found = QueryConsumerOffsetResponseHeader(offset=offset, pulled_offset=pulled)
@@ -184,7 +188,7 @@ class OffsetRequests:
             )
         end = self._store.queues.max_offset(topic, queue_id)
         offset = self._losses.limit_commit(request.session, header)
-        if not self._offsets.commit_within(group, topic, queue_id, offset, end):
+        if not self._tags.commit(request.session, group, topic, queue_id, offset, end):
             self._push_reset(request, header)
             return Response(remark="a server-side reset of this queue is pending")
         response = Response()

@@ -14,8 +14,8 @@ work the fair scheduler of connections does not limit.
 If a group changed a filter while its pull waited, the response asks for a pull at the same offset
 again. A response by the old filter would move it past messages that the new one wants.
 
-While a group with a filter wait has several filters (filter_waits.py), its pulls are read in a task
-and sorted. One that stops before another member's message is held like that of a paused group.
+A pull that has to be sorted (tag_reads.py) is read in a task, and at the master if there is one.
+If it stops before another member's message, it is held like that of a paused group.
 
 The pull of a paused group commits its offset, and is held as if its queue had no more messages. It
 never reads afterwards, so that the next pull obeys a reset that was made during the pause.
@@ -33,11 +33,10 @@ import msgspec
 import trio
 
 from broker_trio.broker.config import BrokerConfig, Settings
-from broker_trio.broker.consume.filter_waits import FilterWaits
+from broker_trio.broker.confirming import ChangeConfirmer
+from broker_trio.broker.consume.filter_waits import ReadQueue
 from broker_trio.broker.consume.held_pulls import PAUSED_OFFSET, HeldPull, HeldPulls
-from broker_trio.broker.consume.known_filters import GroupFilters, ReadQueue
 from broker_trio.broker.consume.loss_guard import LossGuard
-from broker_trio.broker.consume.members import OnlineGroup
 from broker_trio.broker.consume.reading import (
     BACKLOG_MIN,
     BROADCASTING,
@@ -51,10 +50,10 @@ from broker_trio.broker.consume.reading import (
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sorting import MessageSorter
 from broker_trio.broker.consume.sql_filters import SqlFilters
+from broker_trio.broker.consume.tag_reads import SortedPull, TagReads
 from broker_trio.broker.counters import BrokerStats
 from broker_trio.broker.groups.offsets import NONE, ConsumerOffsets
 from broker_trio.broker.groups.queue_tally import Wanted
-from broker_trio.broker.pair.acks import REMARKS, AckOutcome
 from broker_trio.broker.pair.slave_reads import (
     REDIRECT_MS,
     STAY_SHARE,
@@ -65,7 +64,7 @@ from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import is_paused
-from broker_trio.model.names import is_retry
+from broker_trio.model.names import retry_topic
 from broker_trio.model.subscription import TAG, SubscriptionData
 from broker_trio.remoting.dispatch import PARKED, Later, Parked, Request, Response, Route
 from broker_trio.runtime.pauses.loop_lag import LoopLag
@@ -90,6 +89,7 @@ SHORT_POLL_MS: Final = 1_000  # the longest hold while long polling is off
 STOPPED_POLL_MS: Final = 2_000  # the longest hold before a message that waits for another member
 PAUSED: Final = "the group is paused"
 STOPPED: Final = "the next message waits for a member whose filter selects it"
+MISSED: Final = "a tag of this filter has missed earlier messages"
 BACKLOG_READS_MAX: Final = 32  # concurrent backlog reads; each takes time in every loop iteration
 DISK_READS_WHEN_LOADED: Final = 8  # pulls waiting for the disk at which the broker counts as loaded
 
@@ -129,7 +129,8 @@ class PullRequests:
         offsets: ConsumerOffsets,
         losses: LossGuard,
         sessions: Sessions,
-        waits: FilterWaits,
+        tags: TagReads,
+        confirmer: ChangeConfirmer,
         held: HeldPulls,
         sql: SqlFilters,
         stats: BrokerStats,
@@ -145,7 +146,8 @@ class PullRequests:
         self._offsets = offsets
         self._losses = losses
         self._sessions = sessions
-        self._waits = waits
+        self._tags = tags
+        self._confirmer = confirmer
         self._held = held
         self._sql = sql
         self._stats = stats
@@ -175,11 +177,9 @@ class PullRequests:
         topic = header.topic
         queue_id = header.queue_id
         config = self._reader.check(group, topic, queue_id, create=True)
-        filters = self._waits.find(config)
-        subscription = self._find_subscription(
-            request, header, filters, broadcast=config.consume_broadcast_enable
+        subscription, wanted = self._find_filter(
+            request, header, broadcast=config.consume_broadcast_enable
         )
-        wanted = wanted_by(subscription)
         paused = is_paused(config)
         reset_offset = self._offsets.redirect_pull(
             group, topic, queue_id, header.queue_offset, is_paused=paused
@@ -187,6 +187,7 @@ class PullRequests:
         if reset_offset is not None:  # An operator has reset the offset; the consumer must follow.
             return self._respond_with_reset(header, reset_offset)
         queue_end = self._store.queues.max_offset(topic, queue_id)
+        sorted_pull = self._tags.open_pull(request.session, header, subscription)
         self._commit_offset(request, header, queue_end)
         if (rewound := self._respond_after_loss(request, header)) is not None:
             return rewound
@@ -195,12 +196,8 @@ class PullRequests:
             if may_hold:
                 return self._hold_pull(request, header, None, standstill=PAUSED)
             return self._respond_in_place(header, PAUSED)
-        if filters is not None:
-            sorter = self._waits.make_sorter(filters, request.session, subscription)
-            if sorter is not None:
-                return partial(
-                    self._read_sorted, request, header, wanted, sorter, may_hold=may_hold
-                )
+        if sorted_pull is not None:
+            return self._serve_sorted(request, header, wanted, sorted_pull, may_hold=may_hold)
         # Most pulls of a consumer that keeps up find nothing, so they are held without a read. One
         # with an SQL92 filter is read anyway, because that compiles the filter.
         if may_hold and header.queue_offset == queue_end and not isinstance(wanted, str):
@@ -208,22 +205,20 @@ class PullRequests:
             return self._hold_pull(request, header, wanted)
         return self._read_messages(request, header, wanted, may_hold=may_hold)
 
-    def _find_subscription(
-        self,
-        request: Request,
-        header: PullMessageRequestHeader,
-        filters: GroupFilters | None,
-        *,
-        broadcast: bool,
-    ) -> SubscriptionData:
-        """Return the subscription that the pull brings, or else that of the group's heartbeats.
+    def _find_filter(
+        self, request: Request, header: PullMessageRequestHeader, *, broadcast: bool
+    ) -> tuple[SubscriptionData, Wanted]:
+        """Return the subscription of a pull or of its member's heartbeat, and the filter to use.
 
-        `broadcast` says whether the group may broadcast. A pull names the version of its
-        subscription. If the heartbeats have brought only an older one, a pull by tags gets all
-        messages, and one with an SQL92 filter is refused.
+        `broadcast` says whether the group may broadcast. Another member's subscription is never
+        used: the client would drop the tags that it does not know, and commit past them. A pull
+        names the version of its subscription. If the heartbeats have brought only an older one, a
+        pull by tags gets all messages, and one with an SQL92 filter is refused.
         """
+        topic = header.topic
         if header.sys_flag & SUBSCRIPTION:
-            return parse_subscription(header.topic, header.subscription, header.expression_type)
+            brought = parse_subscription(topic, header.subscription, header.expression_type)
+            return brought, wanted_by(brought)
         group = self._sessions.consumer_group(header.consumer_group)
         if group is None:
             raise Refused(
@@ -235,55 +230,35 @@ class PullRequests:
                 BROADCASTING,
                 f"group {header.consumer_group} may not broadcast (consumeBroadcastEnable)",
             )
-        group.shares_filter = True  # Members with different filters then affect each other.
-        if filters is not None or len(group.variants) > 1:
-            own = self._find_own_subscription(request, header.topic, group, filters)
-            if own is not None:
-                return own
-        subscription = group.subscriptions.get(header.topic)
-        if subscription is None:
+        group.shares_filter = True
+        own = self._sessions.require_variant(group.name, request.session).subscriptions.get(topic)
+        if own is None and topic == retry_topic(group.name):
+            own = SubscriptionData(topic)  # Only some clients name it in their heartbeats.
+        if own is None:
             raise Refused(
                 ResponseCode.SUBSCRIPTION_NOT_EXIST,
-                f"group {header.consumer_group} has not subscribed to {header.topic}",
+                f"group {header.consumer_group} has not subscribed to {topic}",
             )
-        if subscription.sub_version >= header.sub_version:
-            return subscription
+        # Members have versions of their own, so only the newest one of members that agree counts.
+        newest = group.subscriptions.get(topic)
+        if len(group.variants) > 1 or newest is None or newest.sub_version >= header.sub_version:
+            return own, wanted_by(own)
         # Java's client may skip the heartbeat that brings a new version, and send the next in 30 s.
         # The old tags could skip messages. Clients check tags themselves, so they get all instead.
-        if subscription.expression_type == TAG and header.expression_type in (None, "", TAG):
-            return SubscriptionData(header.topic)
+        if own.expression_type == TAG and header.expression_type in (None, "", TAG):
+            return own, None
         raise Refused(
             ResponseCode.SUBSCRIPTION_NOT_LATEST,
             "the subscription known here is older than the request's",
         )
-
-    def _find_own_subscription(
-        self, request: Request, topic: str, group: OnlineGroup, filters: GroupFilters | None
-    ) -> SubscriptionData | None:
-        """Return the subscription of the member that pulls, or None if the group's one applies.
-
-        Without a filter wait that is so for SQL92, as in RocketMQ. Its own tags always apply, since
-        its client would drop any others without the broker's knowledge. Raises `Refused`.
-        """
-        if filters is None:
-            variant = self._sessions.find_variant(group.name, request.session)
-        else:
-            variant = self._sessions.require_variant(group.name, request.session)
-            if not filters.differs:
-                return None
-        if is_retry(topic):
-            return SubscriptionData(topic)
-        for own in () if variant is None else variant.subscriptions:
-            if own.topic == topic and (filters is not None or own.expression_type == TAG):
-                return own
-        return None
 
     def _commit_offset(
         self, request: Request, header: PullMessageRequestHeader, queue_end: int
     ) -> None:
         """Commit the offset that the pull brings, if any. One past the end would skip messages."""
         if header.sys_flag & COMMIT_OFFSET and header.commit_offset >= 0:
-            self._offsets.commit_within(
+            self._tags.commit(
+                request.session,
                 header.consumer_group,
                 header.topic,
                 header.queue_id,
@@ -311,8 +286,8 @@ class PullRequests:
                 self._read_from_disk, request, header, wanted, revision, may_hold=may_hold
             )
         if result.count:
-            return self._respond_with_messages(header, result, wanted)
-        response = self._build_empty_response(header, result, wanted)
+            return self._respond_with_messages(request, header, result, wanted)
+        response = self._build_empty_response(request, header, result, wanted)
         # A slave's queue may begin later than its master's. A pull before that beginning is sent to
         # the master at once, since no new message would help it.
         only_master_has_it = result.status is GetStatus.OFFSET_TOO_SMALL and self._redirects
@@ -334,10 +309,10 @@ class PullRequests:
         `revision` is that of the group's subscriptions, from which `wanted` was taken.
         """
         result = await self._wait_for_read(header, wanted)
-        if self._is_outdated(header, revision):
+        if self._is_outdated(request, header, revision):
             return self._respond_after_filter_change(header)
         if result.count:
-            return self._respond_with_messages(header, result, wanted)
+            return self._respond_with_messages(request, header, result, wanted)
         return self._respond_or_hold(request, header, result, wanted, may_hold=may_hold)
 
     async def _wait_for_read(self, header: PullMessageRequestHeader, wanted: Wanted) -> GetResult:
@@ -353,38 +328,75 @@ class PullRequests:
         finally:
             self._disk_reads -= 1
 
-    def _is_outdated(self, header: PullMessageRequestHeader, revision: int) -> bool:
-        """Return whether a pull that has waited would now be read with other filters."""
+    def _is_outdated(
+        self, request: Request, header: PullMessageRequestHeader, revision: int
+    ) -> bool:
+        """Return whether an unsorted pull that has waited would now be read with other filters."""
         if revision != self._sessions.revision(header.consumer_group):
             return True
-        config = self._groups.get(header.consumer_group)
-        return config is not None and self._waits.differs(config, header.topic)
+        return not self._tags.is_still_unsorted(request.session, header)
+
+    # -- pulls that are sorted --------------------------------------------------------------------
+
+    def _serve_sorted(
+        self,
+        request: Request,
+        header: PullMessageRequestHeader,
+        wanted: Wanted,
+        pull: SortedPull,
+        *,
+        may_hold: bool,
+    ) -> Response | Parked | Later:
+        """Return the task that reads and sorts, unless the consumer has to go elsewhere first."""
+        if isinstance(wanted, str):
+            self._sql.compile_selector(wanted)  # only to refuse a mistake in it
+        if self._redirects:
+            return self._respond_in_place(header, "only the master knows what its tags have missed")
+        if pull.moves_to is not None:
+            ext = self._build_ext_at(header, pull.moves_to)
+            return Response(ResponseCode.PULL_OFFSET_MOVED, MISSED, ext)
+        sorter = MessageSorter(pull.view, self._sql, self._clock)
+        queue = ReadQueue(header.topic, header.queue_id)
+        if pull.catches_up_to is None and not sorter.may_read(queue, header.queue_offset):
+            return self._stop_before_message(request, header, may_hold=may_hold)
+        return partial(self._read_sorted, request, header, wanted, pull, sorter, may_hold=may_hold)
 
     async def _read_sorted(
         self,
         request: Request,
         header: PullMessageRequestHeader,
         wanted: Wanted,
+        pull: SortedPull,
         sorter: MessageSorter,
         *,
         may_hold: bool,
     ) -> Response | Parked:
-        """Serve a pull of a group that has several filters. `wanted` is the pull's own."""
-        queue = ReadQueue(header.topic, header.queue_id)
-        if not sorter.begin_read(queue, header.queue_offset):
-            return self._stop_before_message(request, header, may_hold=may_hold)
-        joined = sorter.join_filters(queue)
-        result = await self._wait_for_read(header, joined)
-        if joined != sorter.join_filters(queue):
+        """Read and sort the messages of a pull. `wanted` is its own filter."""
+        if self._tags.is_unconfirmed(pull):
+            await self._confirmer.confirm_starts()
+        revision = self._sessions.revision(header.consumer_group)
+        seen = pull.view.selected | pull.view.awaited
+        codes = sorter.join_codes(seen if pull.catches_up_to is None else pull.behind)
+        result = await self._wait_for_read(header, codes)
+        is_same = revision == self._sessions.revision(header.consumer_group)
+        if not is_same or not self._tags.is_current(header, pull):
             return self._respond_after_filter_change(header)
-        passed, delivered = sorter.sort(queue, result)
-        if passed.count > len(delivered):
-            await self._confirm_dead_letters()
+        has_read = result.status in {GetStatus.FOUND, GetStatus.NO_MATCHED_MESSAGE}
+        if pull.catches_up_to is not None and has_read:
+            missed = sorter.matcher.select_missed(
+                result,
+                queue_id=header.queue_id,
+                wanted=pull.behind,
+                stops=pull.stops,
+                end=pull.catches_up_to,
+            )
+            return self._respond_with_missed(header, pull, missed)
+        passed = sorter.sort(ReadQueue(header.topic, header.queue_id), result)
+        if wanted is None and passed.count < result.count:
+            wanted = frozenset()  # The tally must not take a missed retry for a deleted one.
         if passed.count:
-            response = self._respond_with_messages(header, passed, wanted)
-            response.body = delivered
-            if not delivered:
-                response.code = ResponseCode.PULL_RETRY_IMMEDIATELY
+            response = self._respond_with_messages(request, header, passed, wanted)
+            response.ext = self._build_ext_at(header, passed.next_begin_offset)  # not at a slave
             return response
         if result.count and passed.next_begin_offset == header.queue_offset:
             return self._stop_before_message(request, header, may_hold=may_hold)
@@ -392,13 +404,15 @@ class PullRequests:
             request, header, passed, wanted, may_hold=may_hold, is_sorted=True
         )
 
-    async def _confirm_dead_letters(self) -> None:
-        """Wait until they are as durable as a send, before the consumer may commit past them."""
-        self._store.write_out()
-        outcome = await self._role.confirmed(self._store.log.max_offset)
-        if outcome is not AckOutcome.OK:
-            remark = f"the dead letters of the group's filter wait are {REMARKS[outcome]}"
-            raise Refused(ResponseCode.SYSTEM_ERROR, remark)
+    def _respond_with_missed(
+        self, header: PullMessageRequestHeader, pull: SortedPull, missed: GetResult
+    ) -> Response:
+        self._tags.note_missed(header, pull, missed)
+        ext = self._build_ext_at(header, missed.next_begin_offset)
+        if not missed.count:
+            return Response(ResponseCode.PULL_RETRY_IMMEDIATELY, missed.status.name, ext)
+        self._stats.got(header.topic, header.consumer_group, missed.count, missed.bytes)
+        return Response(ext=ext, body=missed.records, backlog_count=missed.count)
 
     def _stop_before_message(
         self, request: Request, header: PullMessageRequestHeader, *, may_hold: bool
@@ -420,7 +434,7 @@ class PullRequests:
         is_sorted: bool = False,
     ) -> Response | Parked:
         """Finish a pull whose read in a task has found no message."""
-        response = self._build_empty_response(header, result, wanted)
+        response = self._build_empty_response(request, header, result, wanted)
         if response.code != ResponseCode.PULL_NOT_FOUND or not may_hold or request.session.closed:
             return self._redirect_to_master(response)
         if self._store.queues.max_offset(header.topic, header.queue_id) != result.max_offset:
@@ -500,7 +514,7 @@ class PullRequests:
         config = self._reader.check(header.consumer_group, header.topic, header.queue_id)
         if is_paused(config):
             return self._respond_in_place(header, PAUSED)
-        if self._is_outdated(header, revision):
+        if self._is_outdated(request, header, revision):
             return self._respond_after_filter_change(header)
         if (rewound := self._respond_after_loss(request, header)) is not None:
             return rewound  # This broker was a slave when the pull came.
@@ -509,12 +523,13 @@ class PullRequests:
     # -- responding -------------------------------------------------------------------------------
 
     def _respond_with_messages(
-        self, header: PullMessageRequestHeader, result: GetResult, wanted: Wanted
+        self, request: Request, header: PullMessageRequestHeader, result: GetResult, wanted: Wanted
     ) -> Response:
         """Count the messages as delivered, and return the response that carries them."""
         group = header.consumer_group
         next_offset = result.next_begin_offset
         self._stats.got(header.topic, group, result.count, result.bytes)
+        self._tags.note_response(request.session, header, next_offset)
         reads = self._offsets.pulled(
             group, header.topic, header.queue_id, next_offset, header.queue_offset
         )
@@ -528,7 +543,7 @@ class PullRequests:
         return Response(ext=ext, body=result.records, backlog_count=backlog_count)
 
     def _build_empty_response(
-        self, header: PullMessageRequestHeader, result: GetResult, wanted: Wanted
+        self, request: Request, header: PullMessageRequestHeader, result: GetResult, wanted: Wanted
     ) -> Response:
         """Count a read that found no message, and tell the consumer where to go on.
 
@@ -547,6 +562,7 @@ class PullRequests:
             is_at_start = header.queue_offset == 0
             code = ResponseCode.PULL_NOT_FOUND if is_at_start else ResponseCode.PULL_OFFSET_MOVED
         elif next_offset > header.queue_offset:  # It passes filtered, deleted or damaged messages.
+            self._tags.note_response(request.session, header, next_offset)
             self._count_skipped(header, result, wanted)
         self._stats.totals.get_misses += 1
         ext = _build_ext(MASTER, next_offset, result.min_offset, result.max_offset)

@@ -34,6 +34,7 @@ from broker_trio.broker.consume.notifications import (
 from broker_trio.broker.consume.shared_ids import DisplacedConnection, DisplacedConnections
 from broker_trio.broker.consume.subscriptions import (
     Variant,
+    VariantKey,
     filter_key,
     variant_key,
 )
@@ -136,8 +137,8 @@ class Sessions:
         if variant is None:
             raise Refused(
                 ResponseCode.SUBSCRIPTION_NOT_EXIST,
-                f"this member of group {group} has not sent a heartbeat yet, and the group's "
-                "filter wait needs its own subscriptions",
+                f"this member of group {group} has not sent a heartbeat yet, so its filter "
+                "is not known",
             )
         return variant
 
@@ -254,10 +255,8 @@ class Sessions:
         variant = group.variants.get(key) or Variant(key)
         joined = self._join_consumer(group, channel, variant)
         self.subscription_bytes += weight - variant.weight
-        variant.subscriptions = subscriptions
+        variant.update(data, subscriptions, is_proxied=channel.proxied_from is not None)
         variant.weight = weight
-        variant.is_proxied = channel.proxied_from is not None
-        group.asks_for_filter_wait |= bool(data.asks_for_filter_wait)
         group.latest = variant
         group.fingerprint = fingerprint
         resubscribed = self._subscribe(group, subscriptions)
@@ -287,10 +286,10 @@ class Sessions:
         for hook in self.on_change:
             hook(group)
 
-    def give_turn(self, group: OnlineGroup, topics: frozenset[str] | None) -> None:
-        """Let only the members with these topics share the queues, or with None all members."""
-        if topics != group.turn:
-            group.turn = topics
+    def give_turn(self, group: OnlineGroup, variant: VariantKey | None) -> None:
+        """Let only the members of this variant share the queues, or with None all members."""
+        if variant != group.turn:
+            group.turn = variant
             self._notifier.notify(group)
 
     def _join_consumer(self, group: OnlineGroup, channel: Channel, variant: Variant) -> bool:
@@ -399,7 +398,7 @@ class Sessions:
             sub.topic: msgspec.structs.replace(
                 sub, sub_version=max(sub.sub_version, known.get(sub.topic, sub).sub_version)
             )
-            for sub in variant.subscriptions
+            for sub in variant.subscriptions.values()
         }
         self._revise(group)
 

@@ -1,44 +1,40 @@
-"""Decides what a pull or a pop does with each message, while its group has several filters.
+"""Decides what a pull or a pop does with each message, where the reader's filter alone cannot.
 
-The first row that applies decides. known_filters.py says when a filter is awaited or departed.
+A message that the group has not passed yet, or a redelivery, goes by the first row that applies.
+group_tags.py says which tags a reader selects, awaits and passes.
 
-    selected by           a new message                         a retry or a redelivery
-    the reader's filter   delivered                             delivered
-    an awaited filter     the read stops before it. Once the group's wait is over: a dead letter
-    a departed filter     a dead letter if it was stored        a dead letter
-                          while that filter was awaited
-    none                  filtered out                          delivered
+    the message has a tag that      it is
+    the reader selects              delivered
+    the reader awaits               left, and the read stops before it
+    the reader passes               missed: that tag gets it later
+    none of these                   filtered out, but a retry or a redelivery is delivered
 
 So a reader gets only what its own filter selects. That matters, because Java's and Go's clients
-compare the tags again, and commit past what they drop. Nothing overtakes a message that waits.
+compare the tags again, and commit past what they drop. Of the messages that the group has passed, a
+reader gets those that one of its tags has missed (broker/groups/tags.py).
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from enum import Enum, auto
-from typing import Final, NamedTuple, Protocol, final
+from functools import partial
+from typing import final
 
 import msgspec
-import structlog
 
-from broker_trio.broker.consume.known_filters import GroupFilters, QueueWait, ReadQueue
-from broker_trio.broker.consume.reading import codes_of
+from broker_trio.broker.consume.filter_waits import ReadQueue
+from broker_trio.broker.consume.group_tags import TagView
 from broker_trio.broker.consume.sql_filters import SqlFilters
-from broker_trio.broker.consume.subscriptions import FilterKey, VariantKey
-from broker_trio.broker.groups.queue_tally import Wanted
+from broker_trio.broker.groups.tags import Tag, TopicTags
 from broker_trio.model.errors import Refused
-from broker_trio.model.names import dlq_topic, is_retry
-from broker_trio.model.subscription import TAG, SubscriptionData
+from broker_trio.model.hashes import tags_code
+from broker_trio.model.names import retry_topic
+from broker_trio.model.subscription import ALL, TAG
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.log.reader import GetResult, GetStatus
 from broker_trio.store.log.sieve import WORK_MAX, work_of
+from broker_trio.wire.pop.handles import popped_topic
 from broker_trio.wire.records.properties import find_property
 from broker_trio.wire.records.record import queue_offset_of, stored_properties
-
-RECHECK_S: Final = 0.5  # A message that has stopped a reader is not read again any sooner.
-WAIT_IS_OVER: Final = "no member whose filter selects it took it within the group's filter wait"
-MEMBER_LEFT: Final = "the members whose filter selects it have left the group"
-
-log = structlog.get_logger()
 
 
 class Fate(Enum):
@@ -47,169 +43,148 @@ class Fate(Enum):
     DELIVERED = auto()
     FILTERED = auto()
     WAITS = auto()
-    DEAD = auto()  # Its dead letter has been appended.
-
-
-class DeadLetterSink(Protocol):
-    """Appends dead letters. broker/produce/dead_letters.py implements it."""
-
-    def append(self, group: str, stored_topic: str, record: bytes, cause: str) -> None:
-        """Raises `Refused` if this replica may not write now."""
-        ...
-
-
-class SortedRead(NamedTuple):
-    """The part of a read up to its first message that waits.
-
-    `passed` has the messages that are delivered or dead. A balance counts both as read, and then
-    subtracts the dead letters.
-    """
-
-    passed: GetResult
-    delivered: list[bytes]
 
 
 @final
-class MessageSorter:
-    """Sorts the messages of one pull, or of one try of a pop."""
+class TagMatcher:
+    """Finds the tags of a group that select a message of one of its topics."""
 
-    def __init__(
-        self,
-        group: GroupFilters,
-        topic: str,
-        *,
-        own: Mapping[str, SubscriptionData],
-        reader: FilterKey | VariantKey,
-        sql: SqlFilters,
-        dead_letters: DeadLetterSink,
-        clock: Clock,
-    ) -> None:
-        """`topic` is what the request names, and `own` has the reader's filters by topic."""
-        self._group = group
-        self._topic = topic
-        self._own = own
-        self._reader = reader
+    def __init__(self, key: str, tags: TopicTags, sql: SqlFilters) -> None:
+        topic, _, group = key.rpartition("@")
+        self._topic = popped_topic(group, topic)
+        self._is_mixed = topic == retry_topic(group)  # Each message names the topic it came from.
+        self._tags = tags
         self._sql = sql
-        self._dead_letters = dead_letters
-        self._clock = clock
+        self._by_name: dict[tuple[str, bytes], list[Tag]] = {}
+        self._others: list[Tag] = []  # `*` and SQL92
         self._work = 0
+        for tag in tags.states:
+            names = _list_names(tag)
+            if names is None:
+                self._others.append(tag)
+            for name in names or ():
+                named = tag.topic, name.encode(errors="replace")
+                self._by_name.setdefault(named, []).append(tag)
 
-    def join_filters(self, queue: ReadQueue) -> Wanted:
-        """Return a filter that selects whatever any filter of the group does."""
-        if is_retry(queue.topic):
-            return None
-        others = (known.subscription for known in self._group.topics.get(queue.topic, {}).values())
-        joined = frozenset[int]()
-        for subscription in (self._own[queue.topic], *others):
-            codes = codes_of(subscription)
-            if codes is None:  # It is `*`, or SQL92.
-                return None
-            joined |= codes
-        return joined
-
-    def begin_read(self, queue: ReadQueue, offset: int) -> bool:
-        """Return False if the message at this offset has just stopped this reader."""
-        wait = self._group.waits.get(queue)
-        if wait is None:
-            return True
-        now = self._clock.monotonic()
-        is_stopped_reader = self._reader in wait.readers
-        if not self._group.is_over(wait, now):
-            is_same = is_stopped_reader and wait.offset == offset
-            return not is_same or now >= wait.checked_at + RECHECK_S
-        # A wait that is over stays so for the later messages, or each would stop the queue anew.
-        # That ends when a member with other filters comes to the queue.
-        if is_stopped_reader:
-            wait.checked_at = now
-        else:
-            del self._group.waits[queue]
-        return True
-
-    def sort(self, queue: ReadQueue, got: GetResult) -> SortedRead:
-        """Judge the records of a read, up to one that waits or up to a task step's work."""
-        passed = []
-        delivered = []
-        next_offset = got.next_begin_offset
-        self._work = 0
-        for record in got.records:
-            fate = Fate.WAITS if self._work > WORK_MAX else self.judge(queue, record)
-            if fate is Fate.WAITS:
-                next_offset = queue_offset_of(record)
-                break
-            if fate is not Fate.FILTERED:
-                passed.append(record)
-            if fate is Fate.DELIVERED:
-                delivered.append(record)
-        result = msgspec.structs.replace(
-            got,
-            status=GetStatus.NO_MATCHED_MESSAGE if got.records and not passed else got.status,
-            next_begin_offset=next_offset,
-            records=passed,
-            count=len(passed),
-            bytes=sum(map(len, passed)),
-        )
-        return SortedRead(result, delivered)
-
-    def judge(self, queue: ReadQueue, record: bytes) -> Fate:
-        """Decide about one message, by the table above."""
-        now = self._clock.monotonic()
-        offset = queue_offset_of(record)
-        fate = self._choose_fate(queue, record, now)
-        wait = self._group.waits.get(queue)
-        if fate is Fate.WAITS:
-            self._note_wait(queue, offset, now)
-        elif wait is not None and offset >= wait.offset and not self._group.is_over(wait, now):
-            del self._group.waits[queue]
-        return fate
-
-    def _choose_fate(self, queue: ReadQueue, record: bytes, now: float) -> Fate:
+    def find_tags(self, record: bytes) -> list[Tag]:
         properties = stored_properties(record)
         topic = self._topic
-        if is_retry(topic):
+        if self._is_mixed:
             topic = (find_property(properties, b"RETRY_TOPIC") or b"").decode(errors="replace")
-        own = self._own.get(topic)
-        if own is not None and self._selects(own, properties):
-            return Fate.DELIVERED
-        others = self._group.topics.get(topic, {}).values()
-        wanting = [known for known in others if self._selects(known.subscription, properties)]
-        if any(known.is_awaited(now) for known in wanting):
-            wait = self._group.waits.get(queue)
-            if wait is None or not self._group.is_over(wait, now):
-                return Fate.WAITS
-            return self._make_dead_letter(queue, record, WAIT_IS_OVER)
-        if queue.is_redelivery or is_retry(queue.topic):
-            return self._make_dead_letter(queue, record, MEMBER_LEFT) if wanting else Fate.DELIVERED
-        offset = queue_offset_of(record)
-        if any(one.ends is None or offset < one.ends.get(queue.queue_id, 0) for one in wanting):
-            return self._make_dead_letter(queue, record, MEMBER_LEFT)
-        return Fate.FILTERED
+        named = self._by_name.get((topic, find_property(properties, b"TAGS") or b""), [])
+        others = [tag for tag in self._others if tag.topic == topic]
+        return named + [tag for tag in others if self._selects(tag, properties)]
 
-    def _selects(self, subscription: SubscriptionData, properties: bytes) -> bool:
-        if subscription.expression_type == TAG:
-            tag = (find_property(properties, b"TAGS") or b"").decode(errors="replace")
-            return codes_of(subscription) is None or tag in subscription.tags_set
+    def _selects(self, tag: Tag, properties: bytes) -> bool:
+        if tag.kind == TAG:
+            return True
         try:
-            selector = self._sql.compile_selector(subscription.sub_string)
+            selector = self._sql.compile_selector(tag.expression)
         except Refused:  # The requests of its member are refused, so it gets no message.
             return False
         self._work += work_of(selector, len(properties))
         return selector.matches(properties)
 
-    def _make_dead_letter(self, queue: ReadQueue, record: bytes, cause: str) -> Fate:
-        """Append the dead letter. On a slave or a full disk the message waits on instead."""
-        group = self._group.config.group_name
-        if queue.topic == dlq_topic(group):  # It is one already, and its copy would come next.
-            return Fate.FILTERED
-        try:
-            self._dead_letters.append(group, queue.topic, record, cause)
-        except Refused as refusal:
-            log.debug("group.dead_letter_postponed", group=group, reason=refusal.remark)
-            return Fate.WAITS
-        return Fate.DEAD
+    def sort(self, got: GetResult, judge: Callable[[bytes], Fate]) -> GetResult:
+        """Return the part of a read up to a message that waits, or up to a task step's work."""
+        delivered = []
+        next_offset = got.next_begin_offset
+        self._work = 0
+        for record in got.records:
+            fate = Fate.WAITS if self._work > WORK_MAX else judge(record)
+            if fate is Fate.WAITS:
+                next_offset = queue_offset_of(record)
+                break
+            if fate is Fate.DELIVERED:
+                delivered.append(record)
+        return msgspec.structs.replace(
+            got,
+            status=GetStatus.NO_MATCHED_MESSAGE if got.records and not delivered else got.status,
+            next_begin_offset=next_offset,
+            records=delivered,
+            count=len(delivered),
+            bytes=sum(map(len, delivered)),
+        )
 
-    def _note_wait(self, queue: ReadQueue, offset: int, now: float) -> None:
-        wait = self._group.waits.get(queue)
-        if wait is None or (wait.offset != offset and not self._group.is_over(wait, now)):
-            wait = self._group.waits[queue] = QueueWait(offset, since=now, checked_at=now)
-        wait.checked_at = now
-        wait.readers.add(self._reader)
+    def select_missed(
+        self,
+        got: GetResult,
+        *,
+        queue_id: int,
+        wanted: frozenset[Tag],
+        stops: Mapping[Tag, int],
+        end: int,
+    ) -> GetResult:
+        """Return what the `wanted` tags have missed of a read, up to the group's offset `end`."""
+        states = self._tags.states
+
+        def judge(record: bytes) -> Fate:
+            offset = queue_offset_of(record)
+            if offset >= end:
+                return Fate.WAITS
+            is_missed = False
+            for tag in self.find_tags(record):
+                if offset >= stops.get(tag, end):
+                    is_missed |= tag in wanted
+                elif offset >= states[tag].starts.get(queue_id, 0):
+                    return Fate.FILTERED  # That tag has had it.
+            return Fate.DELIVERED if is_missed else Fate.FILTERED
+
+        missed = self.sort(got, judge)
+        missed.next_begin_offset = min(missed.next_begin_offset, end)
+        return missed
+
+
+@final
+class MessageSorter:
+    """Sorts the messages of one pull, or of one try of a pop, by the table above."""
+
+    def __init__(self, view: TagView, sql: SqlFilters, clock: Clock) -> None:
+        self.view = view
+        self.matcher = TagMatcher(view.key, view.tags, sql)
+        self._clock = clock
+
+    def may_read(self, queue: ReadQueue, offset: int) -> bool:
+        """Return False if the message at this offset has just stopped this reader."""
+        view = self.view
+        if view.wait is None or not view.awaited:
+            return True
+        return not view.wait.has_just_stopped(queue, offset, view.selected, self._clock.monotonic())
+
+    def join_codes(self, tags: Iterable[Tag]) -> frozenset[int] | None:
+        """Return the codes with which a read finds the messages of these tags, or None for all."""
+        return None if self.view.has_retries else join_codes(tags)
+
+    def sort(self, queue: ReadQueue, got: GetResult) -> GetResult:
+        return self.matcher.sort(got, partial(self.judge, queue))
+
+    def judge(self, queue: ReadQueue, record: bytes) -> Fate:
+        view = self.view
+        tags = self.matcher.find_tags(record)
+        is_retried = queue.is_redelivery or view.has_retries
+        if not view.selected.isdisjoint(tags) or (is_retried and not tags):
+            fate = Fate.DELIVERED
+        else:
+            fate = Fate.FILTERED if view.awaited.isdisjoint(tags) else Fate.WAITS
+        if view.wait is not None:
+            offset = queue_offset_of(record)
+            if fate is Fate.WAITS:
+                view.wait.note_stop(queue, offset, view.selected, self._clock.monotonic())
+            else:
+                view.wait.note_read(queue, offset + 1)
+        return fate
+
+
+def join_codes(tags: Iterable[Tag]) -> frozenset[int] | None:
+    """Return the hash codes of these tags, or None if one of them is `*` or SQL92."""
+    codes = set[int]()
+    for tag in tags:
+        names = _list_names(tag)
+        if names is None:
+            return None
+        codes.update(map(tags_code, names))
+    return frozenset(codes)
+
+
+def _list_names(tag: Tag) -> list[str] | None:
+    return None if tag.kind != TAG or tag.expression == ALL else tag.expression.split("||")

@@ -1,8 +1,8 @@
 """Compares the subscriptions of a group's members, and describes how they differ.
 
-Each member reads only its share of the queues. So members with different tags skip each other's
-messages, and with different topics some queues are read by nobody, unless filter_waits.py prevents
-it. As in RocketMQ a difference is not refused: a rolling deployment passes through it.
+Each member reads only its share of the queues. So while members have different tags or topics, some
+messages lie in the queues of members that do not want them, and wait (filter_waits.py). As in
+RocketMQ a difference is not refused: a rolling deployment passes through it.
 """
 
 from collections.abc import Iterable, Mapping
@@ -10,11 +10,15 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from broker_trio.broker.groups.tags import Tag, name_all, split_filter
 from broker_trio.model.names import is_retry
 from broker_trio.model.subscription import TAG, SubscriptionData
+from broker_trio.wire.bodies.heartbeat import CONSUME_ACTIVELY, CONSUME_POP, ConsumerData
+from broker_trio.wire.pop.bodies import PROXY_FILTER_CHARS_MAX
 
 NAMED_MAX: Final = 4  # subscriptions in a description
 EXPRESSION_CHARS_MAX: Final = 100  # of each
+FROM_FIRST_OFFSET: Final = "CONSUME_FROM_FIRST_OFFSET"
 
 FilterKey = frozenset[str] | str
 """The tags of a filter, whose order means nothing, or an SQL92 expression."""
@@ -32,13 +36,44 @@ class VariantKey(NamedTuple):
 
 
 class Variant(msgspec.Struct, eq=False):
-    """The subscriptions of some members of a group, from the latest heartbeat of one of them."""
+    """The subscriptions of some members of a group, from the latest heartbeat of one of them.
+
+    A variant is *vague* if its members' reads may have filters that the heartbeat does not name.
+    Java's `DefaultMQPullConsumer` names `*` whatever it pulls, its lite pull consumer names nothing
+    for the queues that it assigns itself, and a proxy shortens long filters.
+    """
 
     key: VariantKey
-    subscriptions: list[SubscriptionData] = []
+    subscriptions: dict[str, SubscriptionData] = {}  # by topic
+    tags: frozenset[Tag] = frozenset()  # without those of vague filters
+    tags_by_topic: dict[str, list[Tag]] = {}  # the same
+    read_tags: dict[tuple[str, int], frozenset[Tag]] = {}  # if vague: of each queue's last read
+    is_vague: bool = False
+    starts_at_first: bool = False
+    pops: bool = False
     weight: int = 0  # in bytes
     members: int = 0
-    is_proxied: bool = False  # whether that heartbeat was a proxy's list of its clients
+
+    def update(
+        self, data: ConsumerData, subscriptions: list[SubscriptionData], *, is_proxied: bool
+    ) -> None:
+        """Take the heartbeat of a member, or what a proxy's list says of its client."""
+        is_first = not self.subscriptions
+        self.subscriptions = {one.topic: one for one in subscriptions}
+        self.starts_at_first = data.consume_from_where == FROM_FIRST_OFFSET
+        self.pops |= data.consume_type == CONSUME_POP  # Java's push consumer shows it by popping.
+        if not is_first:
+            return  # The key says that the filters are the same.
+        pulls_by_itself = data.consume_type == CONSUME_ACTIVELY
+        self.is_vague = not self.key.topics
+        for one in subscriptions:
+            own = [] if is_retry(one.topic) else split_filter(one)
+            is_shortened = is_proxied and len(one.sub_string) >= PROXY_FILTER_CHARS_MAX
+            if is_shortened or (pulls_by_itself and own == [name_all(one.topic)]):
+                self.is_vague = True
+            elif own:
+                self.tags_by_topic[one.topic] = own
+        self.tags = frozenset(tag for tags in self.tags_by_topic.values() for tag in tags)
 
 
 def filter_key(subscription: SubscriptionData) -> FilterKey:
@@ -75,7 +110,7 @@ def describe_difference(clients: Mapping[Variant, str]) -> str:
 
 def _describe_subscription(variant: Variant, topic: str) -> str:
     name = topic[:EXPRESSION_CHARS_MAX]
-    for one in variant.subscriptions:
-        if one.topic == topic:
-            return f"reads {name} with filter {one.sub_string[:EXPRESSION_CHARS_MAX]!r}"
-    return f"does not read {name}"
+    own = variant.subscriptions.get(topic)
+    if own is None:
+        return f"does not read {name}"
+    return f"reads {name} with filter {own.sub_string[:EXPRESSION_CHARS_MAX]!r}"

@@ -43,7 +43,7 @@ from broker_trio.broker.groups.collaborators import (
     WaitingPulls,
 )
 from broker_trio.broker.groups.queue_tally import QueueTally
-from broker_trio.broker.groups.table import OffsetTable, tallies_text
+from broker_trio.broker.groups.table import OffsetTable
 from broker_trio.broker.groups.tallies import GroupTallies, QueueReads, Run, runs_of
 from broker_trio.broker.groups.topic_starts import TopicStarts
 from broker_trio.model.codes import ResponseCode
@@ -85,6 +85,7 @@ class ConsumerOffsets:
         self.file = stored.file
         self.table = stored.offsets
         self.generations = stored.generations
+        self.tags = stored.tags
         self.starts = TopicStarts(stored, queues, clock)
         self.tallies = GroupTallies(
             stored, starts=self.starts, queues=queues, members=members, clock=clock
@@ -186,7 +187,15 @@ class ConsumerOffsets:
     def consumed(self, group: str, topic: str, queue_id: int) -> int:
         """The offset whose distance to the queue's end is the group's lag, or -1."""
         popped = self.pop_progress(group, topic, queue_id)
-        return self.query(group, topic, queue_id) if popped is None else popped.consumed
+        if popped is not None:
+            return popped.consumed
+        return self.limit_to_stops(group, topic, queue_id, self.query(group, topic, queue_id))
+
+    def limit_to_stops(self, group: str, topic: str, queue_id: int, offset: int) -> int:
+        """Return the offset, or an earlier one from which a selected tag has to catch up."""
+        tags = self.tags.find(group, topic)
+        stop = None if tags is None else tags.find_selected_stop(queue_id)
+        return offset if stop is None else min(offset, stop)
 
     def unconsumed(self, group: str, topic: str, queue_id: int, end: int) -> list[Run]:
         """The runs of offsets before `end` that the group has not acknowledged, deleted or not."""
@@ -212,6 +221,8 @@ class ConsumerOffsets:
         self.tallies.reset(key, queue_id, offset, self.unconsumed(group, topic, queue_id, offset))
         self._store(key, queue_id, offset)
         self.drop_reservations(key, queue_id)
+        if (tags := self.tags.find(group, topic)) is not None:
+            tags.reset(queue_id, offset)
 
     def _store(self, key: str, queue_id: int, offset: int) -> int:
         """Store an offset and return the previous one, or -1."""
@@ -281,7 +292,7 @@ class ConsumerOffsets:
         self.stored.set_generation(key, generation)
 
     def tallies_text(self, key: str) -> str:
-        return tallies_text(self.stored.tallies[key])
+        return self.stored.encode_tallies(key)
 
     def _note_backwards(self, key: str, queue_id: int, before: int, offset: int) -> None:
         self.backwards += 1
@@ -421,6 +432,7 @@ class ConsumerOffsets:
 
     def delete_group(self, group: str) -> None:
         self._delete([f"{topic}@{group}" for topic in self.topics_of(group)])
+        self.tags.forget_group(group)  # also those of topics without an offset
 
     def forget(self, group: str, topic: str) -> bool:
         """Delete a group's offsets in one topic; whether there were any."""
@@ -463,8 +475,11 @@ class ConsumerOffsets:
         clamped = 0
         self.tallies.forget_all_reads()
         for topic, group, queues in self.items():
+            tags = self.tags.find(group, topic)
             for queue_id, offset in queues.items():
                 end = max_offset(topic, queue_id)
+                if tags is not None and tags.clamp(queue_id, end):
+                    self.stored.touch(f"{topic}@{group}")
                 self.tallies.rewind(f"{topic}@{group}", queue_id, end)
                 if offset > end:
                     queues[queue_id] = end  # same keys: the iteration stays valid

@@ -22,6 +22,7 @@ from typing import Annotated, Final, NamedTuple
 
 import msgspec
 
+from broker_trio.broker.groups.tags import Offset, SavedTags
 from broker_trio.wire.balance import SKIP_CAUSES, SkipCause
 from broker_trio.wire.bodies.offsets import UndeliveredRange
 from broker_trio.wire.dismissals import subtract_runs
@@ -34,7 +35,6 @@ FILTER_CHARS_MAX: Final = 200
 
 Wanted = frozenset[int] | str | None
 """A filter: tag codes, an SQL92 expression, or None for all messages."""
-Offset = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 CauseNumber = Annotated[int, msgspec.Meta(ge=0, lt=len(SKIP_CAUSES))]
 
 
@@ -78,6 +78,7 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
     unseen_summed: Offset = 0  # an upper bound of further unseen messages, at unknown offsets
     rejected: Offset = 0  # the length of the run of filtered messages that ends at `filtered_to`
     filters: tuple[FilteredRange, ...] = ()  # ascending; the last one ends at `filtered_to`
+    tags: SavedTags | None = None  # of all queues, and only while the tally is encoded (table.py)
 
     @property
     def counted_from(self) -> int:
@@ -215,6 +216,31 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
             self.filters = (*self.filters[:-1], last._replace(end=run.end))
         else:
             self.filters = (*self.filters, run)[-FILTERS_MAX:]
+
+    def catch_up(self, read: range, delivered: int, codes: frozenset[int] | None) -> None:
+        """Take back that `delivered` of these messages were filtered out: those with tag `codes`.
+
+        If other filters than tags have selected them, `codes` is None.
+        """
+        self.filtered = max(self.filtered - delivered, 0)
+        self.rejected = min(self.rejected, self.filtered)
+        parts: list[FilteredRange] = []
+        for one in self.filters:
+            widened = None
+            if codes is not None and isinstance(one.selector, tuple):
+                widened = _shorten(codes.union(one.selector))
+            for part in (
+                one._replace(end=min(one.end, read.start)),
+                FilteredRange(max(one.begin, read.start), min(one.end, read.stop), widened),
+                one._replace(begin=max(one.begin, read.stop)),
+            ):
+                if part.begin >= part.end:
+                    continue
+                if parts and (parts[-1].end, parts[-1].selector) == (part.begin, part.selector):
+                    parts[-1] = parts[-1]._replace(end=part.end)
+                else:
+                    parts.append(part)
+        self.filters = tuple(parts[-FILTERS_MAX:])
 
     def _cut_filters(self) -> None:
         end = self.filtered_to

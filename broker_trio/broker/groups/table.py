@@ -2,8 +2,8 @@
 
 offsets.py and tallies.py change the entries, and the replication copies them to the slave.
 
-Offsets, tallies and generations share one file, so that they are consistent with each other after a
-restart. Code that changes an entry calls `touch`, which marks it for the file and for each slave.
+Offsets, tallies, tags and generations share one file, so that they are consistent after a restart.
+Code that changes an entry calls `touch`, which marks it for the file and for each slave.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -17,6 +17,7 @@ from broker_trio.broker.groups.lmq_offsets import load_newer_lmq_offsets, withou
 from broker_trio.broker.groups.new_starts import NewStarts
 from broker_trio.broker.groups.old_starts import load_starts
 from broker_trio.broker.groups.queue_tally import QueueTally
+from broker_trio.broker.groups.tags import TagTable, TopicTags
 from broker_trio.broker.tables import catalogue
 from broker_trio.broker.tables.entry_texts import Printed
 from broker_trio.broker.tables.table_file import MetadataFile
@@ -51,11 +52,12 @@ class OffsetTable:
         self.file = MetadataFile(disk, PATH, interval_s=persist_interval_s, clock=clock)
         self.offsets: dict[str, dict[int, int]] = {}
         self.tallies: dict[str, dict[int, QueueTally]] = {}  # has the keys of the offsets
+        self.tags = TagTable()
         self.generations: dict[str, int] = {}  # of the keys that were reset or deleted
         self.data_version = DataVersion()
         self.epoch: Epoch = NO_EPOCH  # of the pair, in which the offsets are valid
         self._printed_offsets = Printed(self.offsets, offsets_text)
-        self._printed_tallies = Printed(self.tallies, _tallies_entry)
+        self._printed_tallies = Printed(self.tallies, self._print_tallies)
         self._printed_generations = Printed(self.generations, entry_text)
         self.watched = [self._printed_offsets.changed]  # each set collects the keys that changed
         self.on_urgent: list[Callable[[], None]] = []  # one for each attached slave
@@ -99,16 +101,36 @@ class OffsetTable:
                     tally.start = start
 
     def adopt_tallies(self, keys: Iterable[str], texts: Mapping[str, str]) -> None:
-        """Replace the tallies of keys by those that came with their offsets, if any came."""
+        """Replace the tallies and tags of keys by those that came with their offsets, if any."""
         for key in keys:
             tallies = _parse_tallies(key, texts.get(key))
             if tallies is None:
-                offsets = self.offsets[key].items()
-                tallies = [
-                    QueueTally(queue_id, unknown_to=end) for queue_id, end in offsets if end > 0
-                ]
+                tallies = self._list_unknown_tallies(key)
+            saved_tags = None
+            if tallies:
+                saved_tags, tallies[0].tags = tallies[0].tags, None
+            self.tags.put(key, None if saved_tags is None else TopicTags(saved_tags))
             self.tallies[key] = {tally.queue_id: tally for tally in tallies}
             self._printed_tallies.changed.add(key)
+
+    def encode_tallies(self, key: str) -> str:
+        """Return a key's tallies as JSON; empty, which stands for unknown, if they are too many.
+
+        The first tally carries the key's tags, in a field that a broker without tags ignores.
+        """
+        tallies = list(self.tallies[key].values())
+        tags = self.tags.find_by_key(key)
+        text = _encode_tallies(tallies, tags)
+        if len(text) > TEXT_CHARS_MAX:  # The tags decide what is delivered, the tallies only count.
+            text = _encode_tallies(self._list_unknown_tallies(key), tags)
+        return text if len(text) <= TEXT_CHARS_MAX else ""
+
+    def _list_unknown_tallies(self, key: str) -> list[QueueTally]:
+        offsets = self.offsets[key].items()
+        return [QueueTally(queue_id, unknown_to=end) for queue_id, end in offsets if end > 0]
+
+    def _print_tallies(self, key: str, _tallies: Mapping[int, QueueTally]) -> bytes:
+        return text_entry_text(key, self.encode_tallies(key))
 
     def note_start(self, key: str) -> None:
         self.new_starts.add(key)
@@ -168,12 +190,11 @@ class OffsetTable:
         )
 
 
-def tallies_text(tallies: Mapping[int, QueueTally]) -> str:
-    """The tallies of one key as JSON; empty, which stands for unknown, if they are too many."""
-    if not tallies:
-        return "[]"
-    text = msgspec.json.encode(list(tallies.values())).decode()
-    return text if len(text) <= TEXT_CHARS_MAX else ""
+def _encode_tallies(tallies: list[QueueTally], tags: TopicTags | None) -> str:
+    if tags is not None and tags.states:
+        first, *others = tallies or [QueueTally(0)]
+        tallies = [msgspec.structs.replace(first, tags=tags.to_saved()), *others]
+    return msgspec.json.encode(tallies).decode()
 
 
 def _parse_tallies(key: str, text: str | None) -> list[QueueTally] | None:
@@ -184,10 +205,6 @@ def _parse_tallies(key: str, text: str | None) -> list[QueueTally] | None:
     except (msgspec.DecodeError, UnicodeError) as error:
         log.warning("balance.unreadable", key=key, problem=str(error))
         return None
-
-
-def _tallies_entry(key: str, tallies: Mapping[int, QueueTally]) -> bytes:
-    return text_entry_text(key, tallies_text(tallies))
 
 
 def _parse_epoch(text: str | None) -> Epoch:

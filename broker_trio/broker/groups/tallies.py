@@ -315,6 +315,21 @@ class GroupTallies:
                 runs.popleft()
                 self._run_count -= 1
 
+    def note_caught_up(
+        self, key: str, queue_id: int, read: range, delivered: int, codes: frozenset[int] | None
+    ) -> None:
+        """Record that the group has got missed messages (tags.py). See `QueueTally.catch_up`."""
+        if self.find(key, queue_id) is not None:
+            self._edit(key, queue_id).catch_up(read, delivered, codes)
+
+    def note_given_back(self, key: str, queue_id: int) -> None:
+        """Record that a popped message is missed after all, since its member has left."""
+        if self._has_offset(key, queue_id):
+            tally = self._edit(key, queue_id)
+            tally.filtered += 1
+            tally.has_filter = tally.has_gap = True
+            tally.unseen_summed += 1
+
     def note_end_of_pops(self, key: str, queue_id: int, offset: int) -> None:
         """Mark the counts after `offset` as uncertain, because the group changes from pop to pull.
 
@@ -455,6 +470,7 @@ class GroupTallies:
         self.reads.pop(key, None)
         self.acknowledged_at.pop(key, None)
         self.table.pop(key, None)
+        self._stored.tags.put(key, None)
         self._stored.touch(key)
 
 

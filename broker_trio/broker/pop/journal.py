@@ -26,6 +26,7 @@ import trio
 
 from broker_trio.broker.alarm import Alarm
 from broker_trio.broker.groups.offsets import ConsumerOffsets
+from broker_trio.broker.groups.tags import Tag
 from broker_trio.broker.pop import records
 from broker_trio.broker.pop.follower import ReservationFollower
 from broker_trio.broker.pop.records import ENTRY_BYTES, RESERVATION_BYTES, RecordDraft
@@ -64,6 +65,7 @@ class UnconfirmedRecord(NamedTuple):
 
     log_end: int
     lowest: dict[QueueReservations, int]
+    tag_offsets: dict[QueueReservations, tuple[dict[Tag, int], int]]  # with the queue's cursor
 
 
 @final
@@ -101,6 +103,7 @@ class ReservationJournal:
         self._deleted_log = LogLimit()
         self.is_stalled = False
         self._on_lead = on_lead
+        self.on_tag_offsets: list[Callable[[QueueReservations, dict[Tag, int], int], None]] = []
 
     def write_soon(self) -> None:
         self._alarm.within(RECORD_S)
@@ -142,7 +145,12 @@ class ReservationJournal:
             for queue in draft.queues
             if queue.lite is None
         }
-        self._unconfirmed.append(UnconfirmedRecord(self._store.log.max_offset, lowest))
+        tag_offsets = {
+            queue: (dict(queue.tag_offsets), queue.cursor)
+            for queue in draft.queues
+            if queue.tag_offsets and queue not in self._table.dirty
+        }
+        self._unconfirmed.append(UnconfirmedRecord(self._store.log.max_offset, lowest, tag_offsets))
         if not self._table.groups and not self._table.dropped:
             self._follower.base = None  # retention may delete all records now
         self._store.write_out()
@@ -178,9 +186,13 @@ class ReservationJournal:
     def commit_confirmed(self) -> None:
         """Commit each queue's lowest unacknowledged offset, as of the confirmed records."""
         while self._unconfirmed and self._unconfirmed[0].log_end <= self._store.confirm_offset:
-            for queue, lowest in self._unconfirmed.popleft().lowest.items():
+            record = self._unconfirmed.popleft()
+            for queue, lowest in record.lowest.items():
                 if not queue.is_dropped:
                     self._commit(queue, lowest)
+            for queue, (offsets, cursor) in record.tag_offsets.items():
+                for save in () if queue.is_dropped else self.on_tag_offsets:
+                    save(queue, offsets, cursor)
 
     def _commit(self, queue: QueueReservations, offset: int) -> None:
         with suppress(Refused):  # that table is full, and counts it; the records still hold

@@ -14,11 +14,12 @@ from functools import partial
 from typing import Any, Final, final
 
 from broker_trio.broker.config import BrokerConfig
-from broker_trio.broker.consume.filter_waits import FilterWaits
 from broker_trio.broker.consume.reading import ConsumerReader, parse_subscription, wanted_by
 from broker_trio.broker.counters import BrokerStats
+from broker_trio.broker.groups.tags import Tag
 from broker_trio.broker.pair.acks import AckOutcome, refuse_late
 from broker_trio.broker.pop.choosing import QueueChooser
+from broker_trio.broker.pop.missed import PopTagPlanner
 from broker_trio.broker.pop.reservations import UNCOUNTED, WAITING
 from broker_trio.broker.pop.responses import build_response, pop_fields
 from broker_trio.broker.pop.state import PopState
@@ -28,7 +29,6 @@ from broker_trio.broker.produce.retry_mover import RetryMover
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SubscriptionGroupConfig, is_paused
-from broker_trio.model.subscription import SubscriptionData
 from broker_trio.remoting.dispatch import (
     PARKED,
     Later,
@@ -42,6 +42,7 @@ from broker_trio.wire.access.rights import GET, SUB, named
 from broker_trio.wire.headers.base import to_ext
 from broker_trio.wire.pop.headers import (
     ANY_QUEUE,
+    FROM_FIRST,
     FROM_LAST,
     POP_COUNT_MAX,
     NotificationRequestHeader,
@@ -71,7 +72,7 @@ class PopRequests:
         chooser: QueueChooser,
         taker: PopTaker,
         reader: ConsumerReader,
-        waits: FilterWaits,
+        tags: PopTagPlanner,
         mover: RetryMover,
         stats: BrokerStats,
         config: BrokerConfig,
@@ -80,7 +81,7 @@ class PopRequests:
         self._chooser = chooser
         self._taker = taker
         self._reader = reader
-        self._waits = waits
+        self._tags = tags
         self._mover = mover
         self._stats = stats
         self._broker_name = config.broker_name
@@ -119,14 +120,20 @@ class PopRequests:
             session=request.session.id,
         )
         check_wish(wish)
-        group = self.check_access(wish, create=True)
+        self.check_access(wish, create=True)
         subscription = parse_subscription(header.topic, header.exp, header.exp_type)
         wish.wanted = wanted_by(subscription)
         # A filter by tags is a set of their hash codes. Two tags may have the same code, so the
         # tags themselves are compared too before a message is reserved.
         if isinstance(wish.wanted, frozenset):
             wish.tags = frozenset(tag.encode(errors="replace") for tag in subscription.tags_set)
-        self._waits.note_pop(group, subscription)
+        own = self._tags.note_pop(
+            request.session,
+            subscription,
+            group=wish.group,
+            holder=wish.holder,
+            from_first=wish.init_mode == FROM_FIRST,
+        )
         poll = Poll(
             request=request,
             group=wish.group,
@@ -135,7 +142,7 @@ class PopRequests:
             is_ordered=wish.is_ordered,
             is_pop=True,
             until=self.find_deadline(header.poll_time),
-            attempt=partial(self._try_pop, request, wish, subscription),
+            attempt=partial(self._try_pop, request, wish, own),
             respond_empty=partial(self.respond_empty, wish),
             attempt_id=name_attempt(wish),
             expression=header.exp or "",
@@ -165,7 +172,7 @@ class PopRequests:
         return Response(ResponseCode.POLLING_FULL, text, fields)
 
     def _try_pop(
-        self, request: Request, wish: PopWish, subscription: SubscriptionData
+        self, request: Request, wish: PopWish, own: frozenset[Tag] | None
     ) -> Response | Parked | None:
         state = self._state
         group = self.check_access(wish)
@@ -175,12 +182,13 @@ class PopRequests:
         if is_paused(group):
             # Checked after `choose`, so that a new group starts now and not when it is resumed.
             return None
-        filters = self._waits.find(group)
-        sorter = filters and self._waits.make_sorter(filters, request.session, subscription)
-        batch = self._taker.take(wish, group, queues, sorter)
+        tags = {} if own is None else self._tags.plan(wish.group, own, queues)
+        batch = self._taker.take(wish, group, queues, tags)
         if not batch.deliveries:
             return None
-        if sorter is not None:  # These messages may have stopped the pops of other members.
+        if any(
+            one.view.wait for one in tags.values()
+        ):  # These messages may have stopped the pops of other members.
             state.waiting.wake(wish.group, wish.topic)
         self._stats.got(wish.topic, wish.group, len(batch.deliveries), batch.size)
         rest = self._taker.count_available(queues, is_ordered=wish.is_ordered)

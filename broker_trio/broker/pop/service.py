@@ -6,6 +6,7 @@ their parent.
 """
 
 from collections.abc import Iterable, Iterator
+from functools import partial
 from typing import Any, final
 
 import trio
@@ -21,6 +22,7 @@ from broker_trio.broker.groups.topic_starts import TopicStarts
 from broker_trio.broker.pop.acking import AckRequests
 from broker_trio.broker.pop.choosing import QueueChooser
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
+from broker_trio.broker.pop.missed import PopTagPlanner, save_tag_offsets
 from broker_trio.broker.pop.popping import PopRequests
 from broker_trio.broker.pop.proxies import ProxyRoster
 from broker_trio.broker.pop.reservations import QueueReservations
@@ -44,6 +46,7 @@ class BrokerPop:
         *,
         dead_letters: DeadLetterWriter,
         waits: FilterWaits,
+        tags: PopTagPlanner,
         reader: ConsumerReader,
         groups: BrokerGroups,
         sessions: Sessions,
@@ -71,7 +74,7 @@ class BrokerPop:
             chooser=chooser,
             taker=taker,
             reader=reader,
-            waits=waits,
+            tags=tags,
             mover=mover,
             stats=stats,
             config=config,
@@ -81,6 +84,7 @@ class BrokerPop:
         groups.on_resume.append(state.waiting.wake_all)
         sessions.on_unregister.append(state.waiting.consumer_unregistered)
         waits.on_recheck.append(state.waiting.wake)
+        state.journal.on_tag_offsets.append(partial(save_tag_offsets, tags.tags))
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (*self.pops.routes(), *self.acks.routes(), *self._proxies.routes())

@@ -6,8 +6,9 @@ A pop takes, in this order:
     2  ready reservations, in all queues; one that has had its attempts becomes a dead letter
     3  messages from each cursor on; those that the filter rejects only move it
 
-While a group with a filter wait has several filters, steps 2 and 3 each stop in a queue before a
-message that another member wants (broker/consume/sorting.py).
+While a group's members differ, steps 2 and 3 each stop in a queue before a message that another
+member wants (broker/consume/sorting.py). Step 3 begins with what the pop's tags have missed
+(missed.py).
 
 An ordered queue gives nothing while one of its reservations is not ready. If messages are not in
 memory, the pop returns what it has. If it has none, it awaits a read from the disk and begins again
@@ -24,12 +25,13 @@ from typing import Final, NamedTuple, Protocol, final
 import msgspec
 import trio
 
-from broker_trio.broker.consume.known_filters import ReadQueue
+from broker_trio.broker.consume.filter_waits import ReadQueue
 from broker_trio.broker.consume.reading import ConsumerReader, note_undelivered
-from broker_trio.broker.consume.sorting import Fate, MessageSorter, SortedRead
+from broker_trio.broker.consume.sorting import Fate, MessageSorter
 from broker_trio.broker.consume.sql_filters import QueuePosition
 from broker_trio.broker.groups.queue_tally import Wanted
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
+from broker_trio.broker.pop.missed import PopTags
 from broker_trio.broker.pop.reservations import ATTEMPT, WAITING, QueueReservations, Reservation
 from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.pop.table import reservations_of
@@ -114,7 +116,7 @@ class PopBatch:
     size: int = 0
     grant: int | None = None
     empty_reads: int = 0
-    sorter: MessageSorter | None = None
+    tags: dict[str, PopTags] = field(default_factory=dict)  # of the topics whose tags differ
 
     @property
     def room(self) -> int:
@@ -202,6 +204,7 @@ class PopTaker:
         self._table = state.table
         self._journal = state.journal
         self._limits = state.limits
+        self._offsets = state.offsets
         self._source = source
         self._dead = dead
 
@@ -217,11 +220,11 @@ class PopTaker:
         wish: PopWish,
         group: SubscriptionGroupConfig,
         queues: list[QueueReservations],
-        sorter: MessageSorter | None,
+        tags: dict[str, PopTags],
     ) -> PopBatch:
         """Reserve what there is, which may be nothing. Raises `Refused` and `Unfinished`."""
         batch = self.begin_batch(wish, group, queues)
-        batch.sorter = sorter
+        batch.tags = tags
         if wish.attempt_id and self.take_again(batch):
             return batch
         try:
@@ -253,7 +256,10 @@ class PopTaker:
         for queue in queues:
             if is_ordered and queue.has_running_reservation:
                 continue
-            unread = max(self._source.find_end(queue) - queue.cursor, 0)
+            begin = self._offsets.limit_to_stops(
+                queue.group, queue.topic, queue.queue_id, queue.cursor
+            )
+            unread = max(self._source.find_end(queue) - begin, 0)
             count += queue.ready + min(unread, self._count_free_reservations(queue))
         return count
 
@@ -348,16 +354,16 @@ class PopTaker:
         3. It has no attempts left. The message becomes a dead letter. If the log refuses that, the
            reservation is postponed, and an ordered pop stops here so that no later message
            overtakes it.
-        4. It is for a member with another filter. The pop stops here, or the sorter has made it a
-           dead letter.
+        4. It is for another filter. The pop stops here while a member has that one, and otherwise
+           gives the reservation back (missed.py).
         5. Otherwise the message is delivered again.
         """
         self._source.skip_deleted(queue)
-        sorter = batch.sorter
+        tags = batch.tags.get(queue.topic)
         while queue.ready and batch.room:
             reservations = queue.ready_run(batch.room)
             first = reservations[0].offset
-            if sorter is not None and not sorter.begin_read(_name_redeliveries(queue), first):
+            if tags is not None and not tags.sorter.may_read(_name_redeliveries(queue), first):
                 return
             delivered_before = len(batch.deliveries)
             got = self.read(batch.wish, (queue.topic, queue.queue_id, first), len(reservations))
@@ -388,14 +394,16 @@ class PopTaker:
         self, batch: PopBatch, queue: QueueReservations, reservation: Reservation, record: bytes
     ) -> bool:
         """Redeliver a message unless the sorter objects. Return False if it must wait."""
+        tags = batch.tags.get(queue.topic)
         fate = Fate.DELIVERED
-        if batch.sorter is not None:
-            fate = batch.sorter.judge(_name_redeliveries(queue), record)
-        if fate is Fate.DELIVERED:
+        if tags is not None:
+            fate = tags.sorter.judge(_name_redeliveries(queue), record)
+        if tags is None or fate is Fate.DELIVERED:
             attempt = _number_next_attempt(batch.wish, queue, reservation)
             self._redeliver(batch, PopDelivery(queue, reservation.offset, attempt, record))
             self._table.events["redelivered"] += 1
-        elif fate is Fate.DEAD:
+        elif fate is Fate.FILTERED:
+            tags.give_back(queue, record)
             self._table.remove(queue, reservation.offset)
         return fate is not Fate.WAITS
 
@@ -431,24 +439,57 @@ class PopTaker:
         end = self._source.find_end(queue)
         if queue.cursor < end:
             self._source.skip_deleted(queue)
+        tags = batch.tags.get(queue.topic)
+        if tags is not None and not self._take_missed(batch, tags, queue):
+            return
         while queue.cursor < end:
             room = min(batch.room, self._count_free_reservations(queue))
             if not room:
                 return
-            if batch.sorter is None:
-                got = self._read_filtered(wish, queue, room)
-                records = got.records
-            elif found := self._read_sorted(wish, batch.sorter, queue, room):
-                got, records = found
+            got: GetResult | None
+            wanted = wish.wanted
+            if tags is not None and (tags.view.awaited or tags.view.has_retries):
+                got = self._read_sorted(wish, tags.sorter, queue, room)
+                if wanted is None and tags.view.passed:
+                    wanted = frozenset()  # The tally must not take a missed retry for a lost one.
             else:
+                got = self._read_filtered(wish, queue, room)
+            if got is None:
                 return
-            if records:
-                self._reserve_new(batch, queue, records)
+            if got.records:
+                self._reserve_new(batch, queue, got.records)
             read = range(queue.cursor, min(max(got.next_begin_offset, queue.cursor + 1), end))
-            self._source.note_read(queue, read, got, wish.wanted)
+            self._source.note_read(queue, read, got, wanted)
             self._table.move(queue, read.stop)
-            if not records and queue.cursor < end:
+            if not got.records and queue.cursor < end:
                 self._count_empty_read(batch)
+
+    def _take_missed(self, batch: PopBatch, tags: PopTags, queue: QueueReservations) -> bool:
+        """Reserve what the pop's tags have missed, and return whether they have caught up."""
+        while behind := tags.list_behind(queue):
+            room = min(batch.room, self._count_free_reservations(queue))
+            if not room:
+                return False
+            end = begin = min(behind.values())
+            missed = []
+            if begin < queue.cursor:
+                position = (queue.topic, queue.queue_id, begin)
+                got = self.read(batch.wish, position, room, tags.sorter.join_codes(behind))
+                got = tags.select_missed(queue, behind, got)
+                end = max(got.next_begin_offset, begin + 1)
+                # A message that was reserved when its tag stopped comes by that reservation.
+                missed = [one for one in got.records if queue.get(queue_offset_of(one)) is None]
+            for record in missed:
+                offset = queue_offset_of(record)
+                grant = self._ensure_grant(batch)
+                self._table.put(queue, Reservation(offset, batch.due_ms, ATTEMPT, grant))
+                batch.deliveries.append(PopDelivery(queue, offset, 1, record))
+                batch.size += len(record)
+            tags.advance(queue, behind, end, len(missed))
+            self._table.move(queue, queue.cursor)  # The next record saves how far they have come.
+            if not missed and end < queue.cursor:
+                self._count_empty_read(batch)
+        return True
 
     def _read_filtered(self, wish: PopWish, queue: QueueReservations, count: int) -> GetResult:
         position = (queue.topic, queue.queue_id, queue.cursor)
@@ -463,15 +504,16 @@ class PopTaker:
 
     def _read_sorted(
         self, wish: PopWish, sorter: MessageSorter, queue: QueueReservations, count: int
-    ) -> SortedRead | None:
+    ) -> GetResult | None:
         """Read for all filters of the group. Return None if the next message must wait."""
         named = ReadQueue(queue.stored_topic, queue.queue_id)
-        if not sorter.begin_read(named, queue.cursor):
+        if not sorter.may_read(named, queue.cursor):
             return None
         position = (queue.topic, queue.queue_id, queue.cursor)
-        got = self.read(wish, position, count, sorter.join_filters(named))
+        codes = sorter.join_codes(sorter.view.selected | sorter.view.awaited)
+        got = self.read(wish, position, count, codes)
         found = sorter.sort(named, got)
-        return None if got.count and found.passed.next_begin_offset == queue.cursor else found
+        return None if got.count and found.next_begin_offset == queue.cursor else found
 
     def _reserve_new(self, batch: PopBatch, queue: QueueReservations, records: list[bytes]) -> None:
         offsets = list(map(self._source.offset_of, records))

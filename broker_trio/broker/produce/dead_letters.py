@@ -1,7 +1,7 @@
 """Appends the dead letters that the broker makes by itself, and not on a consumer's request.
 
-These are popped messages without attempts left, and messages for which a group's filter wait has
-found no member. send_back.py has the dead letters that consumers which pull ask for.
+These are popped messages without attempts left. send_back.py has the dead letters that consumers
+which pull ask for.
 """
 
 from typing import final

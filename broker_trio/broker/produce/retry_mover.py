@@ -177,6 +177,16 @@ class RetryMover:
         offset = max(committed, queues.min_offset(source.topic, queue_id))
         return offset if offset < queues.max_offset(source.topic, queue_id) else None
 
+    def _take_over_missed(self, source: RetrySource, queue_id: int) -> None:
+        """Go back to what a selected tag has missed here, since no member will read this topic.
+
+        The other tags' retries from there on are moved too, and so come again.
+        """
+        committed = self._offsets.query(source.group, source.topic, queue_id)
+        stop = self._offsets.limit_to_stops(source.group, source.topic, queue_id, committed)
+        if stop < committed and self._role.is_master():
+            self._offsets.reset(source.group, source.topic, queue_id, stop)
+
     async def _move_some(self, source: RetrySource, queue_id: int) -> bool:
         """Move the next messages of a queue; return whether there may be more.
 
@@ -184,6 +194,7 @@ class RetryMover:
         If the log is cut (`openings` grows) or the offset moves during a wait, it commits nothing.
         """
         store = self._store
+        self._take_over_missed(source, queue_id)
         offset = self._find_next_unread(source, queue_id)
         if offset is None:
             return False

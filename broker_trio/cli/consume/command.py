@@ -84,7 +84,7 @@ def consume(
     streams.end_with_reader()
     printing = Printing(as_json, count)
     # `CONSUME_GROUP` is this command's own default. Any other group may belong to an application,
-    # whose members would miss the messages that are committed here.
+    # whose members would miss the messages that are printed here.
     if group != CONSUME_GROUP and lite_topic is None and not no_commit and not yes:
         confirm_beside_members(target, topic, group)
 

@@ -68,6 +68,7 @@ class QueueReader:
         self._offset = 0  # The next pull begins here.
         self._committed = 0
         self._end = 0
+        self._may_have_missed = False  # Only a pull shows whether its tags have to catch up.
         self._outage = ReadOutage(str(queue))
 
     async def begin(self, from_first: bool, *, follow: bool, commit: bool) -> None:
@@ -83,11 +84,12 @@ class QueueReader:
         start = begin if from_first else position.limit(end)
         offset = start if committed is None else committed
         if commit and committed is None and (follow or offset < end):
-            await calls.pull(address, queue, end, count=1)  # only a pull creates the group
+            await calls.pull(address, queue, end, count=1, peek=True)  # It creates the group.
             await calls.commit(address, queue, offset)
         self._offset = offset
         self._committed = offset
         self._end = end
+        self._may_have_missed = commit and committed is not None
 
     async def read(self, printing: Printing, *, follow: bool, commit: bool) -> None:
         """Print until the count is reached or the queue's present end; `follow` goes on there."""
@@ -96,14 +98,19 @@ class QueueReader:
         filters_here = not commit and self._calls.group != CONSUME_GROUP
         asked = EVERYTHING if filters_here else self._wanted
         matches = make_matcher(self._wanted) if filters_here else lambda _message: True
-        while not printing.done and (follow or self._offset < self._end):
+        while not printing.done and (follow or self._offset < self._end or self._may_have_missed):
             offset = self._offset
             # With --follow the broker holds an empty pull. A retry is not held, because the failed
             # request may have been a commit, which is repeated only after this pull.
             wait_ms = HOLD_MS if follow and not self._outage.has_begun else 0
             try:
                 pulled = await self._calls.pull(
-                    self._address, self._queue, offset, filter=asked, wait_ms=wait_ms
+                    self._address,
+                    self._queue,
+                    offset,
+                    filter=asked,
+                    wait_ms=wait_ms,
+                    peek=not commit,
                 )
                 await self._print_and_commit(pulled, matches, printing, commit=commit)
             except (Unreachable, NoAnswer, BrokerRefused) as error:
@@ -112,6 +119,7 @@ class QueueReader:
                 await self._prepare_retry(error)
                 continue
             self._outage.end()
+            self._may_have_missed = False
             if pulled.at_end and not follow:
                 return
             # A slave redirects to its master by asking for the same pull again.

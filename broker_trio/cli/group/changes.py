@@ -37,8 +37,8 @@ lite_mode_option = click.option(
 filter_wait_option = click.option(
     "--filter-wait",
     type=WholeAmount(Quantity.SECONDS, 0, FILTER_WAIT_MAX_S),
-    help="While members have different filters, a message waits this long for one that wants it, "
-    "and then becomes a dead letter. With 0 it is skipped. Default: 10m for workers, else 0.",
+    help="While members differ, a queue waits this long before a message that only another member "
+    "selects, which keeps the order. With 0 later messages overtake it. Default: 10m.",
 )
 
 

@@ -29,7 +29,7 @@ QUEUE: Final = "queue {queue.queue_id} of topic {queue.topic} at {queue.broker_n
 TEXTS: Final[dict[type[Event], str]] = {
     TopicMissing: "waits for topic {topic}: {cause}",
     SubscriptionsDiffer: (
-        "has members with different subscriptions, so messages wait or are skipped: {cause}; "
+        "has members with different subscriptions, so messages wait: {cause}; "
         "give all members the same topics and filters, or each its own group"
     ),
     PullFailed: "cannot read topic {queue.topic} at {queue.broker_name}, retrying: {cause}",

@@ -195,11 +195,13 @@ class GroupCalls:
         count: int = PULL_MAX,
         wait_ms: int = 0,
         commit_offset: int | None = None,
+        peek: bool = False,
     ) -> Pulled:
         """Messages from `offset` on. At the queue's end the broker waits up to `wait_ms` for one.
 
         `commit_offset` is committed with the same request. The request carries the filter, so that
-        no heartbeat is needed. Brokers compare hashes of tags only; the rest is done here.
+        no heartbeat is needed. Brokers compare hashes of tags only; the rest is done here. With
+        `peek` nothing that is read will be committed, and the group's tags stay as they are.
         """
         flags = PullSysFlag.SUBSCRIPTION
         if wait_ms:
@@ -218,6 +220,7 @@ class GroupCalls:
             subscription=filter.expression,
             sub_version=0,
             expression_type=filter.kind,
+            peek=peek or None,
         )
         response = await self._calls.ask(
             address, RequestCode.PULL_MESSAGE, header, accept=PULLED, longer_s=wait_ms / 1_000

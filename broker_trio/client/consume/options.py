@@ -191,9 +191,6 @@ class ConsumerOptions:
     """The lite topics to subscribe to when joining. Only `subscribe_lite` has this option."""
     expects_wildcard: bool = False
     """Set for a `lite_handler` that names no lite topics, so that hints advise a wildcard group."""
-    asks_for_filter_wait: bool = False
-    """Set by workers. While the group's members differ, brokers then skip no message that one of
-    them wants, unless the group's own setting says otherwise."""
 
     def __post_init__(self) -> None:
         check_fields(self)

@@ -398,7 +398,6 @@ class Subscription:
             message_model="BROADCASTING" if options.broadcast else "CLUSTERING",
             consume_from_where=options.from_where,
             subscription_data_set=options.subscriptions(version),
-            asks_for_filter_wait=options.asks_for_filter_wait or None,
         )
 
     # ---- rebalancing

@@ -12,7 +12,6 @@ import msgspec
 
 from broker_trio.model import lite
 from broker_trio.model.group import (
-    DIFFERING_FILTERS,
     FILTER_WAIT,
     PAUSED_SINCE,
     SubscriptionGroupConfig,
@@ -75,8 +74,7 @@ GROUP_EFFECTS: Final[dict[str, str | NoEffect]] = {
         None, "a client has no queue of events to limit, only its lite topics with messages"
     ),
     PAUSED_SINCE: "ours: `group pause` sets it",
-    FILTER_WAIT: "ours: how long a message waits for a member whose filter selects it",
-    DIFFERING_FILTERS: "ours: the broker sets it while such members have different filters",
+    FILTER_WAIT: "ours: how long a queue waits before a message for another member",
     "consumeEnable": "allows consuming",
     "consumeBroadcastEnable": "allows broadcasting members",
     "consumeMessageOrderly": "gRPC consumers get each queue in order",

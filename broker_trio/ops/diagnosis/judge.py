@@ -220,7 +220,7 @@ def subscriptions_differ(facts: GroupFacts) -> Iterator[GroupCause]:
         evidence = some(variants.values())
     else:
         return
-    text = "its members subscribe differently, so messages wait or are skipped"
+    text = "its members subscribe differently, so messages wait"
     advice = command("client", "consumers", facts.group)
     yield GroupCause("subscriptions_differ", "fail", text, evidence, advice)
 

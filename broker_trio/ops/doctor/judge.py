@@ -152,7 +152,7 @@ def subscriptions(brokers: list[BrokerSeen]) -> Iterator[Finding]:
     reports = [each.facts.disagreements for each in brokers if each.facts is not None]
     found = {group: how for report in reports for group, how in (report or {}).items()}
     for group, how in sorted(found.items()):
-        text = f"its members disagree, so messages wait or are skipped: {how}"
+        text = f"its members disagree, so messages wait: {how}"
         advice = shlex.join(["broker-trio", "client", "consumers", group])
         yield Finding("warn", "subscriptions", group, text, advice)
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from broker_trio.model.names import is_retry
-from broker_trio.wire.balance import SKIP_CAUSES, Balance, MessageState
+from broker_trio.wire.balance import UNSELECTED, Balance, MessageState
 
 STATE_WORDS: Final[dict[MessageState, str]] = {
     "done": "done",
@@ -20,12 +20,14 @@ STATE_WORDS: Final[dict[MessageState, str]] = {
     "skipped": "skipped",
     "unknown": "not counted",
 }
+NAMED_TAGS_MAX: Final = 5
 CAUSE_WORDS: Final = {
     "started_later": "stored before the group started",
     "reset": "passed by a reset",
     "retention": "deleted by retention",
     "damaged": "damaged on the disk",
     "expired": "deleted with their expired lite topic",
+    UNSELECTED: "deleted before their tag was selected again",
 }
 
 
@@ -48,10 +50,11 @@ def balance_to_json(balance: Balance) -> dict[str, Any]:
         "topic": balance.topic,
         "stored": balance.stored,
         **{str(state): figure for state, figure in balance.figures().items()},
-        "skipped_by_cause": {cause: balance.skipped.get(cause, none) for cause in SKIP_CAUSES},
+        "skipped_by_cause": {cause: balance.skipped.get(cause, none) for cause in CAUSE_WORDS},
         "estimated": sorted(balance.estimates()),
         **({"bounds": bounds} if bounds else {}),
         **({"has_left": True} if balance.has_left else {}),
+        **({"unselected_tags": sorted(balance.unselected_tags)} if balance.unselected_tags else {}),
     }
 
 
@@ -83,6 +86,13 @@ def list_notes(balance: Balance) -> list[str]:
         )
     if balance.has_left:
         notes.append("the group has left this topic, so its unread messages are filtered out")
+    elif balance.unselected_tags:
+        tags = ", ".join(map(repr, sorted(balance.unselected_tags)[:NAMED_TAGS_MAX]))
+        more = " and others" if len(balance.unselected_tags) > NAMED_TAGS_MAX else ""
+        notes.append(
+            f"no member selects {tags}{more} any more; one that does gets those of the filtered "
+            "out, until they expire"
+        )
     return notes
 
 

@@ -33,6 +33,7 @@ KEPT: Final = {
     "ConsumerOffsets": ("entries",),
     "CopyIndex": ("_count",),
     "EventFiles": ("_bytes",),
+    "GroupTags": ("_chars",),
     "GroupTallies": ("_run_count",),
     "GroupTotals": ("passed_live", "waiting"),
     "LiteTable": ("count",),

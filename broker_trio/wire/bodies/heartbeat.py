@@ -50,7 +50,6 @@ class ConsumerData(msgspec.Struct, frozen=True, rename="camel"):
     consume_from_where: str = "CONSUME_FROM_LAST_OFFSET"
     subscription_data_set: list[SubscriptionData] = []
     unit_mode: bool = False
-    asks_for_filter_wait: bool | None = None  # ours: see `FILTER_WAIT` in model/group.py
 
 
 class HeartbeatData(msgspec.Struct, frozen=True, rename="camel"):

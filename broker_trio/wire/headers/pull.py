@@ -30,6 +30,7 @@ class PullMessageRequestHeader(Header, frozen=True, kw_only=True):
         default=None, name="proxyFrowardClientId"
     )
     bname: str | None = None
+    peek: bool | None = None  # ours: the reader commits nothing, so its filter is not the group's
 
 
 class PullMessageResponseHeader(Header, frozen=True, kw_only=True):

@@ -27,7 +27,7 @@ ONLY_RETRIES = f'max by {OF_GROUP} (rocketmq_consumer_queueing_latency_milliseco
 """A popped message keeps its age while it waits for a retry, and holds up no other."""
 DEAD = "rocketmq_send_to_dlq_messages_total"
 OF_SKIPS = "(cluster, node_id, topic, consumer_group, cause)"
-UNORDERED_SKIPS = 'brokertrio_consumer_skipped_messages{cause!="reset"}'
+UNORDERED_SKIPS = 'brokertrio_consumer_skipped_messages{cause!~"reset|unselected"}'
 SKIPS_NOW = f"max by {OF_SKIPS} ({UNORDERED_SKIPS})"
 SKIPS_BEFORE = f"max by {OF_SKIPS} (max_over_time({UNORDERED_SKIPS}[1h] offset 15m))"
 """The hour bridges a restart or a failover, in which the series is absent."""
@@ -125,17 +125,17 @@ GROUPS = (
         expr="max by (cluster, consumer_group) (brokertrio_consumer_subscriptions) > 1",
         wait="10m",
         summary="Members of consumer group {{ $labels.consumer_group }} have different subscriptions",
-        description="They use {{ $value }} different sets of topics and filters, so messages wait or are skipped.",
+        description="They use {{ $value }} different sets of topics and filters, so messages wait.",
         examples={"value": "2"},
         dashboard="bt-lag",
         panel="Different subscriptions",
         meaning="The members share the queues, but each reads only its own topics and tags from its share. A rolling deployment that changes a subscription does this briefly; two applications with one group name do it permanently.",
-        affected="With different topics some queues are not read. With different filters the group skips messages, and the lag does not show that, unless it has a filter wait: `broker-trio group change billing --filter-wait 10m` sets one.",
+        affected="A message waits while its queue belongs to a member that does not select it, and so do the messages behind it. None is lost.",
         steps=[
             "`broker-trio client consumers billing` names the members that differ, and how.",
             "Finish or roll back the deployment. If the members belong to different applications, give each its own group.",
         ],
-        remedy="To get skipped messages, `broker-trio offset reset billing orders --to-time 1h` shows what going back one hour would redeliver. Add `--yes` to do it.",
+        remedy="The waiting messages come by themselves once a member that selects them has their queue.",
         checked_at="15m",
         fires=[{SUBSCRIPTIONS: "2x100"}],
         silent={SUBSCRIPTIONS: "_x40 2x10 stale"},
@@ -151,12 +151,12 @@ GROUPS = (
         dashboard="bt-lag",
         panel="Filter wait",
         meaning="The member that has a queue does not subscribe to its next message, and another member does. So the message waits, for ten minutes by default. A deployment is stuck, or two applications share one group.",
-        affected="The messages behind it wait too. From 100% on, such messages become dead letters, and members with different topics take turns.",
+        affected="The messages behind it wait too. From 100% on, the members that differ take turns, and each has all queues for a minute. No message is lost.",
         steps=[
             "`broker-trio group why billing` names the members that differ, and how long a queue has waited.",
             "Finish or roll back the deployment. If the members belong to different applications, give each its own group.",
         ],
-        remedy="`broker-trio dlq list` counts the dead letters. Send them back once the members agree.",
+        remedy="If the order between tags does not matter, `broker-trio group change billing --filter-wait 0` lets the other messages pass.",
         checked_at="15m",
         fires=[{FILTER_WAIT: "0+0.025x100"}],
         silent={FILTER_WAIT: "_x40 0+0.025x18 stale"},
@@ -195,7 +195,7 @@ GROUPS = (
         examples={"value": "120", "cause": "retention"},
         dashboard="bt-lag",
         panel="Skipped messages",
-        meaning="The group will not get these messages. `retention`: a broker deleted them unread. `damaged`: they are corrupt on disk. `expired`: their lite topic expired unread. `started_later`: the group began to read a new queue after them. Offset resets and new groups raise no alert.",
+        meaning="The group will not get these messages. `retention`: a broker deleted them unread. `damaged`: they are corrupt on disk. `expired`: their lite topic expired unread. `started_later`: the group began to read a new queue after them. Offset resets, new groups and tags that no member selects raise no alert.",
         affected="The group's application has not processed these messages.",
         steps=[
             "`broker-trio group lag billing` counts the skipped messages by cause.",
@@ -213,6 +213,7 @@ GROUPS = (
         ],
         silent={
             skipped("reset"): "_x100 120x30",
+            skipped("unselected"): "_x100 120x30",
             skipped("retention"): "5x40 stale _x30 5x60",
             f"brokertrio_consumer_offset{{{GROUP}}}": "7x130",
             skipped("started_later", POPPING): "_x100 120x30",

@@ -469,6 +469,7 @@ public class Scenarios {
         DefaultLitePullConsumer c = new DefaultLitePullConsumer(group, Account.HOOK);
         configure(c, opt);
         c.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
+        if (opt.containsKey("filter")) c.setSubExpressionForAssign(topic, opt.get("filter"));
         c.start();
         c.assign(c.fetchMessageQueues(topic));
         List<Map<String, Object>> got = Collections.synchronizedList(new ArrayList<>());

@@ -68,10 +68,10 @@ def syntax_error_is_raised(trial: Trial) -> object:
 
 
 @AREA.promise(
-    "A new filter brings no skipped message back, and does not apply to retries",
-    ["blue-later", "poison"],
+    "A filter that comes back gets what it has missed, and its retries",
+    [["blue-later"], ["poison", "red-missed"]],
 )
-def new_filter_applies_to_new_messages(trial: Trial) -> object:
+def filter_resumes_where_it_stopped(trial: Trial) -> object:
     trial.create(retry_max_times=1_000, group_retry_policy=retry_every(4))
     producer = trial.start_producer()
     producer.send("blue-skipped", colour="blue")
@@ -79,10 +79,14 @@ def new_filter_applies_to_new_messages(trial: Trial) -> object:
     before = trial.start_consumer(sql="colour = 'red'")
     wait_for_deliveries(before, 1)
     trial.stop(before)
+    producer.send("red-missed", colour="red")
     producer.send("blue-later", colour="blue")
-    after = trial.start_consumer(sql="colour = 'blue'")
+    between = trial.start_consumer(sql="colour = 'blue'")
+    seen = [list_bodies(wait_for_deliveries(between, 1))]
+    trial.stop(between)
+    again = trial.start_consumer(sql="colour = 'red'")
     until(
-        lambda: {"blue-later", "poison"} <= set(list_bodies(after.seen())),
-        lambda: f"the new message and the retry: {after.seen()}",
+        lambda: {"red-missed", "poison"} <= set(list_bodies(again.seen())),
+        lambda: f"the missed message and the retry: {again.seen()}",
     )
-    return sorted(set(list_bodies(after.seen())))
+    return [*seen, sorted(set(list_bodies(again.seen())))]

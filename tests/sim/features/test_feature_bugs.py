@@ -7,6 +7,7 @@ import pytest
 from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sql_filters import SqlFilters
+from broker_trio.broker.consume.tag_reads import TagReads
 from broker_trio.broker.produce import quotas
 from broker_trio.broker.produce.quotas import Quotas
 from broker_trio.broker.produce.replies import ReplyRelay
@@ -46,6 +47,7 @@ def a_match_wakes_nobody(patch: pytest.MonkeyPatch) -> None:
 def a_held_pull_keeps_its_old_filter(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Sessions, "revision", lambda *_: 0)
     patch.setattr(HeldPulls, "wake_session", lambda *_: None)
+    patch.setattr(TagReads, "is_still_unsorted", lambda *_: True)
 
 
 def a_reply_goes_to_the_oldest_request(patch: pytest.MonkeyPatch) -> None:

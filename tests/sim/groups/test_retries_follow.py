@@ -67,7 +67,7 @@ async def test_returned_dead_letter_does_not_go_to_a_pop_of_another_topic(cluste
         await reject_all(popper)
         await send_back(cluster)
         assert await popper.pop(poll=5, topic="U") == []
-        assert described(await popper.pop(exp="another", exp_type="TAG")) == [("T", b"m0", 1)]
+        assert described(await popper.pop()) == [("T", b"m0", 1)]
 
 
 @simulated(3, brokers=1)

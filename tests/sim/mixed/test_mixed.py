@@ -9,9 +9,10 @@ import trio
 from click.testing import CliRunner
 
 from broker_trio.broker.balance.unread import UnreadFinder
-from broker_trio.broker.consume.filter_waits import FilterWaits
+from broker_trio.broker.consume.group_tags import GroupTags
 from broker_trio.broker.consume.stopping import StopRefusals
 from broker_trio.broker.groups.offsets import ConsumerOffsets
+from broker_trio.broker.groups.tags import TopicTags
 from broker_trio.broker.groups.tallies import GroupTallies
 from broker_trio.broker.lite import balances as lite_balances
 from broker_trio.broker.pop.dead_letters import PopDeadLetters
@@ -20,7 +21,6 @@ from broker_trio.broker.pop.state import PopState
 from broker_trio.broker.pop.taking import PopTaker
 from broker_trio.broker.produce import receipts
 from broker_trio.broker.produce.congestion import Congestion
-from broker_trio.broker.produce.dead_letters import DeadLetterWriter
 from broker_trio.broker.produce.repeats import Repeats
 from broker_trio.broker.tables import live_settings
 from broker_trio.broker.tables.groups import BrokerGroups
@@ -326,12 +326,12 @@ def filtered_messages_count_as_done(patch):
     patch.setattr(GroupTallies, "note_filtered", lambda *_: None)
 
 
-def no_message_waits_for_another_member(patch):
-    patch.setattr(FilterWaits, "make_sorter", lambda *_: None)
+def a_group_has_no_tags(patch):
+    patch.setattr(GroupTags, "has_tags", lambda *_: False)
 
 
-def a_rollback_leaves_no_dead_letter(patch):
-    patch.setattr(DeadLetterWriter, "append", lambda *_: None)
+def a_rollback_stops_no_tag(patch):
+    patch.setattr(TopicTags, "stop", lambda *_: False)
 
 
 def offsets_run_ahead(patch):
@@ -373,8 +373,8 @@ def no_sender_waits(patch):
         (a_reservation_never_ends, POPPING, "I47"),
         (dead_letters_are_not_counted, POPPING, "I48"),
         (filtered_messages_count_as_done, FILTERING, "I48"),
-        (no_message_waits_for_another_member, DEPLOYING, "I46"),
-        (a_rollback_leaves_no_dead_letter, ROLLING_BACK, "I46"),
+        (a_group_has_no_tags, DEPLOYING, "I46"),
+        (a_rollback_stops_no_tag, ROLLING_BACK, "I46"),
         (offsets_run_ahead, STOPPED, "I46"),  # its wrong lag comes first, and must not end the run
         (a_slave_takes_no_offsets, PAIRED, "I54"),
         (a_slave_takes_no_settings, CONFIGURED, "I54"),

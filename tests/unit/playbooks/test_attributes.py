@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from broker_trio.broker.admin.attributes import OF_GROUPS, OF_TOPICS
-from broker_trio.model.group import DIFFERING_FILTERS, PAUSED_SINCE
+from broker_trio.model.group import PAUSED_SINCE
 from broker_trio.model.settings.attribute_values import GROUP_VALUES, TOPIC_VALUES
 from tests.unit.cli.live import Live, live
 from tests.unit.playbooks.attributes import declare_all_attributes
@@ -79,7 +79,7 @@ def test_attribute_that_is_new_in_the_package_needs_no_change_of_the_playbooks(
 
 
 def test_only_the_brokers_own_attributes_cannot_be_declared() -> None:
-    assert OF_GROUPS.keys() - GROUP_VALUES.keys() == {PAUSED_SINCE, DIFFERING_FILTERS}
+    assert OF_GROUPS.keys() - GROUP_VALUES.keys() == {PAUSED_SINCE}
 
 
 @pytest.mark.parametrize(

@@ -87,6 +87,9 @@ class ModelGroup:
     successes: int = 0
     delivered: trio.Event = field(default_factory=trio.Event)
     debts: dict[str, ModelMessage] = field(default_factory=dict)
+    started_tags: set[str] = field(default_factory=set)  # Every broker has had a member with each.
+    missed: dict[str, ModelMessage] = field(default_factory=dict)
+    """Messages of those tags, which become debts when the group selects their tag again."""
     handled: set[str] = field(default_factory=set)
     handled_before_start: set[str] = field(default_factory=set)
     """Messages that were handled before the member reported that it had joined."""
@@ -166,13 +169,19 @@ class ModelGroup:
         """Make debts of those messages that the group must get."""
         for message in messages:
             is_gone = message.has_expired and self.kind.is_lite
-            if self.has_started and self.selects(message) and not is_gone:
+            if not self.has_started or is_gone:
+                continue
+            has_tag_started = not self.started_tags.isdisjoint((EVERY_TAG, message.tag))
+            if self.selects(message) or (has_tag_started and self.tag in (EVERY_TAG, message.tag)):
                 self.debts[message.name] = message
+            elif has_tag_started:
+                self.missed[message.name] = message
 
     def forgive(self, names: Iterable[str]) -> None:
         """Drop these debts: the group need not get the messages."""
         for name in list(names):
             self.debts.pop(name, None)
+            self.missed.pop(name, None)
 
     def forget_start(self) -> None:
         """Record that the group has lost its offsets, and will start as a new group."""
@@ -182,14 +191,26 @@ class ModelGroup:
         self.expose(self.messages)
         self.skipped_s.clear()
         self.debts.clear()
+        self.forget_tags()
         self.overtaken.clear()
         self.handled_before_start.clear()
         self.started_lite_topics.clear()
 
+    def note_tag_started(self) -> None:
+        """Record that every broker knows the present filter. Some kinds of group have no tags."""
+        if self.has_started and self.kind is not ConsumerKind.BROADCAST and not self.kind.is_lite:
+            self.started_tags.add(self.tag)
+
+    def forget_tags(self) -> None:
+        self.started_tags.clear()
+        self.missed.clear()
+
     def change_filter(self, tag: str, drains_s: float) -> None:
         self.filters_until_s[self.tag] = trio.current_time() + drains_s
         self.tag = tag
-        self.forgive(name for name, message in self.debts.items() if not self.selects(message))
+        owed = [*self.debts.values(), *self.missed.values()]
+        self.forgive(message.name for message in owed)
+        self.owe(owed)
 
     def list_unpaid(self, dead_letters: Iterable[StoredCopy]) -> list[str]:
         """The acknowledged messages that are neither handled nor wait as dead letters."""
@@ -233,7 +254,7 @@ class ModelGroup:
                 self.interrupted.add(name)
 
     def is_secured(self, name: str) -> bool:
-        if name in self.exposed or name in self.debts:
+        if name in self.exposed or name in self.debts or name in self.missed:
             return False
         if name not in self.handled and (self.is_paused or self.selects(self.messages[name])):
             return False
@@ -266,6 +287,7 @@ class ModelGroup:
         """Record that the group has committed everything. If undisturbed, that ends exposure."""
         if self.is_disturbed:
             return
+        self.note_tag_started()
         for name in self.list_unsecured():
             if self.selects(self.messages[name]):
                 self.secured_s[name] = trio.current_time() + SECURE_S

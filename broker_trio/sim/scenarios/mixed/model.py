@@ -290,4 +290,4 @@ class DeliveryModel:
         group.handled.add(name)
         if not group.has_started:
             group.handled_before_start.add(name)
-        group.debts.pop(name, None)
+        group.forgive([name])

@@ -11,6 +11,7 @@ A `WrongFigure` means that delivery was right, but a reported count was not.
 
 from collections.abc import Awaitable, Callable
 from functools import partial
+from math import inf
 from typing import Final, final
 
 import msgspec
@@ -281,6 +282,11 @@ class MixedRun:
             await self._tables.configure(group)
         if (group.kind, group.tag) != (step.kind, step.tag):
             await self._members.stop(group)
+        # A mode that loses confirmed changes may lose a tag's stop, a broker that is added later
+        # knows only the tags that it has seen, and broadcasting members have their own offsets.
+        has_lost = self._model.last_loss_s > -inf or self._model.before_new_broker is not None
+        if has_lost or ConsumerKind.BROADCAST in (group.kind, step.kind):
+            group.forget_tags()
         if group.tag != step.tag:
             # After a recent disturbance, a broker may still hold a request of an old member. The
             # old filter may then apply for `HELD_S` more.

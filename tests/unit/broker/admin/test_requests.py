@@ -399,10 +399,10 @@ async def test_a_client_is_made_to_consume_one_message(autojump_clock, broker):
 
 async def test_filters_are_checked_for_clients(autojump_clock, broker):
     """46: tags and SQL92 are fine, any other kind is refused before the consumer starts."""
-    for kind, code in (("TAG", 0), ("SQL92", 0), ("XPATH", 23)):
+    for kind, text, code in (("TAG", "a", 0), ("SQL92", "a = 1", 0), ("XPATH", "a", 23)):
         body = {
             "clientId": "c", "group": "G",
-            "subscriptionData": {"topic": "T", "subString": "a", "expressionType": kind},
+            "subscriptionData": {"topic": "T", "subString": text, "expressionType": kind},
         }  # fmt: skip
         assert (await broker.ask_later(46, body=json.dumps(body).encode())).code == code
     for code in (306, 316, 329):

@@ -13,7 +13,7 @@ from broker_trio.remoting.dispatch import PARKED, Response
 from broker_trio.store.store import Draft
 from broker_trio.wire.records.record import decode_records
 from tests.unit.broker.consume.pulls import pull_fields
-from tests.unit.broker.fakes import request, running
+from tests.unit.broker.fakes import FakeSession, request, running
 
 HEAVY = " OR ".join(["n < 0"] * 1_000)
 
@@ -149,11 +149,12 @@ async def test_a_compile_error_reaches_the_consumer(autojump_clock, broker, text
     fill(broker, 1)
     data = {"topic": "T", "subString": text, "expressionType": "SQL92"}
     beat = {"clientID": "c", "consumerDataSet": [{"groupName": "G", "subscriptionDataSet": [data]}]}
-    assert broker.ask(34, body=json.dumps(beat).encode()).code == 0
+    session = FakeSession()
+    assert broker.ask(34, body=json.dumps(beat).encode(), session=session).code == 0
     for response in (
         await broker.ask_later(46, body=json.dumps({"subscriptionData": data}).encode()),
         await broker.ask_later(11, fields(text)),
-        await broker.ask_later(11, fields("", sysFlag="0")),
+        await broker.ask_later(11, fields("", sysFlag="0"), session=session),
     ):
         assert (response.code, cause in response.remark) == (23, True)
     assert await pull(broker, "n = 0") == (0, [0], 1)

@@ -1,24 +1,79 @@
-"""In a group with a filter wait, no pop passes a message that another member's filter selects."""
+"""Pops with different filters in one group each get all messages of their tags, in order."""
 
 from contextlib import asynccontextmanager
 
 import pytest
 import trio
 
-from broker_trio.model.group import FILTER_WAIT, SubscriptionGroupConfig
+from broker_trio.model.codes import RequestCode
+from broker_trio.model.subscription import build_subscription
+from broker_trio.wire.pop.bodies import ProxyClient, ProxyClients
 from tests.unit.broker.pop.rig import opened, seen
+
+
+async def name_members(rig, *tags):
+    """Let a proxy list a client for each tag."""
+    clients = [
+        ProxyClient(tag, "10.1.1.1:7", 0, "G", subscriptions=[build_subscription("T", tag)])
+        for tag in tags
+    ]
+    assert (await rig.call(RequestCode.PROXY_CLIENTS, None, ProxyClients(clients))).code == 0
 
 
 @asynccontextmanager
 async def with_members(*tags):
     """The group has a member for red and one for blue, and then gets messages with these tags."""
     async with opened() as rig:
-        rig.parts.groups.put(SubscriptionGroupConfig("G", attributes={FILTER_WAIT: "120"}))
-        for tag in ("red", "blue"):
-            assert await rig.pop(exp=tag) == []
+        await name_members(rig, "red", "blue")
+        assert await rig.pop(exp="red") == []
         for tag in tags:
             rig.put(TAGS=tag)
         yield rig
+
+
+@asynccontextmanager
+async def with_missed_blue(disk=None):
+    """The group has passed blue at the offsets 1 and 3."""
+    async with opened(disk) as rig:
+        assert await rig.pop(exp="red || blue") == []
+        for tag in ("red", "blue", "red", "blue"):
+            rig.put(TAGS=tag)
+        await rig.ack(*await rig.pop(exp="red"))
+        yield rig
+
+
+async def test_ordered_pop_gets_missed_messages_before_later_ones(autojump_clock):
+    async with with_missed_blue() as rig:
+        rig.put(TAGS="blue")
+        for offset in (1, 3, 4):
+            (popped,) = await rig.pop(1, exp="red || blue", order=True)
+            assert (popped.handle.offset, popped.attempt) == (offset, 1)
+            assert await rig.pop(exp="red || blue", order=True) == []
+            await rig.ack(popped)
+        await trio.sleep(1)
+        assert (rig.committed(), rig.parts.offsets.tags.find("G", "T").find_stops(0)) == (5, {})
+
+
+async def test_stop_passes_a_missed_message_only_when_its_reservation_is_logged(autojump_clock):
+    async with with_missed_blue() as rig:
+        tags = rig.parts.offsets.tags.find("G", "T")
+        assert seen(await rig.pop(1, exp="red || blue")) == [(1, 1)]
+        assert list(tags.find_stops(0).values()) == [0]
+        await trio.sleep(1)
+        assert (list(tags.find_stops(0).values()), rig.committed()) == ([2], 1)
+
+
+async def test_reservation_of_a_dropped_tag_holds_neither_the_queue_nor_the_log(autojump_clock):
+    async with with_missed_blue() as rig:
+        assert seen(await rig.pop(exp="blue", invisible=1, order=True)) == [(1, 1), (3, 1)]
+        rig.put(TAGS="red")
+        await trio.sleep(2)
+        popped = await rig.pop(exp="red", order=True, poll=1)
+        assert seen(popped) == [(4, 1)]
+        await rig.ack(*popped)
+        await trio.sleep(1)
+        assert rig.committed() == 5
+        assert seen(await rig.pop(exp="blue")) == [(1, 1), (3, 1)]
 
 
 @pytest.mark.parametrize("tags", [("red", "noise", "blue", "red"), ("red", "blue", "noise", "red")])

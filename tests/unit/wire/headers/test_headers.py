@@ -52,6 +52,7 @@ BESIDE_THE_TABLE = {
     "isResting",
     "lapsed",
     "operationId",
+    "peek",
     "repeat",
     "pulledOffset",
     "realTopic",

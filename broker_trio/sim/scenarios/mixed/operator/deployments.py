@@ -3,8 +3,8 @@
     begin ─▶ sends, pauses, faults ─┬─ any other step ─▶ finish: the old members stop
                                     └─ roll_back: the new member stops
 
-The group has a filter wait meanwhile. From the new member's joining on it is owed every tag, and a
-rollback forgives nothing: what only that member wanted must be handled, or be a dead letter.
+From the new member's joining on the group is owed every tag, and a rollback forgives nothing: what
+only that member wanted must come when the wider filter is deployed again.
 """
 
 from collections.abc import Awaitable, Callable
@@ -12,8 +12,6 @@ from typing import Final, NamedTuple, final
 
 import trio
 
-from broker_trio.broker.consume.known_filters import ABSENT_S
-from broker_trio.model.group import FILTER_WAIT, FILTER_WAIT_DEFAULT_S
 from broker_trio.sim.scenarios.mixed.faults import FAULTS, HOLDS
 from broker_trio.sim.scenarios.mixed.group import HELD_S, ModelGroup
 from broker_trio.sim.scenarios.mixed.members import PAUSE_S, MixedMember
@@ -62,7 +60,6 @@ class DeploymentOperator:
         if not (shares_queues and is_running) or group.tag == EVERY_TAG:
             return
         await desk.faults.wait_for_repairs()
-        await self._set_wait(group, FILTER_WAIT_DEFAULT_S)
         old_tag = group.tag
         group.interrupt(PAUSE_S[group.kind])  # queues move
         group.filters_until_s[EVERY_TAG] = 0.0  # The member may get other tags before it reports.
@@ -70,6 +67,7 @@ class DeploymentOperator:
         await until(lambda: member.has_joined, JOIN_S)
         await trio.sleep(REGISTER_S)
         group.change_filter(EVERY_TAG, 0.0)
+        group.note_tag_started()
         self._running = Deployment(group, old_tag, member)
 
     async def finish_before(self, step: MixedStep) -> None:
@@ -87,28 +85,19 @@ class DeploymentOperator:
         old = [one for one in members.of_group[group.name] if one is not new_member]
         await members.stop_some(group, old)
         await trio.sleep(HELD_S)  # A broker may still hold a request of theirs.
-        await self._set_wait(group, 0)
 
     async def roll_back(self, group: ModelGroup) -> None:
-        """Stop the new member, and check that the old ones finish all that the group is owed."""
+        """Stop the new member, check the old ones, and then deploy the wider filter for good."""
         if self._running is None or self._running.group is not group:
             return
         _, old_tag, new_member = self._running
         self._running = None
         await self._desk.faults.wait_for_repairs()
         await self._desk.producer.finish()
-        debts = {name: one for name, one in group.debts.items() if one.due_s < trio.current_time()}
         group.change_filter(old_tag, HELD_S)
-        group.debts.update(debts)
         await self._desk.members.stop_some(group, [new_member])
-        group.allow_pause(ABSENT_S + PAUSE_S[group.kind])
+        group.allow_pause(PAUSE_S[group.kind])
         await self._check_delivery()
-        await self._set_wait(group, 0)
-
-    async def _set_wait(self, group: ModelGroup, seconds: int) -> None:
-        async def change() -> None:
-            attributes = {f"+{FILTER_WAIT}": str(seconds)}
-            changed = await self._desk.admin.groups.change(group.name, {}, attributes=attributes)
-            self._desk.require_all(changed)
-
-        await self._desk.insist(change)
+        await self.begin(group)
+        await self.finish()
+        await self._check_delivery()

@@ -1,0 +1,87 @@
+"""Counts the missed messages of stopped tags, just before retention deletes them.
+
+A tag that no member selects holds no disk (broker/groups/tags.py). Only the records show which
+messages it has missed, so they are read once more. The count appears in the group's balance.
+"""
+
+from typing import Final, final
+
+import structlog
+import trio
+
+from broker_trio.broker.consume.sorting import TagMatcher, join_codes
+from broker_trio.broker.consume.sql_filters import SqlFilters
+from broker_trio.broker.groups.offsets import ConsumerOffsets
+from broker_trio.broker.groups.tags import Tag, TopicTags
+from broker_trio.model.names import is_retry
+from broker_trio.store.queues.consume_queue import ConsumeQueue
+from broker_trio.store.store import Store
+
+READ_AT_ONCE: Final = 32
+
+log = structlog.get_logger()
+
+
+@final
+class ExpiringTags:
+    """Moves the stops of all groups past a segment that is about to be deleted, on the master."""
+
+    def __init__(self, store: Store, offsets: ConsumerOffsets, sql: SqlFilters) -> None:
+        self._store = store
+        self._offsets = offsets
+        self._sql = sql
+
+    async def count_before(self, log_offset: int) -> None:
+        """Count what was missed before this commit-log offset. Raises `OSError`."""
+        for group, topic, tags in self._offsets.tags.items():
+            for queue_id in sorted({one for state in tags.states.values() for one in state.stops}):
+                queue = self._store.queues.get(topic, queue_id)
+                if queue is not None and f"{topic}@{group}" in self._offsets.table:
+                    await self._count_queue(group, tags, queue, await queue.find_min(log_offset))
+                    await trio.lowlevel.checkpoint()
+
+    async def _count_queue(
+        self, group: str, tags: TopicTags, queue: ConsumeQueue, end: int
+    ) -> None:
+        key = f"{queue.topic}@{group}"
+        popped = self._offsets.pop_progress(group, queue.topic, queue.queue_id)
+        passed_to = self._offsets.query(group, queue.topic, queue.queue_id)
+        # What the group has not passed is its own loss, and not that of a tag.
+        end = min(end, passed_to if popped is None else popped.cursor)
+        stops = tags.find_stops(queue.queue_id)
+        begin = min(stops.values(), default=end)
+        if begin >= end:
+            return
+        first = min(max(begin, queue.min_offset), end)
+        count = await self._count_missed(key, tags, stops, queue, range(first, end))
+        # A former slave has deleted these without counting, so all of them may have been missed.
+        tally = self._offsets.tallies.find(key, queue.queue_id)
+        count += first - begin - (0 if tally is None else tally.skipped_within(begin, first))
+        for state in tags.states.values():
+            if state.stops.get(queue.queue_id, end) < end:
+                state.stops[queue.queue_id] = end
+        tags.count_expired(queue.queue_id, count)
+        self._offsets.stored.touch(key)
+        if count:
+            log.info(
+                "group.missed_expired",
+                group=group, topic=queue.topic, queue_id=queue.queue_id, count=count,
+            )  # fmt: skip
+
+    async def _count_missed(
+        self, key: str, tags: TopicTags, stops: dict[Tag, int], queue: ConsumeQueue, offsets: range
+    ) -> int:
+        wanted = frozenset(stops)
+        codes = None if is_retry(queue.topic) else join_codes(wanted)
+        count = 0
+        offset = offsets.start
+        while offset < offsets.stop:
+            got = await self._store.reader.get(
+                queue.topic, queue.queue_id, offset, count_max=READ_AT_ONCE, codes=codes
+            )
+            missed = TagMatcher(key, tags, self._sql).select_missed(
+                got, queue_id=queue.queue_id, wanted=wanted, stops=stops, end=offsets.stop
+            )
+            count += missed.count
+            offset = max(missed.next_begin_offset, offset + 1)
+        return count
