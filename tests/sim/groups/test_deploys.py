@@ -1,0 +1,55 @@
+"""Random deploys, rollbacks and faults lose no message of a tag. deploys.py has the model."""
+
+import pytest
+
+from broker_trio.broker.consume.group_tags import GroupTags
+from broker_trio.broker.groups.tags import TagState, TopicTags
+from broker_trio.sim.simulate import simulate
+from tests.sim.groups.deploys import Deploys
+
+pytestmark = pytest.mark.slow
+
+
+def run(seed: int) -> None:
+    simulate(seed, lambda world: Deploys(world).run())
+
+
+@pytest.mark.parametrize("seed", range(27))  # Nine seeds cover each mode with each kind of fault.
+def test_each_tag_behaves_as_a_group(seed):
+    run(seed)
+
+
+def no_tag_is_stopped(patch):
+    patch.setattr(TopicTags, "stop", lambda *_: False)
+
+
+def a_returning_tag_is_taken_for_a_new_one(patch):
+    start = GroupTags._start
+
+    def forget_and_start(self, group, topic, named, **options):
+        states = self._find_or_add(group, topic).states
+        for tag in named:
+            if tag in states and not states[tag].is_selected:
+                states[tag].stops.clear()
+        start(self, group, topic, named, **options)
+
+    patch.setattr(GroupTags, "_start", forget_and_start)
+
+
+def stops_are_not_saved(patch):
+    def without_stops(self):
+        saved = to_saved(self)
+        saved.states = [TagState(one.tag, one.is_selected, one.starts) for one in saved.states]
+        return saved
+
+    to_saved = TopicTags.to_saved
+    patch.setattr(TopicTags, "to_saved", without_stops)
+
+
+@pytest.mark.parametrize(
+    "plant", [no_tag_is_stopped, a_returning_tag_is_taken_for_a_new_one, stops_are_not_saved]
+)
+def test_planted_bug_is_found(plant, monkeypatch):
+    plant(monkeypatch)
+    with pytest.raises(AssertionError, match=r"never got|came to"):
+        list(map(run, range(3, 12)))
