@@ -3,6 +3,7 @@
 from functools import partial
 
 from tests.bench.benchmarks import (
+    catch_up,
     client,
     failover,
     growth,
@@ -22,6 +23,7 @@ BENCHMARKS = {
     "rate-secured": partial(rate.measure_beside_apache, is_secured=True),
     "release": rate.measure_beside_release,
     "peaks": peaks.measure,
+    "catch-up": catch_up.measure,
     "pauses": pauses.measure,
     "grpc": partial(grpc.measure, is_secured=False),
     "grpc-secured": partial(grpc.measure, is_secured=True),
