@@ -48,19 +48,13 @@ class ExpiringTags:
         passed_to = self._offsets.query(group, queue.topic, queue.queue_id)
         # What the group has not passed is its own loss, and not that of a tag.
         end = min(end, passed_to if popped is None else popped.cursor)
+        self._offsets.pass_deleted_stops(group, queue.topic, queue.queue_id, end)
         stops = tags.find_stops(queue.queue_id)
         begin = min(stops.values(), default=end)
         if begin >= end:
             return
-        first = min(max(begin, queue.min_offset), end)
-        count = await self._count_missed(key, tags, stops, queue, range(first, end))
-        # A former slave has deleted these without counting, so all of them may have been missed.
-        tally = self._offsets.tallies.find(key, queue.queue_id)
-        count += first - begin - (0 if tally is None else tally.skipped_within(begin, first))
-        for state in tags.states.values():
-            if state.stops.get(queue.queue_id, end) < end:
-                state.stops[queue.queue_id] = end
-        tags.count_expired(queue.queue_id, count)
+        count = await self._count_missed(key, tags, stops, queue, range(begin, end))
+        tags.pass_deleted(queue.queue_id, end, count)
         self._offsets.stored.touch(key)
         if count:
             log.info(

@@ -141,6 +141,8 @@ class GroupTags:
         if self._role.is_master() or self._role.leads:
             if view.tags.stop(view.passed, queue_id, offset):
                 self.save_durably(view.key)
+            topic, _, group = view.key.rpartition("@")
+            self._offsets.pass_deleted_stops(group, topic, queue_id, offset)
             return view
         states = (view.tags.states[tag] for tag in view.passed)
         unsafe = {one.tag for one in states if one.is_selected or queue_id not in one.stops}

@@ -22,7 +22,7 @@ from broker_trio.broker.consume.group_tags import GroupTags, TagView
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sorting import join_codes
 from broker_trio.broker.groups.offsets import NONE, ConsumerOffsets
-from broker_trio.broker.groups.tags import TagReader, Tag, TopicTags
+from broker_trio.broker.groups.tags import Tag, TagReader, TopicTags
 from broker_trio.model.subscription import SubscriptionData
 from broker_trio.remoting.dispatch import Session
 from broker_trio.store.log.reader import GetResult
@@ -167,7 +167,7 @@ class TagReads:
         if view.wait is not None:
             view.wait.note_taken_over(queue.topic, queue.queue_id)
         reader.unsorted_at = revision
-        reader.has_no_stops = not stops
+        reader.has_no_stops = not stops and not reader.caught_up_to
         return None
 
     def _rejoin(self, queue: GroupQueue, view: TagView, reader: TagReader, passed_to: int) -> None:
@@ -197,6 +197,7 @@ class TagReads:
     ) -> None:
         """Note the missed messages that a pull delivers, which may be none."""
         reader = pull.reader
+        reader.caught_up_to = got.next_begin_offset
         offsets = map(queue_offset_of, got.records)
         reader.missed.extend(offset for offset in offsets if offset >= reader.end)
         reader.end = max(reader.end, got.next_begin_offset)
@@ -252,7 +253,9 @@ class TagReads:
             stop < committed and (tags.states[tag].is_selected or tag.is_within(own))
             for tag, stop in tags.find_stops(queue.queue_id).items()
         )
-        return committed if catches_up else offset
+        if catches_up:
+            return committed
+        return max(offset, 0 if reader is None else min(reader.caught_up_to, committed))
 
     def _stop_for_commit(
         self, session: Session, queue: GroupQueue, reader: TagReader | None, committed: int

@@ -197,6 +197,20 @@ class ConsumerOffsets:
         stop = None if tags is None else tags.find_selected_stop(queue_id)
         return offset if stop is None else min(offset, stop)
 
+    def pass_deleted_stops(self, group: str, topic: str, queue_id: int, passed_to: int) -> None:
+        """Count all as lost that lies between a tag's stop and the queue's first message.
+
+        A master counts exactly before it deletes, so these are the deletions of a former slave.
+        """
+        key = f"{topic}@{group}"
+        tags = self.tags.find(group, topic)
+        end = min(self._queues.min_offset(topic, queue_id), passed_to)
+        begin = end if tags is None else min(tags.find_stops(queue_id).values(), default=end)
+        if tags is not None and begin < end and key in self.table:
+            tally = self.tallies.find(key, queue_id) or QueueTally(queue_id)
+            tags.pass_deleted(queue_id, end, end - begin - tally.skipped_within(begin, end))
+            self.stored.touch(key)
+
     def unconsumed(self, group: str, topic: str, queue_id: int, end: int) -> list[Run]:
         """The runs of offsets before `end` that the group has not acknowledged, deleted or not."""
         popped = self.pop_progress(group, topic, queue_id)

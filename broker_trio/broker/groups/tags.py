@@ -107,7 +107,8 @@ class TagReader:
     begin: int
     end: int
     unsorted_at: int = -1  # the group's revision (`TagTable`) at which its pulls needed no sorting
-    has_no_stops: bool = False  # No tag was stopped in the queue at that revision.
+    has_no_stops: bool = False  # Its commits concerned no stopped tag at that revision.
+    caught_up_to: int = 0  # Its commits below this offset are those of catching up.
     is_seeking: bool = False  # It began before its tags' stops, so it wants messages once more.
     rejoins_at: int | None = None  # the queue's end when it met a stopped tag of its own
     missed: deque[int] = field(default_factory=deque)  # delivered to it, and not committed yet
@@ -226,6 +227,13 @@ class TopicTags:
                     offsets[queue_id] = end
                     has_changed = True
         return has_changed
+
+    def pass_deleted(self, queue_id: int, end: int, count: int) -> None:
+        """Move the stops to where the queue will begin, and count the messages that they lose."""
+        for state in self.states.values():
+            if state.stops.get(queue_id, end) < end:
+                state.stops[queue_id] = end
+        self.count_expired(queue_id, count)
 
     def count_expired(self, queue_id: int, count: int) -> None:
         if count:

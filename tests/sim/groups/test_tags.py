@@ -171,6 +171,18 @@ async def test_late_commit_of_the_former_consumer_passes_no_missed_message(
     assert sorted(await run_member(cluster, "next", "refunded")) == shop.tagged("refunded")
 
 
+@simulated(17)
+async def test_repeated_commit_of_catching_up_repeats_no_other_tag(cluster: SimCluster) -> None:
+    """Java's lite pull consumer commits the offset behind its last message again and again."""
+    shop = await roll_back(cluster)
+    async with client(cluster, "lite") as mq:
+        for offset in (0, 4, 5, 5):
+            await mq.pull("g").pull(FIRST_QUEUE, offset, filter=BOTH)
+            await mq.pull("g").commit(FIRST_QUEUE, 4)
+    assert shop.parts.offsets.query("g", TOPIC, 0) == 5
+    assert shop.parts.offsets.tags.find("g", TOPIC).find_stops(0) == {}
+
+
 @simulated(15)
 async def test_reader_that_seeks_before_a_stop_gets_all_its_messages(cluster: SimCluster) -> None:
     shop = await Shop(cluster).create()
