@@ -9,7 +9,7 @@ pending/        the register of delayed messages, timers/ and transactions/
 tables/         the settings of topics and groups; groups/: where each group stands
 balance/        what each group has consumed; counters.py: traffic; metrics/: samples of all this
 role.py         tells features whether this is the master; pairing.py: connects a pair's parts
-store_user.py   tells the store which old messages are still needed
+store_user.py   tells the store which old messages are still needed; keeping/: who waits for them
 pair/           replication and failover; apache/: replication with an Apache broker
 failover/       actions that a replica takes by itself; forwarding/: holds sends and forwards them
 pop/            consumption by single messages; lite/: the same for lite topics

@@ -36,6 +36,7 @@ from broker_trio.broker.apache.follower import ApacheFollower
 from broker_trio.broker.balance.balances import Balances
 from broker_trio.broker.balance.dismissals import Dismissals
 from broker_trio.broker.balance.expiring_tags import ExpiringTags
+from broker_trio.broker.balance.letter_states import LetterStates
 from broker_trio.broker.balance.returned_requests import ReturnedRequests
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.consume.crashes import ConsumerCrashes
@@ -52,6 +53,10 @@ from broker_trio.broker.forwarding.forwarder import SendForwarder
 from broker_trio.broker.forwarding.parts import ForwardingParts
 from broker_trio.broker.forwarding.router import RoleRouter
 from broker_trio.broker.integrity.requests import IntegrityRequests
+from broker_trio.broker.keeping.given_up import GivenUpTransactions
+from broker_trio.broker.keeping.letters import WaitingLetters
+from broker_trio.broker.keeping.overdue import OverdueWaiters
+from broker_trio.broker.keeping.waiters import Waiters
 from broker_trio.broker.lite.service import BrokerLite
 from broker_trio.broker.metrics.history import HistoryRecorder
 from broker_trio.broker.metrics.timer_samples import timer_runtime
@@ -144,11 +149,26 @@ class BrokerParts(BrokerCore):
         delayed = DelayedWork(self.schedule, self.store)
         kinds = (delayed, self.timers, self.pop.state.journal, self.transactions)
         self.pending = PendingWork(self.store, self.admission, clock, kinds)
+        self._letters = WaitingLetters(
+            self.store, self.admission, self._letter_states, self.offsets
+        )
+        self._given_up = GivenUpTransactions(self.store, self.topics, self._transaction_writer)
+        waiters = Waiters(
+            store=self.store,
+            role=self.role,
+            unread=self._unread,
+            letters=self._letters,
+            given_up=self._given_up,
+            peers=self.peer_starts,
+            clock=clock,
+        )
+        self.overdue = OverdueWaiters(self.store, self.role, waiters)
         self.store.attach(
             BrokerStoreUser(
                 role=self.role,
                 pending=self.pending,
                 unread=self._unread,
+                waiters=waiters,
                 offsets=self.offsets,
                 lite=self.lite,
                 expiring=ExpiringTags(self.store, self.offsets, self.sql),
@@ -158,13 +178,13 @@ class BrokerParts(BrokerCore):
     def _for_balances(self, clock: Clock) -> tuple[RequestService, ...]:
         """Create the parts that count each group's messages by state, such as waiting or dead."""
         self.dismissals = Dismissals(self.store, self.admission, self.topics, clock)
+        self._letter_states = LetterStates(self.store.queues, self.returned, self.dismissals)
         self.balances = Balances(
             store=self.store,
             topics=self.topics,
             groups=self.groups,
             offsets=self.offsets,
-            returned=self.returned,
-            dismissals=self.dismissals,
+            letters=self._letter_states,
             sessions=self.sessions,
             schedule=self.schedule,
             timers=self.timers,
@@ -172,7 +192,7 @@ class BrokerParts(BrokerCore):
             count_lite=self.lite.count_balance,
             clock=clock,
         )
-        return (ReturnedRequests(self.returned, self.dismissals, self.store.queues, self.role),)
+        return (ReturnedRequests(self.returned, self._letter_states, self.store.queues, self.role),)
 
     def _for_producers(
         self, clock: Clock, entropy: Entropy, config: BrokerConfig
@@ -340,7 +360,7 @@ class BrokerParts(BrokerCore):
         return self.transactions.requests, self.transactions.listing
 
     def _for_retention(self, clock: Clock, config: BrokerConfig) -> tuple[RequestService, ...]:
-        losses = DeletionLosses(self.store, self._unread, self.returned, self.dismissals)
+        losses = DeletionLosses(self.store, self._unread, self._letter_states, self._given_up)
         self.live_admin = LiveSettingsAdmin(
             live=self.live,
             store=self.store,
@@ -354,13 +374,16 @@ class BrokerParts(BrokerCore):
             role=self.role,
             topics=self.topics,
             unread=self._unread,
-            losses=losses,
+            letters=self._letters,
+            given_up=self._given_up,
             backups=self.backup_ends,
             clock=clock,
             config=config,
         )
         self._freeing_follower = FreeingFollower(self.store, self.role, self.holds)
-        freeing = FreeingAdmin(self.store, self.role, self.holds, losses, self.backup_ends)
+        freeing = FreeingAdmin(
+            self.store, self.role, self.holds, losses, self.backup_ends, self.overdue
+        )
         return self.live_admin, freeing
 
     def _for_tools(
@@ -396,7 +419,15 @@ class BrokerParts(BrokerCore):
                 self.role,
                 self.lite_parents,
             ),
-            GroupAdmin(groups, topics, offsets, stats, self.registrar, lite=self.lite),
+            GroupAdmin(
+                groups,
+                topics,
+                offsets,
+                stats,
+                self.registrar,
+                lite=self.lite,
+                creations=self.creations,
+            ),
             OffsetAdmin(
                 store,
                 topics,
@@ -518,7 +549,9 @@ class BrokerParts(BrokerCore):
             self.confirmer.run,
             self.announcer.run,
             self.peer_starts.run,
+            self.creations.run,
             self._freeing_follower.run,
+            self.overdue.run,
             self.schedule.run,
             self.timers.run,
             self.send.waiting.run,

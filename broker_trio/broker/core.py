@@ -24,6 +24,7 @@ from broker_trio.broker.consume.reading import ConsumerReader
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.counters import BrokerStats
+from broker_trio.broker.groups.creations import GroupCreations
 from broker_trio.broker.groups.loss_points import LossPoints
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.groups.peer_starts import PeerStarts
@@ -247,8 +248,23 @@ class BrokerCore:
             groups=self.groups,
             offsets=self.offsets,
             sessions=self.sessions,
+            role=self.role,
         )
-        self._unread = UnreadFinder(wanted=self._wanted, groups=self.groups, offsets=self.offsets)
+        self.creations = GroupCreations(
+            store=self.store,
+            role=self.role,
+            groups=self.groups,
+            offsets=self.offsets,
+            is_broadcasting=self._wanted.is_broadcasting,
+            clock=clock,
+        )
+        self._unread = UnreadFinder(
+            wanted=self._wanted,
+            queues=self.store.queues,
+            groups=self.groups,
+            offsets=self.offsets,
+            creations=self.creations,
+        )
         self.peer_starts = PeerStarts(
             self.offsets.starts,
             store=self.store,
@@ -256,6 +272,7 @@ class BrokerCore:
             topics=self.topics,
             groups=self.groups,
             offsets=self.offsets,
+            creations=self.creations,
             registrar=self.registrar,
             lookup=self._lookup,
             client=self._client,
@@ -283,6 +300,8 @@ class BrokerCore:
         self.lite_parents.start_index()
         self.groups.bring_topics(self.topics.ensure_retry)
         self.offsets.clamp(self.store.queues.max_offset)
+        if not config.replication.is_on:  # A replica of a pair does so when it becomes the master.
+            self.creations.clamp()
         for table in self._late_tables:
             table.load()
         self.loss_causes.note_start(is_pair=config.replication.is_on)

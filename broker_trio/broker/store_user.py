@@ -1,8 +1,8 @@
 """Tells the store which old messages the broker still needs, before retention deletes them.
 
 The store cannot import the broker, so it asks through the interface `StoreUser`, which this module
-implements by delegation. Messages may be needed by a consumer group that has not read them, by the
-other replica, or by pending work.
+implements by delegation. Messages may be needed by a consumer group that has not read them, as dead
+letters or undecided transactions, by the other replica, or by pending work.
 """
 
 from collections.abc import Mapping
@@ -11,12 +11,13 @@ from typing import Final, final
 from broker_trio.broker.balance.expiring_tags import ExpiringTags
 from broker_trio.broker.balance.unread import UnreadFinder
 from broker_trio.broker.groups.offsets import ConsumerOffsets
+from broker_trio.broker.keeping.waiters import Waiters
 from broker_trio.broker.lite.service import BrokerLite
 from broker_trio.broker.pending.register import PendingWork
 from broker_trio.broker.role import BrokerRole
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.space import SpacePolicy
-from broker_trio.store.user import UnreadBy
+from broker_trio.store.user import MessageWaiter, UnreadBy
 from broker_trio.timeline.recorder import record_event
 
 NAMED_READERS_MAX: Final = 3  # in one event, whose text is short
@@ -34,6 +35,7 @@ class BrokerStoreUser:
         role: BrokerRole,
         pending: PendingWork,
         unread: UnreadFinder,
+        waiters: Waiters,
         offsets: ConsumerOffsets,
         lite: BrokerLite,
         expiring: ExpiringTags,
@@ -41,6 +43,7 @@ class BrokerStoreUser:
         self._role = role
         self._pending = pending
         self._unread = unread
+        self._waiters = waiters
         self._offsets = offsets
         self._lite = lite
         self._expiring = expiring
@@ -54,7 +57,15 @@ class BrokerStoreUser:
 
     async def find_unread(self, end: int) -> UnreadBy | None:
         """Return a group with an unconsumed message before this commit-log offset."""
+        await self._lite.update_offsets()
         return await self._unread.find(end)
+
+    async def find_waiter(self, end: int) -> MessageWaiter | None:
+        await self._lite.update_offsets()
+        return await self._waiters.find(end)
+
+    async def move_forward(self, end: int) -> None:
+        await self._waiters.move_forward(end)
 
     async def ask_other_log(self) -> range | None:
         """Return the other replica's range of commit-log offsets; None if it does not respond."""
@@ -72,6 +83,7 @@ class BrokerStoreUser:
         """
         if not self._role.is_master():
             return
+        self._waiters.note_expired(expired)
         unread = await self._unread.count_expired(expired)
         if not unread:
             return

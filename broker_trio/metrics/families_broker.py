@@ -164,6 +164,12 @@ BROKER_FAMILIES: Final = table(
     gauge("brokertrio_store_disk_shortage",
         "1 while disk space is low, else absent. Causes: commit_log, other_files, inodes, quota.",
         "cause"),
+    gauge("brokertrio_store_keeps_unread",
+        "1 if retention deletes nothing that somebody waits for (when_disk_full = refuse), or 0."),
+    gauge("brokertrio_store_kept_expired",
+        "1 while a master keeps expired segments for this group; else absent. The topic is * if "
+        "the group has not started.",
+        "topic consumer_group"),
     gauge("brokertrio_store_kept_unread",
         "1 while a full disk refuses sends to keep this group's unread messages; else absent.",
         "topic consumer_group"),

@@ -58,6 +58,18 @@ class SimpleSubscription(msgspec.Struct, frozen=True, rename="camel", gc=False):
     version: int = 0
 
 
+class GroupCreation(msgspec.Struct, frozen=True, rename="camel", gc=False):
+    """Ours: where the commit log ended when an administrator created a group.
+
+    `started_ms` is when the broker learned of the group's first consumer. A broker stores and
+    replicates this with the group's settings, but neither shows it to a client nor takes it from
+    one: it differs from broker to broker.
+    """
+
+    log_offset: int
+    started_ms: int | None = None
+
+
 class SubscriptionGroupConfig(msgspec.Struct, frozen=True, rename="camel", gc=False):
     """One group as it is in subscriptionGroup.json, where members that are None are left out."""
 
@@ -76,6 +88,7 @@ class SubscriptionGroupConfig(msgspec.Struct, frozen=True, rename="camel", gc=Fa
     consume_timeout_minute: int = 15
     subscription_data_set: list[SimpleSubscription] | None = None
     attributes: dict[str, str] = {}
+    creation: GroupCreation | None = None
 
 
 def is_paused(config: SubscriptionGroupConfig) -> bool:

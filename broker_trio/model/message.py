@@ -77,6 +77,10 @@ PROPERTY_INNER_MULTI_QUEUE_OFFSET: Final = "INNER_MULTI_QUEUE_OFFSET"
 PROPERTY_DLQ_ORIGIN_TOPIC: Final = "DLQ_ORIGIN_TOPIC"
 PROPERTY_DLQ_ORIGIN_MESSAGE_ID: Final = "DLQ_ORIGIN_MESSAGE_ID"
 OUR_DLQ_CAUSE: Final = "DLQ_CAUSE"  # not in RocketMQ: why a consumer sent it back the last time
+# Not in RocketMQ: on the copy that replaces a dead letter whose segment is deleted
+OUR_DLQ_MOVED_FROM: Final = "DLQ_MOVED_FROM"  # the queue offset of the letter that it replaces
+OUR_DLQ_STORED: Final = "DLQ_STORE_TIMESTAMP"  # when the message became a dead letter
+OUR_DLQ_NEWEST: Final = "DLQ_NEWEST_TIMESTAMP"  # when the queue's latest dead letter became one
 
 # Not in RocketMQ: the times of the message that `topic replay` has copied from a backup
 OUR_ORIGIN_BORN: Final = "ORIGIN_BORN_TIMESTAMP"

@@ -43,14 +43,14 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     # limit of bytes that are written but not yet fsynced; senders are slowed from 60 % of it
     unflushed_bytes_max: Bytes = 256 * MIB
     reserve_bytes: Bytes = 16 * MIB  # space allocated ahead of the log's end
-    retention_hours: Hours = 72  # how long messages are kept, consumed or not
+    retention_hours: Hours = 72  # how long messages are kept if nobody waits for them
     delete_when_hours: tuple[int, ...] = (4,)  # local hours in which expired segments are deleted
     # disk usage above which expired segments are deleted at any hour
     disk_used_ratio_delete: Ratio = 0.75
     # disk usage above which the oldest segments are deleted before they expire
     disk_used_ratio_force: Ratio = 0.85
     disk_used_ratio_refuse: Ratio = 0.90  # disk usage above which sends are refused
-    # whether a full disk makes the broker delete unread messages, or keep them and refuse sends
+    # whether age and a full disk delete what somebody waits for, or a full disk refuses sends
     when_disk_full: Since09[Literal["delete", "refuse"]] = "refuse"
     retention_interval_ms: Milliseconds = 10_000  # time between checks for expired segments
     pull_bytes_hot_max: Bytes = 256 * KIB  # bytes in a pull response

@@ -16,9 +16,10 @@ deleted, the oldest first, and however full the disk is, never one
 
 The first two are checked with the watermarks on disk, not with those in memory.
 
-With `when_disk_full = "refuse"`, a segment that has not expired also stays while a group has not
-consumed it. Producers are then refused from 0.85 on, so that the room up to 0.90 is left for the
-retries and dead letters that the group needs to catch up.
+With `when_disk_full = "refuse"`, a segment also stays, however old it is, while somebody waits for
+one of its messages (`MessageWaiter`). The user copies what it can to the end of the log. For any
+other waiter, producers are refused from 0.85 on, so that the room up to 0.90 is left for the
+retries and dead letters that a group needs to catch up.
 
 Segments are deleted early only if that helps. If other files would keep the disk above 0.85 even
 without any old segment, the store deletes only as much as the broker needs to keep working. That
@@ -38,7 +39,6 @@ import math
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
-from shlex import quote
 from typing import Final, NamedTuple, final
 
 import structlog
@@ -57,7 +57,7 @@ from broker_trio.store.log.segments import Segment
 from broker_trio.store.queues.queues import ConsumeQueues
 from broker_trio.store.space import DiskGauge, SpacePolicy, choose_goal, has_room
 from broker_trio.store.stats import StoreStats
-from broker_trio.store.user import StoreUser, UnreadBy
+from broker_trio.store.user import MessageWaiter, StoreUser
 from broker_trio.timeline.recorder import record_event
 
 DELETED_AT_ONCE_MAX: Final = 10
@@ -65,6 +65,7 @@ DELETED_AT_ONCE_MAX: Final = 10
 DELETE_PAUSE_S: Final = 0.1
 SPACE_INTERVAL_S: Final = 1.0
 """Space is checked more often than segments are deleted: it takes a few µs."""
+FLUSH_POLL_S: Final = 0.05
 HOUR_MS: Final = 3_600_000
 WAITING_S: Final = 15.0
 """How long `SpacePolicy.WAITING` delays deleting for space: the other replica may be starting."""
@@ -142,7 +143,9 @@ class Retention:
         self.deleted_ms = 0
         self._refusal: Refused | None = None
         self._is_held = False  # whether pending work stopped the last deletion for space
-        self.kept_for: UnreadBy | None = None  # producers are refused while this is set
+        self.kept_for: MessageWaiter | None = None  # producers are refused while this is set
+        self._is_moving = False  # whether the user is part of the way through its copies
+        self._expired_to = 0  # the end of the last segment that was deleted for its age
         # An operator's requests. A sweep clears each one when it has carried it out.
         self.is_expiry_requested = False
         self.freeing: Freeing | None = None
@@ -166,7 +169,8 @@ class Retention:
             while (rest_s := sweeps_at - trio.current_time()) > 0:
                 await trio.sleep(min(rest_s, SPACE_INTERVAL_S))
                 is_due = self._has_dropped or self.is_expiry_requested or self.freeing is not None
-                if self.check_space() > self.config.disk_used_ratio_force or is_due:
+                is_full = self.check_space() > self.config.disk_used_ratio_force
+                if is_full or is_due or self._is_moving:
                     break
             await self.sweep()
 
@@ -182,7 +186,7 @@ class Retention:
         """Predict where the log would soon begin under the stricter settings of `config`.
 
         `unread_from` is the first offset that a group has not consumed. Pending work is ignored,
-        since it only postpones a deletion.
+        since it only postpones a deletion, and so is what would be copied forward.
         """
         # The segment that is being written may already have a prepared successor.
         older = [one for one in self._log.segments.all[:-1] if one.end <= self._log.max_offset]
@@ -191,7 +195,11 @@ class Retention:
         passes_new_limit = "disk_used_ratio_delete" in stricter and (
             config.disk_used_ratio_delete < self.check_space() <= self.config.disk_used_ratio_delete
         )
-        if passes_new_limit or stricter & {"retention_hours", "delete_when_hours"}:
+        if passes_new_limit or stricter & {
+            "retention_hours",
+            "delete_when_hours",
+            "when_disk_full",
+        }:
             aged = [Aged(segment.end, segment.modified_ms) for segment in older]
             now_ms = self._clock.wall_ms()  # Not `aging`, which only postpones a deletion.
             count = expired_count(aged, self._log.max_offset, now_ms, config.retention_hours)
@@ -199,10 +207,9 @@ class Retention:
             excess_ratio = self.check_space() - config.disk_used_ratio_force
             excess_bytes = excess_ratio * self._gauge.usage.total
             for_space = math.ceil(excess_bytes / self._log.segments.segment_bytes)
-            if config.when_disk_full == "refuse":
-                # Dead letters and topics without a group still go.
-                for_space = min(for_space, sum(segment.end <= unread_from for segment in older))
             count = max(count, for_space)
+        if config.when_disk_full == "refuse":  # Topics without a group still go.
+            count = min(count, sum(segment.end <= unread_from for segment in older))
         return max((segment.end for segment in older[:count]), default=self._log.min_offset)
 
     @property
@@ -253,7 +260,7 @@ class Retention:
         if self._is_held:
             remark += "; pending work keeps the oldest segment: broker-trio cluster pending"
         if self.kept_for is not None:
-            remark += f"; {_describe_unread(self.kept_for)}"
+            remark += f"; {_describe_waiter(self.kept_for)}"
         return Refused(ResponseCode.SERVICE_NOT_AVAILABLE, remark)
 
     def describe_disk(self) -> DiskStatus:
@@ -277,6 +284,23 @@ class Retention:
         """Whether a segment that was last written at this time has passed its retention."""
         return modified_ms + self.config.retention_hours * HOUR_MS <= self.aging.now_ms()
 
+    def find_expired_end(self) -> int:
+        """Return where the expired segments end, leaving out the one that is being written."""
+        older = [one for one in self._log.segments.all[:-1] if one.end <= self._log.max_offset]
+        aged = [Aged(segment.end, segment.modified_ms) for segment in older]
+        hours = self.config.retention_hours
+        count = expired_count(aged, self._log.max_offset, self.aging.now_ms(), hours)
+        return older[count - 1].end if count else self._log.min_offset
+
+    def is_obsolete(self, end: int, modified_ms: int) -> bool:
+        """Whether a segment that this log lacks is known to be of no more use.
+
+        With "refuse", its age does not show that: only a log that has it can tell who waits.
+        """
+        if self.config.when_disk_full == "refuse" and end > self._expired_to:
+            return False
+        return self.is_expired(modified_ms)
+
     def refuse_for_unread(self, count: int) -> Refused:
         """Return the refusal for a producer while `kept_for` is set, and count its messages."""
         assert self.kept_for is not None
@@ -285,17 +309,17 @@ class Retention:
             ResponseCode.SERVICE_NOT_AVAILABLE,
             f"the disk is full: {self._disk.root} is used to {self.used_ratio:.1%}, limit "
             f"{self.config.disk_used_ratio_force:.1%} (store.disk_used_ratio_force); "
-            f"{_describe_unread(self.kept_for)}",
+            f"{_describe_waiter(self.kept_for)}",
         )
 
-    def _keep_for(self, reader: UnreadBy | None) -> None:
+    def _keep_for(self, waiter: MessageWaiter | None) -> None:
         self._note_failed_writes()
-        if reader is not None and reader != self.kept_for:
+        if waiter is not None and waiter != self.kept_for:
             used = round(self.used_ratio, 4)
-            log.error("retention.kept_unread", group=reader.group, topic=reader.topic, used=used)
-        elif reader is None and self.kept_for is not None:
+            log.error("retention.kept_unread", group=waiter.group, topic=waiter.topic, used=used)
+        elif waiter is None and self.kept_for is not None:
             log.info("retention.unread_released")
-        self.kept_for = reader
+        self.kept_for = waiter
 
     @contextmanager
     def reserve(self, releases: int | None = None) -> Iterator[None]:
@@ -321,6 +345,7 @@ class Retention:
     async def sweep(self) -> int:
         """Delete the segments that may go now; returns their number. Raises `StoreFailed`."""
         used = self.check_space()
+        self._is_moving = False
         try:
             count = await self._delete_expired(used)
             count += await self._delete_on_request()
@@ -349,10 +374,13 @@ class Retention:
         return is_newest or segment.end > self._find_first_needed_offset()
 
     async def is_wanted(self, segment: Segment) -> bool:
-        """Whether recovery, pending work or a group may need this segment or an older one."""
+        """Whether recovery, pending work or a waiter may need this segment or an older one."""
         if not self._user.knows_groups or segment.end > await self._keep_from():
             return True
-        return await self._user.find_unread(segment.end) is not None
+        return await self._user.find_waiter(segment.end) is not None
+
+    async def _may_be_unread(self, segment: Segment) -> bool:
+        return not self._user.knows_groups or await self._user.find_unread(segment.end) is not None
 
     async def drop_deleted(self, oldest: Segment) -> None:
         """Go on without a segment whose file somebody else has deleted. Raises `StoreFailed`."""
@@ -382,12 +410,17 @@ class Retention:
         keep_from = await self._keep_from()
         oldest = self._log.segments.all[:DELETED_AT_ONCE_MAX]
         aged = [Aged(segment.end, segment.modified_ms) for segment in oldest]
-        count = expired_count(aged, keep_from, self.aging.now_ms(), config.retention_hours)
-        for segment in oldest[:count]:
+        expired = expired_count(aged, keep_from, self.aging.now_ms(), config.retention_hours)
+        count = 0
+        for segment in oldest[:expired]:
+            if not await self._vacate(segment):
+                break
             self.deleted_ms = 0
+            self._expired_to = segment.end
             await self._drop_first(segment, "age")
+            count += 1
         self._stats.expired_by_age += count
-        if is_requested and count < DELETED_AT_ONCE_MAX:
+        if is_requested and count < DELETED_AT_ONCE_MAX and not self._is_moving:
             self.is_expiry_requested = False
         return count
 
@@ -414,7 +447,7 @@ class Retention:
         for oldest in segments:
             if oldest.end > min(freeing.up_to, await self._keep_from()):
                 break
-            if freeing.heeds_groups and await self.is_wanted(oldest):
+            if freeing.heeds_groups and await self._may_be_unread(oldest):
                 break
             await self._drop_first(oldest, "request")
             count += 1
@@ -431,6 +464,8 @@ class Retention:
         count = 0
         while count < DELETED_AT_ONCE_MAX and await self._must_delete_oldest():
             oldest = self._log.segments.all[0]
+            if not await self._vacate(oldest):
+                break
             log.warning(
                 "retention.deleting_for_space",
                 bytes=oldest.end - oldest.base,
@@ -465,8 +500,8 @@ class Retention:
         * The disk is not above `disk_used_ratio_force`, or the other replica is taking over.
         * The store itself needs the segment for its next start.
         * Pending work needs it (`is_held`), which is logged once.
-        * A group has not consumed it, and `when_disk_full` is "refuse" (`reader`). Producers are
-          then refused, unless the store itself needs the segment anyway.
+        * Somebody waits for a message of it that cannot move (`waiter`). Producers are then
+          refused, unless the store itself needs the segment anyway.
         * The log's begin has moved while this waited, so the checks were of another segment.
         * The policy's goal is reached, or deleting cannot reach it.
         """
@@ -475,7 +510,7 @@ class Retention:
             self._is_held = False
             return False
         first_offset = self._log.min_offset
-        reader = await self._find_reader_of_oldest()
+        waiter = await self._find_waiter_of_oldest()
         keep_from = await self._keep_from()
         segments = self._log.segments.all
         is_held = bool(segments) and keep_from < segments[0].end <= self._find_first_needed_offset()
@@ -486,20 +521,42 @@ class Retention:
             )
         self._is_held = is_held
         is_free = bool(segments) and segments[0].end <= keep_from
-        self._keep_for(reader if is_free or is_held else None)
-        may_delete = is_free and reader is None and first_offset == self._log.min_offset
+        self._keep_for(waiter if is_free or is_held else None)
+        may_delete = is_free and waiter is None and first_offset == self._log.min_offset
         return may_delete and self._count_excess_bytes() > 0
 
-    async def _find_reader_of_oldest(self) -> UnreadBy | None:
-        """The group for which the oldest segment must stay, by `when_disk_full`."""
-        config = self.config
+    async def _find_waiter_of_oldest(self) -> MessageWaiter | None:
+        """Return for whom the oldest segment must stay, whatever is copied forward."""
         segments = self._log.segments.all
-        if config.when_disk_full == "delete" or not segments:
+        if self.config.when_disk_full == "delete" or not segments:
             return None
-        oldest = segments[0]
-        if self.is_expired(oldest.modified_ms):
-            return None
-        return await self._user.find_unread(oldest.end)
+        waiter = await self._user.find_waiter(segments[0].end)
+        return None if waiter is None or waiter.can_move else waiter
+
+    async def _vacate(self, segment: Segment) -> bool:
+        """Have what can move copied out of a segment, and return whether nobody waits for it.
+
+        Every deletion that no operator has asked for passes here.
+        """
+        if self.config.when_disk_full == "delete":
+            return True
+        waiter = await self._user.find_waiter(segment.end)
+        if waiter is not None and waiter.can_move:
+            await self._user.move_forward(segment.end)
+            waiter = await self._user.find_waiter(segment.end)
+        if waiter is not None:
+            self._is_moving = waiter.can_move
+            return False
+        # A copy or a retry has replaced a message of the segment, and may not be on disk yet. A
+        # power cut would then lose both.
+        end = self._log.max_offset
+        if self._log.flushed_offset >= end:
+            return True
+        with trio.move_on_after(self.config.flush_timeout_ms / 1_000):
+            while self._log.flushed_offset < end:  # noqa: ASYNC110 -- once for a segment
+                await trio.sleep(FLUSH_POLL_S)
+            return await self._user.find_waiter(segment.end) is None  # A reset may have come.
+        return False
 
     async def _drop_first(self, oldest: Segment, cause: str) -> None:
         """Delete `oldest`, unless another task has cut the log or changed its first segment."""
@@ -528,8 +585,5 @@ def _describe_copy(other_log: range | None, segment: Segment) -> str:
     return "yes" if segment.base in other_log and segment.end - 1 in other_log else "no"
 
 
-def _describe_unread(reader: UnreadBy) -> str:
-    return (
-        f"group [{reader.group}] has not consumed the oldest messages of topic [{reader.topic}], "
-        f"which are kept (store.when_disk_full): broker-trio group why {quote(reader.group)}"
-    )
+def _describe_waiter(waiter: MessageWaiter) -> str:
+    return f"{waiter.reason}, which are kept (store.when_disk_full): {waiter.command}"

@@ -22,6 +22,20 @@ class UnreadBy(NamedTuple):
     topic: str
 
 
+class MessageWaiter(NamedTuple):
+    """Somebody who waits for an old message, which `when_disk_full = "refuse"` therefore keeps.
+
+    `reason` says that in words, and `command` is what an operator runs next. If `can_move`, the
+    user can copy the message to the end of the log, after which it keeps its segment no longer.
+    """
+
+    group: str
+    topic: str
+    reason: str
+    command: str
+    can_move: bool = False
+
+
 class StoreUser(Protocol):
     """Knows who still needs the messages of a store. The methods that wait raise `OSError`."""
 
@@ -40,6 +54,14 @@ class StoreUser(Protocol):
 
     async def find_unread(self, end: int, /) -> UnreadBy | None:
         """Return a group with an unconsumed message before this commit-log offset."""
+        ...
+
+    async def find_waiter(self, end: int, /) -> MessageWaiter | None:
+        """Return who waits for a message before this offset; one that `can_move` comes last."""
+        ...
+
+    async def move_forward(self, end: int, /) -> None:
+        """Copy some of the messages before this offset that can move to the end of the log."""
         ...
 
     async def ask_other_log(self) -> range | None:
@@ -79,6 +101,12 @@ class NoBroker:
 
     async def find_unread(self, _end: int, /) -> UnreadBy | None:
         return None
+
+    async def find_waiter(self, _end: int, /) -> MessageWaiter | None:
+        return None
+
+    async def move_forward(self, _end: int, /) -> None:
+        """Nobody waits for a message."""
 
     async def ask_other_log(self) -> range | None:
         return range(0)

@@ -22,6 +22,7 @@ class HoldCause:
 
     STORE: Final = "store"
     PENDING: Final = "pending"
+    TRANSACTION: Final = "transaction"  # one that is given up
     GROUP: Final = "group"
     DEAD_LETTERS: Final = "dead-letters"
     BACKUP: Final = "backup"
@@ -102,11 +103,21 @@ class RetentionHold(msgspec.Struct, frozen=True):
     name: str = ""
 
 
+class OverdueHold(msgspec.Struct, frozen=True):
+    """Somebody for whom a master keeps expired segments. An unstarted group has the topic `*`."""
+
+    group: str
+    topic: str
+    reason: str
+    command: str
+
+
 class FreeingPlan(msgspec.Struct, frozen=True, kw_only=True):
     """A broker's response to PLAN_FREEING and FREE_SPACE, which `cluster free` sends.
 
     `keeps` has the holds. It is empty while the broker is still deleting segments (`is_freeing`).
     `deletion` answers a PLAN_FREEING that has a `FreeingRequest`, from 0.12.0 on.
+    `overdue` comes with the holds.
     """
 
     is_master: bool
@@ -116,6 +127,7 @@ class FreeingPlan(msgspec.Struct, frozen=True, kw_only=True):
     used_ratio: float  # of its disk
     keeps: list[RetentionHold] = []
     deletion: Deletion | None = None
+    overdue: list[OverdueHold] = []
 
     def __post_init__(self) -> None:
         if self.segment_bytes <= 0:

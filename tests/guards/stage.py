@@ -25,7 +25,6 @@ from broker_trio.model.names import is_system_group, is_system_topic
 from broker_trio.model.topic import TopicConfig
 from broker_trio.namesrv.config import NameserverConfig, WitnessSection
 from broker_trio.sim.cluster.pair import is_in_sync
-from broker_trio.store.config import StoreConfig
 from broker_trio.testing.options import NotRunning
 from broker_trio.testing.rocketmq import RocketMQ
 from broker_trio.testing.threaded import ThreadedRocketMQ, open_threaded
@@ -57,10 +56,6 @@ class SingleAndPair(SmallSegments):
     @property
     def broker_names(self) -> list[str]:
         return [SINGLE, MASTER, SLAVE]
-
-    def store_config(self) -> StoreConfig:
-        """With `refuse`, a group's first unread message would cap what a disk limit can lose."""
-        return replace(super().store_config(), when_disk_full="delete")
 
     def nameserver_config(self, listen: str) -> NameserverConfig:
         return replace(super().nameserver_config(listen), witness=WitnessSection(new=True))

@@ -47,3 +47,18 @@ def test_java_consumer_from_last_offset_skips_no_added_queue(two_brokers, driver
     driver.ask(two_brokers, "subscribe", group, topic, group=group, last=1)
     driver.ask(two_brokers, "got", group, count=len(NEW))
     assert sorted(one["body"] for one in driver.ask(two_brokers, "stop", group)) == sorted(NEW)
+
+
+async def create_group(cluster, group):
+    async with connect(cluster.nameserver) as mq:
+        await mq.admin.groups.create(group, {})
+
+
+def test_java_consumer_gets_all_since_its_group_was_created(two_brokers, driver, topic, group):
+    bodies = [f"new{number}" for number in range(100)]
+    anyio.run(create_and_send, two_brokers, topic, 2, "", OLD)
+    anyio.run(create_group, two_brokers, group)
+    anyio.run(create_and_send, two_brokers, topic, 2, "", bodies)
+    driver.ask(two_brokers, "subscribe", group, topic, group=group, last=1)
+    driver.ask(two_brokers, "got", group, count=len(bodies))
+    assert sorted(one["body"] for one in driver.ask(two_brokers, "stop", group)) == sorted(bodies)

@@ -19,6 +19,7 @@ EXPIRING = {  # a full segment is deleted at once; only the test of retention fi
     "COMMIT_LOG_SEGMENT_BYTES": str(1 << 20),
     "MESSAGE_SIZE_MAX": str(256 << 10),
     "RESERVE_BYTES": str(256 << 10),
+    "WHEN_DISK_FULL": "delete",
     "RETENTION_HOURS": "0",
     "RETENTION_INTERVAL_MS": "500",
     "DELETE_WHEN_HOURS": str(list(range(24))),

@@ -32,6 +32,7 @@ STORE = """
 [store]
 commit_log_segment_bytes = "256 KiB"
 message_size_max = "128 KiB"
+when_disk_full = "delete"
 delete_when_hours = []
 disk_used_ratio_delete = 0.99
 disk_used_ratio_force = 0.99

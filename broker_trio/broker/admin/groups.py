@@ -18,6 +18,7 @@ from broker_trio.broker.admin.changes import (
 )
 from broker_trio.broker.admin.whole import whole
 from broker_trio.broker.counters import BrokerStats
+from broker_trio.broker.groups.creations import GroupCreations
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.lite.service import BrokerLite
 from broker_trio.broker.registrar import Registrar
@@ -56,6 +57,10 @@ from broker_trio.wire.headers.admin import (
 from broker_trio.wire.headers.base import to_ext
 
 
+def _without_creation(config: SubscriptionGroupConfig) -> SubscriptionGroupConfig:
+    return msgspec.structs.replace(config, creation=None)
+
+
 @final
 class GroupAdmin:
     """The group requests of administrators and tools."""
@@ -69,7 +74,9 @@ class GroupAdmin:
         registrar: Registrar,
         *,
         lite: BrokerLite,
+        creations: GroupCreations,
     ) -> None:
+        self._creations = creations
         self._lite = lite
         self._groups = groups
         self._topics = topics
@@ -113,20 +120,29 @@ class GroupAdmin:
 
     @contextmanager
     def _note_change(self, notes: ChangeNotes, group: str) -> Iterator[None]:
-        before = self._groups.get(group)
+        before = self._find_settings(group)
         yield
-        notes.compare(f"Group:{group}", before=before, after=self._groups.get(group))
+        notes.compare(f"Group:{group}", before=before, after=self._find_settings(group))
+
+    def _find_settings(self, group: str) -> SubscriptionGroupConfig | None:
+        config = self._groups.get(group)
+        return None if config is None else _without_creation(config)
 
     def _put(self, configs: list[SubscriptionGroupConfig], notes: ChangeNotes) -> Response | Later:
-        """Create or change groups; attributes are merged, all other settings are replaced."""
+        """Create or change groups; attributes are merged, all other settings are replaced.
+
+        A new group starts now, and a change never moves that start.
+        """
         before = self._topics.data_version
         for config in configs:
             present = self._groups.get(config.group_name)
             attributes = merged_attributes(
                 OF_GROUPS, present.attributes if present else {}, config.attributes
             )
+            creation = present.creation if present else self._creations.plan(config.group_name)
+            stored = msgspec.structs.replace(config, attributes=attributes, creation=creation)
             with self._note_change(notes, config.group_name):
-                self._groups.put(msgspec.structs.replace(config, attributes=attributes))
+                self._groups.put(stored)
         return (
             Response() if self._topics.data_version == before else self._respond_after_registration
         )
@@ -184,7 +200,7 @@ class GroupAdmin:
             wanted = wanted[first : first + max(count, 0)]
         wrapper = SubscriptionGroupWrapper(
             self._groups.data_version,
-            {name: table[name] for name in wanted},
+            {name: _without_creation(table[name]) for name in wanted},
             {group: dict(topics) for group, topics in self._groups.forbidden.items()},
         )
         response_header = GetAllSubscriptionGroupResponseHeader(total_group_num=len(table))
@@ -192,7 +208,7 @@ class GroupAdmin:
 
     def get(self, request: Request, header: GetSubscriptionGroupConfigRequestHeader) -> Response:
         """GET_SUBSCRIPTIONGROUP_CONFIG (352): the settings of one group."""
-        config = self._groups.get(header.group)
+        config = self._find_settings(header.group)
         if config is None:
             raise no_group(header.group)
         return Response(body=encode_body(config, request.command.serialize))

@@ -24,12 +24,11 @@ import structlog
 import trio
 
 from broker_trio.broker.balance.copies import NO_ORIGIN, CopyIndex
-from broker_trio.broker.balance.dismissals import Dismissals
+from broker_trio.broker.balance.letter_states import LetterStates
 from broker_trio.broker.balance.queues import find_progress, queue_balance
 from broker_trio.broker.balance.wanted import WantedMessages
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.groups.offsets import ConsumerOffsets
-from broker_trio.broker.groups.returned_letters import ReturnedLetters
 from broker_trio.broker.produce.delays import DelayedDelivery
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.topics import BrokerTopics
@@ -94,8 +93,7 @@ class Balances:
         topics: BrokerTopics,
         groups: BrokerGroups,
         offsets: ConsumerOffsets,
-        returned: ReturnedLetters,
-        dismissals: Dismissals,
+        letters: LetterStates,
         sessions: Sessions,
         wanted: WantedMessages,
         schedule: DelayedDelivery,
@@ -107,8 +105,8 @@ class Balances:
         self._topics = topics
         self._groups = groups
         self._offsets = offsets
-        self._returned = returned
-        self.dismissals = dismissals
+        self._letters = letters
+        self.dismissals = letters.dismissals
         self._sessions = sessions
         self.wanted = wanted
         self._schedule = schedule
@@ -222,7 +220,7 @@ class Balances:
         """The queues of a topic in which messages wait for a group, with their offsets."""
         for queue in self._store.queues.queues_of(topic):
             if group == names.TOOL_GROUP and names.is_dlq(topic):
-                runs = self._returned.waiting_runs(topic, queue.queue_id)
+                runs = self._letters.list_dead(topic, queue.queue_id)
             else:
                 runs = self._offsets.unconsumed(group, topic, queue.queue_id, queue.max_offset)
             stored = [range(max(begin, queue.min_offset), end) for begin, end in runs]
@@ -237,9 +235,9 @@ class Balances:
         found = []
         for queue in self._store.queues.queues_of(topic):
             if dismissed := self.dismissals.runs(topic, queue.queue_id):
-                unreturned = self._returned.waiting_runs(topic, queue.queue_id)
-                waiting = subtract_runs(unreturned, dismissed)
-                found.append((queue, [range(*run) for run in subtract_runs(unreturned, waiting)]))
+                dead = self._letters.list_dead(topic, queue.queue_id)
+                waiting = subtract_runs(dead, dismissed)
+                found.append((queue, [range(*run) for run in subtract_runs(dead, waiting)]))
         return self._count_origins(found)
 
     def _count_origins(self, stored: Iterable[tuple[ConsumeQueue, list[range]]]) -> Counter[str]:

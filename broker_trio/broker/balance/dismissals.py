@@ -9,6 +9,10 @@ The table is in memory, and every replica builds it from the commit log. A dismi
 later in the log than the letters that it names. So retention deletes the letters first, and a
 truncation that removes the letters removes the record too.
 An older release copies the records without reading them, and shows the letters as waiting.
+
+The same kind of record says which letters were *moved*: replaced by copies at the end of their
+queue (broker/keeping/letters.py). These count neither as waiting nor as dead. 0.13.0 takes them for
+dismissed, and so shows each letter as waiting once too.
 """
 
 from typing import Final, final
@@ -40,6 +44,7 @@ class DismissalRecord(msgspec.Struct, frozen=True):
     topic: str
     queue_id: int
     runs: list[OffsetRun]
+    is_move: bool = False
 
 
 @final
@@ -54,6 +59,7 @@ class Dismissals:
         self._topics = topics
         self._clock = clock
         self._table: dict[tuple[str, int], list[OffsetRun]] = {}
+        self._moved: dict[tuple[str, int], list[OffsetRun]] = {}
         self._next = 0  # the queue offset of the first record that the table lacks
         self._opening = -1  # `log.openings` when the table was built; a truncation changes it
 
@@ -63,6 +69,12 @@ class Dismissals:
             return []
         return self._table.get((topic, queue_id), [])
 
+    def moved_runs(self, topic: str, queue_id: int) -> list[OffsetRun]:
+        """Like `runs`, for the letters that were moved."""
+        if self._opening != self._store.log.openings:
+            return []
+        return self._moved.get((topic, queue_id), [])
+
     async def catch_up(self) -> None:
         """Read the new records. The letters of one that cannot be read count as waiting."""
         store = self._store
@@ -71,6 +83,7 @@ class Dismissals:
             # At the first call, and after the log was cut, the table is built from the beginning.
             if self._opening != store.log.openings or end < self._next:
                 self._table.clear()
+                self._moved.clear()
                 self._next = 0
                 self._opening = store.log.openings
             offset = self._next
@@ -99,11 +112,13 @@ class Dismissals:
             log.warning("dismissals.not_read", offset=self._next, problem=str(error))
             return
         key = (dismissal.topic, dismissal.queue_id)
-        self._table[key] = merge_runs([*self._table.get(key, []), *dismissal.runs])
+        table = self._moved if dismissal.is_move else self._table
+        table[key] = merge_runs([*table.get(key, []), *dismissal.runs])
 
     def append(self, dismissal: DismissalRecord) -> int:
         """Append a dismissal, and return the log's end to wait for. Raises `Refused`."""
-        self._check_room(dismissal)
+        if not dismissal.is_move:
+            self._check_room(dismissal)
         body = cbor.dumps(msgspec.structs.asdict(dismissal))
         try:
             appender = self._admission.admit(None, count=1, size=len(body), refusals=0)
@@ -140,7 +155,7 @@ class Dismissals:
             log.warning("dismissals.topic_not_listed", problem=refusal.remark)
 
     def _check_room(self, dismissal: DismissalRecord) -> None:
-        self._forget_deleted()
+        self.forget_deleted()
         before = self.runs(dismissal.topic, dismissal.queue_id)
         after = merge_runs([*before, *dismissal.runs])
         count = sum(map(len, self._table.values())) - len(before) + len(after)
@@ -151,9 +166,11 @@ class Dismissals:
                 f"{RUNS_MAX} (RUNS_MAX): dismiss all of a group's, without a filter",
             )
 
-    def _forget_deleted(self) -> None:
-        for key, runs in list(self._table.items()):
-            first = self._store.queues.min_offset(*key)
-            self._table[key] = [(begin, end) for begin, end in runs if end > first]
-            if not self._table[key]:
-                del self._table[key]
+    def forget_deleted(self) -> None:
+        """Drop the runs of the letters that are no longer stored."""
+        for table in (self._table, self._moved):
+            for key, runs in list(table.items()):
+                first = self._store.queues.min_offset(*key)
+                table[key] = [(begin, end) for begin, end in runs if end > first]
+                if not table[key]:
+                    del table[key]

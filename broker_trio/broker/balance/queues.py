@@ -112,7 +112,7 @@ def queue_balance(
     deleted = progress.waiting_from - progress.pulled
     deleted -= progress.tally.skipped_within(progress.pulled, progress.waiting_from)
     if has_left:
-        balance.filtered += balance.lag + deleted
+        balance.filtered += balance.lag + deleted + balance.skipped.pop("retention", 0)
         balance.waiting = balance.in_flight = balance.retry_leases = 0
         return balance
     if deleted:

@@ -6,7 +6,8 @@ such letters as runs (broker/tables/returned_runs.py).
 
 from typing import Any, final
 
-from broker_trio.broker.balance.dismissals import DismissalRecord, Dismissals
+from broker_trio.broker.balance.dismissals import DismissalRecord
+from broker_trio.broker.balance.letter_states import LetterStates
 from broker_trio.broker.groups.returned_letters import ReturnedLetters
 from broker_trio.broker.pair.acks import AckOutcome, refuse_late
 from broker_trio.broker.role import BrokerRole
@@ -38,12 +39,13 @@ class ReturnedRequests:
     def __init__(
         self,
         returned: ReturnedLetters,
-        dismissals: Dismissals,
+        letters: LetterStates,
         queues: ConsumeQueues,
         role: BrokerRole,
     ) -> None:
         self._returned = returned
-        self._dismissals = dismissals
+        self._letters = letters
+        self._dismissals = letters.dismissals
         self._queues = queues
         self._role = role
         role.on_change.append(self._drop_lost_runs)
@@ -66,11 +68,15 @@ class ReturnedRequests:
         )  # fmt: skip
 
     def list_runs(self, request: Request, header: ListReturnedRequestHeader) -> Later:
-        """LIST_RETURNED (26151, ours): the runs of one queue."""
+        """LIST_RETURNED (26151, ours): the runs of one queue.
+
+        A moved letter is listed as returned, which makes every client pass over it.
+        """
 
         async def later() -> Response:
             await self._dismissals.catch_up()
-            returned = self._returned.runs(header.topic, header.queue_id)
+            moved = self._dismissals.moved_runs(header.topic, header.queue_id)
+            returned = merge_runs([*self._returned.runs(header.topic, header.queue_id), *moved])
             dismissed = self._dismissals.runs(header.topic, header.queue_id)
             body = ReturnedRuns(
                 begins=[begin for begin, _ in returned],
@@ -109,8 +115,7 @@ class ReturnedRequests:
             self._role.check_master()
             for run in runs:
                 self._check_run(topic, queue_id, run)
-            unreturned = self._returned.waiting_runs(topic, queue_id)
-            waiting = subtract_runs(unreturned, self._dismissals.runs(topic, queue_id))
+            waiting = self._letters.list_waiting(topic, queue_id)
             before = count_offsets(waiting)
             after = count_offsets(subtract_runs(waiting, merge_runs(runs)))
             subject = f"Group:{header.group}"

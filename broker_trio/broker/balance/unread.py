@@ -1,11 +1,12 @@
 """Finds a group that has not consumed the oldest part of the commit log, for retention.
 
-Unconsumed messages are spared in two cases: by the command `cluster free`, which deletes old
-segments for space, and on a full disk with `when_disk_full = "refuse"`. Both ask `UnreadFinder`. A
-*topic reader* (`UnreadBy`) is one group in one topic.
+Unconsumed messages are spared by the command `cluster free`, and by retention unless
+`when_disk_full` is "delete". Both ask `UnreadFinder`. A *topic reader* (`UnreadBy`) is one group in
+one topic.
 
-wanted.py decides which messages count as unconsumed. Dead letters do not count, nor do topics that
-no group reads.
+wanted.py decides which messages count as unconsumed. An unstarted group (broker/groups/) may want
+any topic, so it reads `ANY_TOPIC` from its creation on. Topics that no group reads do not count.
+Dead letters are left to broker/keeping/.
 """
 
 from collections import Counter
@@ -14,13 +15,17 @@ from typing import Final, final
 
 import trio
 
-from broker_trio.broker.balance.wanted import WantedMessages, find_first_wanted, is_tool_group
+from broker_trio.broker.balance.wanted import WantedMessages, find_first_wanted
+from broker_trio.broker.groups.creations import GroupCreations
 from broker_trio.broker.groups.offsets import ConsumerOffsets
-from broker_trio.broker.tables.groups import BrokerGroups
-from broker_trio.model.names import is_retry
+from broker_trio.broker.tables.groups import BrokerGroups, is_tool_group
+from broker_trio.model.names import is_dlq, is_retry, is_system_topic
 from broker_trio.store.queues.consume_queue import ConsumeQueue
+from broker_trio.store.queues.queues import ConsumeQueues
+from broker_trio.store.replica import NO_BOUND
 from broker_trio.store.user import UnreadBy
 
+ANY_TOPIC: Final = "*"
 CHECKED_A_STEP: Final = 50  # pairs of group and topic
 
 
@@ -29,8 +34,16 @@ class UnreadFinder:
     """Compares the groups' offsets with a position in the commit log."""
 
     def __init__(
-        self, *, wanted: WantedMessages, groups: BrokerGroups, offsets: ConsumerOffsets
+        self,
+        *,
+        wanted: WantedMessages,
+        queues: ConsumeQueues,
+        groups: BrokerGroups,
+        offsets: ConsumerOffsets,
+        creations: GroupCreations,
     ) -> None:
+        self._queues = queues
+        self._creations = creations
         self._wanted = wanted
         self._groups = groups
         self._offsets = offsets
@@ -38,6 +51,9 @@ class UnreadFinder:
 
     async def find(self, log_offset: int) -> UnreadBy | None:
         """Return a group with an unconsumed message before this offset. Raises `OSError`."""
+        # Unstarted groups go first: one that starts during the search then has its offsets found.
+        if unstarted := self._list_unstarted_before(log_offset):
+            return min(unstarted)[1]
         for count, (group, topic) in enumerate(self._list_candidates(), 1):
             if await self._is_behind(group, topic, log_offset):
                 self._last_found = UnreadBy(group, topic)
@@ -47,16 +63,52 @@ class UnreadFinder:
         self._last_found = None
         return None
 
+    async def list_before(self, log_offset: int) -> list[tuple[int, UnreadBy]]:
+        """Return each reader whose first unconsumed message is before this offset, oldest first.
+
+        Raises `OSError`.
+        """
+        found = self._list_unstarted_before(log_offset)
+        for reader in dict.fromkeys(self._list_candidates()):
+            firsts = [
+                await queue.find_log_offset(find_first_wanted(self._offsets, reader.group, queue))
+                for queue in self._wanted.list_kept_queues(*reader)
+            ]
+            if before := [first for first in firsts if first is not None and first < log_offset]:
+                found.append((min(before), reader))
+            await trio.lowlevel.checkpoint()
+        return sorted(found)
+
+    def _list_unstarted_before(self, log_offset: int) -> list[tuple[int, UnreadBy]]:
+        return [
+            (created_at, UnreadBy(group, ANY_TOPIC))
+            for group, created_at in self._creations.list_unstarted().items()
+            if created_at < log_offset
+        ]
+
     async def find_oldest(self) -> tuple[int, UnreadBy] | None:
         """Return where the first unconsumed message begins, and its group. Raises `OSError`."""
-        found = []
-        for reader in dict.fromkeys(self._list_candidates()):
-            for queue in self._wanted.list_kept_queues(*reader):
-                wanted = find_first_wanted(self._offsets, reader.group, queue)
-                if (first := await queue.find_log_offset(wanted)) is not None:
-                    found.append((first, reader))
-            await trio.lowlevel.checkpoint()
-        return min(found, default=None)
+        return min(await self.list_before(NO_BOUND), default=None)
+
+    def list_read_letter_topics(self) -> set[str]:
+        """Return the dead-letter topics that a group, and not just a tool, consumes."""
+        readers = (key.rpartition("@") for key in self._offsets.table if is_dlq(key))
+        return {topic for topic, _, group in readers if self._wanted.list_kept_queues(group, topic)}
+
+    def pass_unwanted(self, expired: Mapping[ConsumeQueue, range]) -> None:
+        """Move the offsets of the groups that have left these topics past the deleted messages.
+
+        Only its members show that a group has left a topic, or that it broadcasts. A slave goes by
+        the offsets alone, and would keep these messages for ever.
+        """
+        for key, offsets in list(self._offsets.table.items()):
+            topic, _, group = key.rpartition("@")
+            if not self._wanted.wants_topic(group, topic):
+                for queue in self._queues.queues_of(topic):
+                    gone = expired.get(queue)
+                    if gone and offsets.get(queue.queue_id, gone.stop) < gone.stop:
+                        self._offsets.advance(key, queue.queue_id, gone.stop)
+                        self._offsets.drop_reservations(key, queue.queue_id)
 
     async def count_before(self, log_offset: int) -> Counter[UnreadBy]:
         """Count each reader's unconsumed messages before this offset, also 0. Raises `OSError`."""
@@ -67,7 +119,20 @@ class UnreadFinder:
                 end = await queue.find_min(log_offset) if first < queue.max_offset else first
                 counts[reader] += max(0, end - first)
             await trio.lowlevel.checkpoint()
+        if unstarted := self._list_unstarted_before(log_offset):
+            created_at, (group, _) = min(unstarted)  # The others wait for a part of the same.
+            counts.update(await self._count_stored(group, range(created_at, log_offset)))
         return counts
+
+    async def _count_stored(self, group: str, span: range) -> Counter[UnreadBy]:
+        """Count as unread what producers have sent to each topic in this part of the log."""
+        counts = Counter[UnreadBy]()
+        for queue in list(self._queues):
+            if not (is_system_topic(queue.topic) or is_retry(queue.topic) or is_dlq(queue.topic)):
+                stored = await queue.find_min(span.stop) - await queue.find_min(span.start)
+                counts[UnreadBy(group, queue.topic)] += stored
+                await trio.lowlevel.checkpoint()
+        return +counts
 
     async def count_expired(self, expired: Mapping[ConsumeQueue, range]) -> Counter[UnreadBy]:
         """Count the messages at these offsets that each reader had not consumed, if any.
@@ -92,9 +157,10 @@ class UnreadFinder:
         return count
 
     def list_new_groups(self) -> list[str]:
-        """Return the groups that have no offset and no subscription, and so keep no message."""
+        """Return the groups that keep no message, having no offset, subscription or creation."""
         started = {one.group for one in self._list_candidates() if not is_retry(one.topic)}
-        return [one for one in self._groups.table if one not in started and not is_tool_group(one)]
+        keeping = started | self._creations.list_unstarted().keys()
+        return [one for one in self._groups.table if one not in keeping and not is_tool_group(one)]
 
     def _list_candidates(self) -> Iterator[UnreadBy]:
         """Yield each group with each topic that it may want, possibly more than once.

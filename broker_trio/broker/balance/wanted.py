@@ -4,7 +4,7 @@ Three modules use this one answer, so that the lag, its age and retention agree:
 
                           ┌─▶ balances.py ─▶ lag, metrics, alerts, `group why`, safety checks
     heartbeats, offsets ─▶┼─▶ unread_times.py ─▶ the age of the lag
-                          └─▶ unread.py ─▶ `when_disk_full`
+                          └─▶ unread.py ─▶ retention
 
 A group wants the topics that it subscribes to or has offsets in, unless its members show that it
 has left one. In each readable queue it wants the messages from its offset on, without those that
@@ -16,18 +16,14 @@ from collections.abc import Iterable
 from typing import final
 
 from broker_trio.broker.consume.sessions import Sessions
+from broker_trio.broker.groups.collaborators import MasterRole
 from broker_trio.broker.groups.offsets import NONE, ConsumerOffsets
-from broker_trio.broker.tables.groups import TOOL_GROUPS, BrokerGroups
+from broker_trio.broker.tables.groups import BrokerGroups, is_tool_group
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model import names
 from broker_trio.model.lite import bound_parent
 from broker_trio.store.queues.consume_queue import ConsumeQueue
 from broker_trio.store.queues.queues import ConsumeQueues
-
-
-def is_tool_group(group: str) -> bool:
-    """Whether a group's offsets are only a tool's bookmarks, for which no message is kept."""
-    return group in TOOL_GROUPS or group == names.CONSUME_GROUP or names.is_system_group(group)
 
 
 def find_first_wanted(
@@ -73,7 +69,9 @@ class WantedMessages:
         groups: BrokerGroups,
         offsets: ConsumerOffsets,
         sessions: Sessions,
+        role: MasterRole,
     ) -> None:
+        self._role = role
         self._queues = queues
         self._topics = topics
         self._groups = groups
@@ -126,10 +124,12 @@ class WantedMessages:
     def list_kept_queues(self, group: str, topic: str) -> list[ConsumeQueue]:
         """Return the queues whose unconsumed messages retention should keep for the group.
 
-        With `when_disk_full = "refuse"`, the broker refuses sends rather than delete them.
+        With `when_disk_full = "refuse"`, neither age nor a full disk deletes them.
         """
         if self._groups.get(group) is None or is_tool_group(group):
             return []
-        if not self.wants_topic(group, topic):
+        # A slave may know only some members, so it cannot tell that a group has left a topic.
+        is_kept_in_doubt = not self._role.is_master() and f"{topic}@{group}" in self._offsets.table
+        if not is_kept_in_doubt and not self.wants_topic(group, topic):
             return []
         return [queue for queue in self._queues.queues_of(topic) if self.is_readable(queue)]

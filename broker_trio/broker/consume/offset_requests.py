@@ -1,8 +1,8 @@
 """Handles the requests by which consumers read and commit their offsets.
 
 A new group chooses its start itself. But if the group has already started in the topic, in another
-queue or at another broker, this broker tells it where to go on, so that it skips no message that
-was stored since.
+queue, at another broker or by its creation, this broker tells it where to go on, so that it skips
+no message that was stored since.
 """
 
 from functools import partial
@@ -142,7 +142,9 @@ class OffsetRequests:
 
     def _chooses_the_end(self, group: str) -> bool:
         online = self._sessions.consumer_group(group)
-        return online is not None and online.consume_from_where == FROM_LAST_OFFSET
+        if online is None:  # No heartbeat has come yet, and clients choose the end by default.
+            return self._peers.starts_by_creation(group)
+        return online.consume_from_where == FROM_LAST_OFFSET
 
     async def _is_young(self, topic: str, queue_id: int) -> bool:
         """Whether the first message that the queue ever had is recent enough to be in memory.

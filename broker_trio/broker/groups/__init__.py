@@ -14,6 +14,7 @@ that of a deletion is forgotten. A master recognises a slave's outdated offsets 
 which is a counter.
 
 tags.py has the offsets of the tags that do not follow their group's.
+creations.py starts a group when an administrator creates it.
 collaborators.py names what this package is given. broker/balance/ only reads it.
 returned_letters.py has the dead letters that were sent back; old_starts.py and lmq_offsets.py read
 the files of release 0.8.0 and of Apache's broker.

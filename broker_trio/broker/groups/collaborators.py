@@ -4,7 +4,7 @@
 not import the sessions, the held pulls or pop. A `key` is `topic@group`.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple, Protocol
 
 from broker_trio.store.queues.consume_queue import ConsumeQueue
@@ -63,3 +63,12 @@ class PoppedQueues(Protocol):
     def progress(self, key: str, queue_id: int) -> PopProgress | None: ...
 
     def list_reserved(self, key: str, queue_id: int, end: int) -> Iterable[int]: ...
+
+
+class MasterRole(Protocol):
+    """Says whether this broker is the master. See broker/role.py."""
+
+    on_change: list[Callable[[], None]]
+    leads: bool
+
+    def is_master(self) -> bool: ...

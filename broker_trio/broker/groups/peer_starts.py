@@ -8,21 +8,26 @@ would look new there, and might begin at the end of the queues.
     2. a topic is new or changed here,
        or this broker becomes the master ─▶ STARTED_GROUPS for all groups ─▶ we store offsets
     3. a consumer finds no offset here   ─▶ STARTED_GROUPS for its group  ─▶ it is told its start
+    4. an unstarted group keeps the log  ─▶ STARTED_GROUPS for all topics ─▶ it keeps no more
 
 1 and 2 make lag, metrics and retention know a group at a broker that it has never contacted. They
 run in the background, and are repeated while a broker is silent. 3 covers a consumer that arrives
 before them. It does not wait for a silent broker: the consumer then chooses its start as a new
 group does.
+
+4 is for a created group (creations.py) whose topics are all at other brokers. The request names its
+retry topic, which every broker of the group has.
 """
 
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from math import inf
-from typing import Any, Final, NamedTuple, Protocol, final
+from typing import Any, Final, NamedTuple, final
 
 import structlog
 import trio
 
+from broker_trio.broker.groups.collaborators import MasterRole
+from broker_trio.broker.groups.creations import GroupCreations
 from broker_trio.broker.groups.offsets import NONE, ConsumerOffsets
 from broker_trio.broker.groups.topic_starts import TopicStarts
 from broker_trio.broker.registrar import Registrar
@@ -31,7 +36,7 @@ from broker_trio.broker.tables.groups import TOOL_GROUPS, BrokerGroups
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
-from broker_trio.model.names import GROUP_LENGTH_MAX, is_retry, is_system_group
+from broker_trio.model.names import GROUP_LENGTH_MAX, is_retry, is_system_group, retry_topic
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.client import RemotingClient, Unreachable
 from broker_trio.remoting.dispatch import Later, Request, Response, Route
@@ -52,17 +57,10 @@ PEER_S: Final = 0.9
 ASKED_S: Final = 5.0  # the least time between two queries about one group and topic
 ASKED_MAX: Final = 10_000  # pairs of topic and group; the oldest are forgotten first
 AGAIN_S: Final = 10.0  # until a request is repeated, if a broker was silent
+UNSTARTED_S: Final = 30.0  # the least time between two queries about one unstarted group
 PAUSE_S: Final = 0.01  # between two topics, so that a new master with thousands stays responsive
 
 log = structlog.get_logger()
-
-
-class MasterRole(Protocol):
-    """Says whether this broker is the master. See broker/role.py."""
-
-    on_change: list[Callable[[], None]]
-
-    def is_master(self) -> bool: ...
 
 
 @dataclass(slots=True)
@@ -71,6 +69,16 @@ class PeerResponses:
 
     successes: list[Command] = field(default_factory=list)
     silent: list[str] = field(default_factory=list)
+
+    def decode_started(self) -> list[StartedGroup]:
+        """Join the responses to STARTED_GROUPS. An unreadable one counts as silence."""
+        started = []
+        for response in self.successes:
+            try:
+                started += decode_body(response.body, response.serialize, StartedGroups).groups
+            except RemoteProtocolError:
+                self.silent.append("a broker whose response is unreadable")
+        return started
 
 
 class PeerReports(NamedTuple):
@@ -106,6 +114,7 @@ class PeerStarts:
         topics: BrokerTopics,
         groups: BrokerGroups,
         offsets: ConsumerOffsets,
+        creations: GroupCreations,
         registrar: Registrar,
         lookup: RouteLookup,
         client: RemotingClient,
@@ -118,6 +127,8 @@ class PeerStarts:
         self._topics = topics
         self._groups = groups
         self._offsets = offsets
+        self._creations = creations
+        self._unstarted_asked = ("", -inf)  # the last such group, and when
         self._registrar = registrar
         self._lookup = lookup
         self._client = client
@@ -144,8 +155,15 @@ class PeerStarts:
         )  # fmt: skip
 
     def list_started(self, request: Request, header: StartedGroupsRequestHeader) -> Response:
-        """STARTED_GROUPS (26150, ours): the groups with offsets in a topic, or the one named."""
+        """STARTED_GROUPS (26150, ours): the groups with offsets in a topic, or the one named.
+
+        A retry topic stands for all topics.
+        """
         topic = header.topic
+        if is_retry(topic):
+            everywhere = self._creations.list_started().items()
+            body = StartedGroups([StartedGroup(group, None, read) for group, read in everywhere])
+            return Response(body=encode_body(body, request.command.serialize))
         named = header.consumer_group
         groups = self._groups.table if named is None else [named]
         started = [
@@ -176,22 +194,33 @@ class PeerStarts:
     def must_ask(self, group: str, topic: str) -> bool:
         """Whether `ask` must run before `TopicStarts.start_in_queue` can be trusted.
 
-        That is so for a group without offsets in an existing topic, unless the others were asked
-        within `ASKED_S`. Without nameservers no other broker is known. Retry topics are always read
-        from their first message, and the groups of tools share no starts.
+        That is so for a group without offsets in an existing topic: if it starts by its creation,
+        or unless the others were asked within `ASKED_S`. Without nameservers no other broker is
+        known. Retry topics are always read from their first message, and the groups of tools share
+        no starts.
         """
-        if not self._lookup.nameservers or is_retry(topic) or _is_tool(group):
+        if is_retry(topic) or _is_tool(group) or self._topics.get(topic) is None:
             return False
         if f"{topic}@{group}" in self._offsets.table or len(group) > GROUP_LENGTH_MAX:
             return False
+        if self.starts_by_creation(group) and not self._starts.is_known(group, topic):
+            return True
         asked_at = self._asked_at.get((group, topic), -inf)
-        return self._topics.get(topic) is not None and self._clock.monotonic() - asked_at > ASKED_S
+        return bool(self._lookup.nameservers) and self._clock.monotonic() - asked_at > ASKED_S
+
+    def starts_by_creation(self, group: str) -> bool:
+        return self._creations.find_start(group) is not None
 
     async def ask(self, group: str, topic: str) -> None:
-        """Find out whether the group has started at another broker. Raises `OSError`."""
-        reports = await self._collect(StartedGroupsRequestHeader(topic=topic, consumer_group=group))
+        """Find out whether the group has started, elsewhere or by creation. Raises `OSError`."""
+        reports = PeerReports({}, [])
+        if self._lookup.nameservers:
+            header = StartedGroupsRequestHeader(topic=topic, consumer_group=group)
+            reports = await self._collect(header)
         if group in reports.started_at:
             await self._note(group, topic, reports.started_at[group])
+        elif self.starts_by_creation(group):
+            await self._note(group, topic, self._clock.monotonic(), is_announced=False)
         elif reports.silent:
             self._warn_of_silence(group, topic, reports.silent)
         self._note_asked(group, topic)
@@ -209,8 +238,10 @@ class PeerStarts:
         if self._silent_log.skipped_before(self._clock.monotonic()) is not None:
             log.warning("group.start_unknown", group=group, topic=topic, silent=silent)
 
-    async def _note(self, group: str, topic: str, started_at: float) -> None:
-        """Tell `TopicStarts` where the topic's queues ended when the group started.
+    async def _note(
+        self, group: str, topic: str, started_at: float, *, is_announced: bool = True
+    ) -> None:
+        """Tell `TopicStarts` where the topic's queues ended when the group started or was created.
 
         If that time is unknown (-inf), no ends are given, so every queue is read from its start.
         """
@@ -218,24 +249,22 @@ class PeerStarts:
         if started_at != -inf:
             age_ms = int((self._clock.monotonic() - started_at) * 1_000)
             started_ms = self._clock.wall_ms() - age_ms
+            created_at = self._creations.find_start(group)
             for queue in self._store.queues.queues_of(topic):
-                ends[queue.queue_id] = await self._store.reader.offset_by_time(
+                end = await self._store.reader.offset_by_time(
                     topic, queue.queue_id, started_ms, upper=False
                 )
-        self._starts.note_reported(group, topic, started_at, ends)
+                if created_at is not None:
+                    end = min(end, await queue.find_min(created_at))
+                ends[queue.queue_id] = end
+        self._starts.note_reported(group, topic, started_at, ends, is_announced=is_announced)
 
     async def _collect(self, header: StartedGroupsRequestHeader) -> PeerReports:
         responses = await self._call_peers(header.topic, RequestCode.STARTED_GROUPS, header)
         started_at: dict[str, float] = {}
-        for response in responses.successes:
-            try:
-                started = decode_body(response.body, response.serialize, StartedGroups).groups
-            except RemoteProtocolError:
-                responses.silent.append("a broker whose response is unreadable")
-                continue
-            for one in started:
-                moment = self._moment_of(one.age_ms)
-                started_at[one.group] = min(moment, started_at.get(one.group, inf))
+        for one in responses.decode_started():
+            moment = self._moment_of(one.age_ms)
+            started_at[one.group] = min(moment, started_at.get(one.group, inf))
         return PeerReports(started_at, responses.silent)
 
     async def _call_peers(self, topic: str, code: RequestCode, header: Header) -> PeerResponses:
@@ -307,6 +336,16 @@ class PeerStarts:
         if not _is_tool(group):
             self._schedule(Exchange(topic, group))
 
+    def ask_about_unstarted(self, group: str) -> None:
+        """Find out soon whether this group, or another unstarted one, has started elsewhere."""
+        now = self._clock.monotonic()
+        asked_group, asked_at = self._unstarted_asked
+        is_due = group != asked_group or now - asked_at > UNSTARTED_S
+        if is_due and self._lookup.nameservers and self._role.is_master():
+            self._unstarted_asked = (group, now)
+            self._due[Exchange(retry_topic(group))] = None
+            self._wake.set()
+
     def _schedule(self, exchange: Exchange) -> None:
         topic = exchange.topic
         if not self._lookup.nameservers or not self._role.is_master():
@@ -319,6 +358,9 @@ class PeerStarts:
         """Announce or fetch starts. Return False if that must be tried again."""
         if self._topics.get(exchange.topic) is None or not self._role.is_master():
             return True
+        if is_retry(exchange.topic):
+            await self._fetch_all_starts(exchange.topic)
+            return True  # Retention asks again for as long as the group keeps the log.
         if exchange.group is None:
             return await self._fetch_starts(exchange.topic)
         return await self._announce_start(exchange.group, exchange.topic)
@@ -340,6 +382,22 @@ class PeerStarts:
             if f"{topic}@{group}" not in self._offsets.generations:
                 await self._adopt(group, topic, started_at)
         return not reports.silent
+
+    async def _fetch_all_starts(self, retry: str) -> None:
+        """Note which unstarted groups have started at the other brokers of a retry topic."""
+        header = StartedGroupsRequestHeader(topic=retry)
+        responses = await self._call_peers(retry, RequestCode.STARTED_GROUPS, header)
+        unstarted = self._creations.list_unstarted()
+        started = [one for one in responses.decode_started() if one.group in unstarted]
+        # Its offsets here come first, because they take over the keeping of its messages.
+        for one in started:
+            for topic in one.topics or ():
+                if self._topics.get(topic) is not None:
+                    await self._adopt(one.group, topic, self._clock.monotonic())
+        for one in started:
+            await trio.lowlevel.checkpoint()
+            if one.topics is not None:  # 0.13.0 does not say which topics the group reads.
+                self._creations.note_started(one.group)
 
     async def _adopt(self, group: str, topic: str, started_at: float) -> None:
         if f"{topic}@{group}" in self._offsets.table:

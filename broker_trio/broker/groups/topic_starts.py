@@ -2,7 +2,8 @@
 
 A group starts once in a topic: when it stores its first offset in any queue, at any broker. All
 messages that are stored from then on are meant for it, also those in queues and at brokers that
-come later. A client may choose an earlier offset in such a queue, but no later one.
+come later. A client may choose an earlier offset in such a queue, but no later one. A group that an
+administrator has created starts earlier, at its creation (creations.py).
 
 The ends of the queues at that moment are kept in memory only. If they are not known, as after a
 restart or a failover, the group goes on at a queue's first message, which skips nothing.
@@ -32,6 +33,7 @@ class TopicStart:
     started_at: float
     ends: dict[int, int]
     reported_until: float = -inf
+    is_announced: bool = True  # the topic's other brokers know of it
 
 
 @final
@@ -93,27 +95,40 @@ class TopicStarts:
         return int((self._clock.monotonic() - start.started_at) * 1_000)
 
     def note_reported(
-        self, group: str, topic: str, started_at: float, ends: dict[int, int]
+        self,
+        group: str,
+        topic: str,
+        started_at: float,
+        ends: dict[int, int],
+        *,
+        is_announced: bool = True,
     ) -> None:
-        """Note that a group without offsets here has started in the topic at another broker."""
+        """Note that a group without offsets here has started: elsewhere, or by its creation."""
         key = f"{topic}@{group}"
         if key not in self._stored.offsets:
             until = self._clock.monotonic() + REPORTED_S
-            self._remember(key, TopicStart(started_at, ends, until))
+            self._remember(key, TopicStart(started_at, ends, until, is_announced))
+
+    def is_known(self, group: str, topic: str) -> bool:
+        """Whether the group has an offset in the topic, or a start that was noted lately."""
+        key = f"{topic}@{group}"
+        return key in self._stored.offsets or self._is_reported(key)
 
     def _is_reported(self, key: str) -> bool:
         start = self._starts.get(key)
         return start is not None and self._clock.monotonic() < start.reported_until
 
     def note_first_offset(self, key: str) -> None:
+        topic, _, group = key.rpartition("@")
         if self._is_reported(key):
             reported = self._starts[key]
             self._remember(key, TopicStart(reported.started_at, reported.ends))
-            return
-        topic, _, group = key.rpartition("@")
-        queues = self._queues.queues_of(topic)
-        ends = {queue.queue_id: queue.max_offset for queue in queues if queue.max_offset}
-        self._remember(key, TopicStart(self._clock.monotonic(), ends))
+            if reported.is_announced:
+                return
+        else:
+            queues = self._queues.queues_of(topic)
+            ends = {queue.queue_id: queue.max_offset for queue in queues if queue.max_offset}
+            self._remember(key, TopicStart(self._clock.monotonic(), ends))
         for notify in self.on_start:
             notify(group, topic)
 

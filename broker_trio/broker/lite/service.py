@@ -181,6 +181,11 @@ class BrokerLite:
         if self._state.table.lite:
             self._is_needed.set()
 
+    async def update_offsets(self) -> None:
+        """Let the queue offsets show what new subscriptions and resets have made unread again."""
+        if self._state.journal.leads and self._state.role.is_master():
+            await self._try(self._watermarks.rewind_all)
+
     # -- the tasks --------------------------------------------------------------------------------
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

@@ -92,6 +92,14 @@ class LiteWatermarks:
                 if not await self._advance(group, parent, queue.queue_id, is_owed=is_owed):
                     break
 
+    async def rewind_all(self) -> None:
+        """Carry out the noted rewinds now. Raises `Refused` and `OSError`."""
+        for parent, group in list(self._rewinds):
+            await self._store.lite.catch_up()
+            self._state.check_leads()
+            if f"{parent}@{group}" in self._offsets.table:
+                await self._rewind(group, parent)
+
     async def _rewind(self, group: str, parent: str) -> None:
         """Move the queue offsets back to the first unfinished message of each name that was noted.
 

@@ -17,6 +17,7 @@ from broker_trio.broker.consume.held_pulls import HeldPulls
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sql_filters import SqlFilters
 from broker_trio.broker.counters import BrokerStats, TopicStats
+from broker_trio.broker.keeping.overdue import OverdueWaiters
 from broker_trio.broker.metrics.client_samples import client_samples
 from broker_trio.broker.metrics.group_samples import GroupParts, group_samples
 from broker_trio.broker.produce.admission import Admission
@@ -51,6 +52,7 @@ class Observable(GroupParts, Protocol):
     registrar: Registrar
     settings: Settings
     loop_lag: LoopLag
+    overdue: OverdueWaiters
 
 
 def process_samples(
@@ -203,8 +205,10 @@ def _store(store: Store, broker: BrokerStats, usage: Usage) -> Iterator[Sample]:
     yield sample("brokertrio_store_expired_files_total", stats.expired_by_space, "space")
     if shortage := store.retention.describe_disk().shortage:
         yield sample("brokertrio_store_disk_shortage", 1, shortage)
-    if (reader := store.retention.kept_for) is not None:
-        yield sample("brokertrio_store_kept_unread", 1, reader.topic, reader.group)
+    keeps_unread = store.retention.config.when_disk_full == "refuse"
+    yield sample("brokertrio_store_keeps_unread", int(keeps_unread))
+    if (waiter := store.retention.kept_for) is not None:
+        yield sample("brokertrio_store_kept_unread", 1, waiter.topic, waiter.group)
     for direction, count in store.retention.aging.steps.items():
         yield sample("brokertrio_clock_steps_total", count, direction)
 
@@ -219,6 +223,8 @@ def _tables(parts: Observable) -> Iterator[Sample]:
     yield sample("rocketmq_topic_number", len(parts.topics.table))
     yield sample("rocketmq_consumer_group_number", len(parts.groups.table))
     yield sample("rocketmq_broker_permission", parts.settings.broker_permission)
+    for waiter in parts.overdue.latest:
+        yield sample("brokertrio_store_kept_expired", 1, waiter.topic, waiter.group)
     yield sample("brokertrio_long_polls", parts.held.count)
     yield sample("brokertrio_sql_messages_total", parts.sql.matched, "matched")
     yield sample("brokertrio_sql_messages_total", parts.sql.skipped, "skipped")

@@ -144,6 +144,11 @@ class BrokerGroups:
         if is_new:
             self._bring_topic(config)
 
+    def replace(self, config: SubscriptionGroupConfig) -> None:
+        """Store a change that the broker itself makes to an existing group, and never refuse it."""
+        self.table[config.group_name] = config
+        self._publish_change([config.group_name])
+
     def pause(self, group: str) -> None:
         """Pause a group, unless it is paused or disabled. Raises `Refused` as `require` does."""
         config = self.require(group)
@@ -244,6 +249,11 @@ def _drop_ended_pause(config: SubscriptionGroupConfig) -> SubscriptionGroupConfi
     attributes = dict(config.attributes)
     del attributes[PAUSED_SINCE]
     return msgspec.structs.replace(config, attributes=attributes)
+
+
+def is_tool_group(group: str) -> bool:
+    """Whether a group's offsets are only a tool's bookmarks, for which no message is kept."""
+    return group in TOOL_GROUPS or group == names.CONSUME_GROUP or names.is_system_group(group)
 
 
 def no_group(group: str) -> Refused:

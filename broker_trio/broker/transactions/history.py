@@ -143,6 +143,16 @@ class TransactionHistory:
         Those are its copies as a half or given-up message, and its commit in the real topic.
         `is_closed` says whether the half message at an offset is decided; by default all are.
         """
+        return self._judge(half, await self._find_records(half), is_closed)
+
+    async def is_given_up(self, half: MessageExt) -> bool:
+        """Return whether a record of `GIVEN_UP` is the newest one of an undecided transaction."""
+        found = await self._find_records(half)
+        newest = max(record for record in found if record.topic == GIVEN_UP)
+        fate = self._judge(half, found, lambda _offset: True)
+        return fate is TransactionFate.GIVEN_UP and newest.physical_offset == half.physical_offset
+
+    async def _find_records(self, half: MessageExt) -> set[KeyRecord]:
         store = self._store
         key = records.key_of(half)
         store.index.catch_up()  # on a full disk this raises, where a query would miss records
@@ -166,9 +176,15 @@ class TransactionHistory:
                     found.add(_key_record(message))
         await store.cancellations.catch_up()
         await trio.lowlevel.checkpoint_if_cancelled()
+        return found
+
+    def _judge(
+        self, half: MessageExt, found: set[KeyRecord], is_closed: Callable[[int], bool]
+    ) -> TransactionFate:
         fate = fate_of(half.physical_offset, sorted(found), is_closed)
         # A given-up transaction whose topic was deleted since must never be committed.
-        is_cancelled = store.cancellations.covers(key.topic, max(found).physical_offset)
+        topic = records.key_of(half).topic
+        is_cancelled = self._store.cancellations.covers(topic, max(found).physical_offset)
         if is_cancelled and fate is TransactionFate.GIVEN_UP:
             return TransactionFate.ROLLED_BACK
         return fate

@@ -8,7 +8,7 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final, final
 
-from broker_trio.broker.transactions.history import TransactionFate, TransactionHistory
+from broker_trio.broker.transactions.history import TransactionHistory
 from broker_trio.broker.transactions.records import GIVEN_UP
 from broker_trio.broker.transactions.table import OpenTransaction
 from broker_trio.broker.transactions.writer import TransactionWriter
@@ -76,7 +76,7 @@ class TransactionList:
             half = await self._history.queued(GIVEN_UP, offset)
             if half is None or group not in (None, half.properties.get(PROPERTY_PGROUP)):
                 continue
-            if await self._history.fate(half) is TransactionFate.GIVEN_UP:
+            if await self._history.is_given_up(half):
                 rows.append(self._row(OpenTransaction.of(half, 0), given_up=True))
         page = UndecidedTransactions(rows, len(found) > OPEN_MAX, begin if begin > low else None)
         return Response(body=encode_body(page, request.command.serialize))

@@ -23,6 +23,7 @@ NEXT_COMMANDS: Final[dict[str, str]] = {
     HoldCause.GROUP: "broker-trio group why {name}",
     HoldCause.DEAD_LETTERS: "broker-trio dlq peek {name}",
     HoldCause.PENDING: "broker-trio cluster pending",
+    HoldCause.TRANSACTION: "broker-trio transaction list",
     HoldCause.SLAVE: "broker-trio pair status {broker}",
     HoldCause.TOPIC_RETENTION: "broker-trio topic describe {name}",
     HoldCause.BACKUP: "let the backup catch up",
@@ -67,7 +68,7 @@ def free(
 
     Deletes the oldest segments of the commit log before they expire, after counting their messages
     by topic. Stops at the first segment that is still needed: by a consumer group, a dead letter,
-    pending work such as a timer, a backup, the slave or a topic's retention.
+    pending work such as a timer or a transaction, a backup, the slave or a topic's retention.
     """
 
     async def make_plan(cluster: Cluster) -> SpacePlan:

@@ -82,7 +82,10 @@ def create(
 ) -> None:
     """Create a consumer group on every master.
 
-    Where it already exists, settings that you do not give stay unchanged.
+    The group starts now: its first consumer gets every message that is sent from now on, and the
+    brokers keep them until then.
+
+    Where it already exists, its start and the settings that you do not give stay unchanged.
     """
     if lite_mode is not None and lite_parent is None:
         raise click.UsageError("--lite-mode needs --lite-parent")

@@ -22,6 +22,7 @@ from functools import partial
 from typing import Final, Literal, NamedTuple, Self, final
 
 import anyio
+import msgspec
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers, headless
@@ -33,13 +34,17 @@ from broker_trio.client.admin.problems import NoSuchGroup, reasons
 from broker_trio.client.admin.topics import Topics
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.causes import mask_cause
-from broker_trio.client.errors import ClientError, NoRoute
+from broker_trio.client.errors import BrokerRefused, ClientError, NoRoute
 from broker_trio.client.produce.message import RESENT_FLAGS
 from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.client.routes.nameservers import Nameservers, masters, read_queues
 from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.dead_letters import find_death_ms, find_newest_death_ms
 from broker_trio.model.message import (
     OUR_DLQ_CAUSE,
+    OUR_DLQ_MOVED_FROM,
+    OUR_DLQ_NEWEST,
+    OUR_DLQ_STORED,
     PROPERTY_DELAY,
     PROPERTY_MAX_OFFSET,
     PROPERTY_MIN_OFFSET,
@@ -82,6 +87,9 @@ _NOT_SENT: Final = (
     PROPERTY_MIN_OFFSET,
     PROPERTY_MAX_OFFSET,
     OUR_DLQ_CAUSE,
+    OUR_DLQ_MOVED_FROM,
+    OUR_DLQ_NEWEST,
+    OUR_DLQ_STORED,
 )
 
 By = Literal["cause", "topic", "tag", "attempts"]
@@ -139,6 +147,11 @@ class SentBack(NamedTuple):
 def origin_topic(message: MessageExt) -> str:
     """The topic that the message was sent to at first; "" if its properties lack it."""
     return message.properties.get(PROPERTY_RETRY_TOPIC, "")
+
+
+def with_original_time(letter: MessageExt) -> MessageExt:
+    """A dead letter with the time of its death as its store time, also if it was copied forward."""
+    return msgspec.structs.replace(letter, store_timestamp_ms=find_death_ms(letter))
 
 
 def cause_of(message: MessageExt, attempts_max: int = ATTEMPTS_DEFAULT) -> str:
@@ -235,9 +248,26 @@ class DeadLetters:
         newest = 0
         if any(each.high for each in queues):  # After a restore, only the route may be left.
             state = await self._topics.state(topic)
-            newest = max((each.last_update_timestamp for each in state.queues.values()), default=0)
+            times = {queue: each.last_update_timestamp for queue, each in state.queues.items()}
+            for each in queues:
+                if (copied_ms := await self._find_newest_behind_copy(each)) is not None:
+                    times[each.queue] = copied_ms
+            newest = max(times.values(), default=0)
         problems = reasons({**silent, **headless(route)})
         return DeadGroup(topic.removeprefix(DLQ_PREFIX), queues, newest, problems)
+
+    async def _find_newest_behind_copy(self, dead: DeadQueue) -> int | None:
+        """The time of a queue's latest dead letter, if its last record is only a copy of one."""
+        if not dead.total:
+            return None
+        try:
+            page = await self._messages.read(dead.queue, dead.address, dead.high - 1, 1)
+        except BrokerRefused as refusal:
+            if refusal.code != ResponseCode.NO_PERMISSION:
+                raise
+            return None  # Dead letters can be counted without the right to read them.
+        is_copy = page.messages and OUR_DLQ_NEWEST in page.messages[0].properties
+        return find_newest_death_ms(page.messages[0]) if is_copy else None
 
     async def peek(
         self, group: str, count: int, *, first: bool = False, everything: bool = False
@@ -257,7 +287,7 @@ class DeadLetters:
                     page = await self._messages.read(
                         each.queue, each.address, wanted.start, len(wanted)
                     )
-                    found += page.messages[: len(wanted)]
+                    found += map(with_original_time, page.messages[: len(wanted)])
                     left -= len(wanted)
         return sorted(found, key=lambda message: (message.store_timestamp_ms, message.queue_offset))
 

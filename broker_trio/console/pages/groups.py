@@ -10,7 +10,7 @@ import msgspec
 import trio
 from starlette.responses import Response
 
-from broker_trio.client.admin.dead_letters import cause_of, origin_topic
+from broker_trio.client.admin.dead_letters import cause_of, origin_topic, with_original_time
 from broker_trio.client.admin.dead_queue import DeadQueue
 from broker_trio.console.charts import draw_charts
 from broker_trio.console.pages.balance import draw_balance
@@ -142,7 +142,8 @@ async def dead_letters(visit: Visit) -> Response:
     def select(letter: MessageExt, broker: str) -> MessageRow | None:
         if not queues[broker, letter.queue_id].is_waiting(letter.queue_offset):
             return None
-        return row_of(letter, broker, f"{origin_topic(letter)}: {cause_of(letter, attempts)}")
+        note = f"{origin_topic(letter)}: {cause_of(letter, attempts)}"
+        return row_of(with_original_time(letter), broker, note)
 
     scan = TopicScan(
         admin.messages,

@@ -16,6 +16,7 @@ from broker_trio.ops.doctor.cluster_facts import ClusterSeen, gather_facts
 from broker_trio.ops.doctor.findings import Finding, FindingCounts
 from broker_trio.ops.doctor.groups import group_findings
 from broker_trio.ops.doctor.judge import judge
+from broker_trio.ops.doctor.overdue import overdue_findings
 from broker_trio.ops.doctor.proxies import http2_library
 from broker_trio.ops.doctor.retention import retention_findings
 from broker_trio.ops.doctor.security import security_findings
@@ -62,7 +63,8 @@ async def check_cluster(cluster: Cluster, target: ClusterTarget, *, groups: bool
             nursery.start_soon(check_transactions)
         seen = await gather_facts(cluster, target.connecting_plain)
     retained = await retention_findings(cluster, seen.brokers)
-    judged = (*judge(seen), *retained, *secured, *undecided)
+    overdue = await overdue_findings(cluster, seen.brokers) if groups else []
+    judged = (*judge(seen), *retained, *overdue, *secured, *undecided)
     findings = [to_cluster(finding, target) for finding in judged]
     return Checkup(seen, [*findings, *http2_library(seen, describe_http2()), *consuming])
 

@@ -76,7 +76,7 @@ class Backfill:
         """Fetch the segment before the log's first one, and return whether it has joined the log.
 
         It is not wanted if an operator has freed it (`freed_to`), if the other replica has deleted
-        it too, or if it has expired. It is left to a later poll if the two logs are not known to
+        it too, or if it `is_obsolete`. It is left to a later poll if the two logs are not known to
         agree up to its end (`common_end`), if there is no room for it, or if the log's beginning
         has moved during the copy.
         """
@@ -94,7 +94,7 @@ class Backfill:
             modified_ms = min(modified_ms, following.store_timestamp_ms)
         if theirs.common_end < span.stop:
             return False
-        if theirs.log_begin > span.start or self._retention.is_expired(modified_ms):
+        if theirs.log_begin > span.start or self._retention.is_obsolete(span.stop, modified_ms):
             self._complete_from = span.stop
             self.behind_bytes = 0
             return False

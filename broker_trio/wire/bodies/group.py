@@ -53,10 +53,14 @@ class GroupList(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class StartedGroup(msgspec.Struct, frozen=True, rename="camel"):
-    """A group with offsets in a topic, and the time since its first one, if that is known."""
+    """A group with offsets in a topic, and the time since its first one, if that is known.
+
+    `topics` are all those of its offsets, in the response to a request that names a retry topic.
+    """
 
     group: str
     age_ms: int | None = None
+    topics: list[str] | None = None
 
 
 class StartedGroups(msgspec.Struct, frozen=True, rename="camel"):

@@ -33,6 +33,10 @@ async def fill_timelines(mq, servers):
     await _fill(calls, servers.plan.nameservers[0], delete_route)
     for survivor, *_ in servers.sets.values():
         await _fill(calls, survivor, change_group)
+    # A created group that never starts would keep the whole commit log.
+    for group in await mq.admin.groups.names():
+        if group.startswith("warm-up-"):
+            await mq.admin.groups.delete(group, accept_loss=True)
 
 
 async def _fill(calls, server, make_change):

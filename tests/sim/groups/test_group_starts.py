@@ -232,3 +232,43 @@ async def test_first_consumer_may_choose_an_earlier_start_than_the_tentative_one
     bodies = await read_as_java(cluster, "CONSUME_FROM_FIRST_OFFSET")
     assert len(bodies) == len(NEW) + len(OLD) // 2
     assert cluster.parts("b1").offsets.backwards == 0
+
+
+async def create_group(cluster):
+    async with client(cluster, "operator") as mq:
+        await mq.admin.groups.create("G", {})
+
+
+async def send_to_a_created_group(world):
+    cluster = await started(world, brokers=2)
+    await create(cluster, 2, "T")
+    await send(cluster, OLD, "T")
+    await create_group(cluster)
+    await send(cluster, NEW, "T")
+    await trio.sleep(2)
+    return cluster
+
+
+@every_reader
+@pytest.mark.parametrize("restarts", [False, True])
+@simulated(1)
+async def test_created_group_gets_every_message_since_its_creation(world, read, restarts):
+    cluster = await send_to_a_created_group(world)
+    await create_group(cluster)  # as a second run of the playbooks does
+    for name in cluster.broker_names if restarts else ():
+        await cluster.stop(name)
+        await cluster.up(name)
+    await trio.sleep(30)
+    assert sorted(NEW) == sorted(await read(cluster))
+
+
+@simulated(1)
+async def test_created_group_may_still_choose_the_first_message(world):
+    cluster = await send_to_a_created_group(world)
+    assert sorted(OLD + NEW) == sorted(await read_as_member(cluster, start="first"))
+
+
+@simulated(1)
+async def test_created_group_skips_nothing_for_a_member_that_chooses_the_end(world):
+    cluster = await send_to_a_created_group(world)
+    assert sorted(NEW) == sorted(await read_as_member(cluster, start="last"))

@@ -191,7 +191,7 @@ class Broker:
 
     def messages(self, topic="T", queue_id=0):
         """What a consumer of one queue can read now."""
-        found, offset = [], 0
+        found, offset = [], self.store.queues.min_offset(topic, queue_id)
         while True:
             result = self.store.reader.get_nowait(
                 topic, queue_id, offset, count_max=1_000, codes=None

@@ -90,12 +90,14 @@ async def test_queue_without_an_offset_counts_as_unread(autojump_clock):
         assert before == broker.store.log.min_offset
 
 
-@pytest.mark.parametrize(
-    "settings", [{"when_disk_full": "delete"}, {"retention_hours": 0, "delete_when_hours": ()}]
-)
-async def test_unread_segment_goes_by_default_and_once_it_has_expired(autojump_clock, settings):
-    async with nearly_full(offset=3, **settings) as broker:
+async def test_unread_segment_goes_if_the_broker_is_set_to_delete(autojump_clock):
+    async with nearly_full(offset=3, when_disk_full="delete") as broker:
         assert (send(broker).code, broker.store.log.min_offset > 0) == (0, True)
+
+
+async def test_unread_segment_stays_on_a_full_disk_although_it_has_expired(autojump_clock):
+    async with nearly_full(offset=3, retention_hours=0, delete_when_hours=()) as broker:
+        assert (send(broker).code, broker.store.queues.min_offset("T", 0)) == (14, 0)
 
 
 def join(broker, *topics, model="CLUSTERING"):

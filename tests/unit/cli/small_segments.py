@@ -20,6 +20,8 @@ class SmallSegments(Options):
     def store_config(self) -> StoreConfig:
         return replace(
             super().store_config(),
+            # With "refuse", a group's first unread message would cap what a setting can lose.
+            when_disk_full="delete",
             commit_log_segment_bytes=SEGMENT,
             message_size_max=60 << 10,
             reserve_bytes=1 << 10,

@@ -32,7 +32,8 @@ def cluster() -> Iterator[Live]:
 
 
 async def add_new_group(cluster: Running) -> None:
-    await cluster.admin.groups.put(SubscriptionGroupConfig("newcomer"))
+    """Add a group as its first heartbeat does. One that an administrator creates has a start."""
+    cluster.brokers["broker-a"].parts.groups.require("newcomer")
 
 
 async def add_reader(cluster: Running) -> None:

@@ -61,6 +61,7 @@ def test_group_config_on_the_wire():
     actual = msgspec.to_builtins(SubscriptionGroupConfig("CG"))
     policy = {name: v for name, v in actual["groupRetryPolicy"].items() if v is not None}
     assert actual.pop("subscriptionDataSet") is None
+    assert actual.pop("creation") is None
     assert expected == actual | {"groupRetryPolicy": policy}
 
 

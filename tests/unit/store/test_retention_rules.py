@@ -21,7 +21,7 @@ from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.retention import HOUR_MS, Freeing, Retention
 from broker_trio.store.space import SpacePolicy
 from broker_trio.store.stats import StoreStats
-from broker_trio.store.user import UnreadBy
+from broker_trio.store.user import MessageWaiter, UnreadBy
 from tests.unit.store.retention_rig import SkippingClock
 
 SEGMENT = TINY.commit_log_segment_bytes
@@ -33,7 +33,7 @@ CONFIG = replace(
     disk_used_ratio_refuse=24 / 32,
     unflushed_bytes_max=1 << 20,
 )
-SLOW = UnreadBy("slow", "T")
+SLOW = MessageWaiter("slow", "T", "group [slow] is behind", "look")
 
 
 class Rig:
@@ -81,7 +81,10 @@ class Rig:
         return [self.held * SEGMENT]
 
     async def find_unread(self, end):
-        return SLOW if end > self.unread * SEGMENT else None
+        return UnreadBy("slow", "T") if end > self.unread * SEGMENT else None
+
+    async def find_waiter(self, end):
+        return SLOW if await self.find_unread(end) else None
 
     async def ask_other_log(self):
         return self.other_log
@@ -178,9 +181,9 @@ async def test_warning_says_how_much_goes_and_whether_the_other_replica_has_it()
     assert [line["to_free_bytes"] / SEGMENT for line in lines] == [3, 2, 1, 1, 1]
 
 
-async def test_unread_segments_stay_until_they_are_consumed_or_expired():
-    rig = Rig(27, expired=1, when_disk_full="refuse")
-    assert await rig.sweep(unread=0) == 1
+async def test_unread_segments_stay_until_they_are_consumed_however_old_they_are():
+    rig = Rig(27, expired=2, when_disk_full="refuse")
+    assert await rig.sweep(unread=1) == 1
     assert (rig.retention.kept_for, len(rig.logged("kept_unread"))) == (SLOW, 1)
     assert (await rig.sweep(), rig.logs) == (0, [])
     assert "group [slow]" in rig.refusal
@@ -193,7 +196,25 @@ async def test_unread_segments_stay_until_they_are_consumed_or_expired():
 
 async def test_expired_segments_beyond_a_round_do_not_stop_producers():
     rig = Rig(31, expired=20, when_disk_full="refuse")
-    assert (await rig.sweep(unread=0), rig.retention.kept_for) == (11, None)
+    assert (await rig.sweep(unread=20), rig.retention.kept_for) == (11, None)
+
+
+async def test_segment_stays_until_what_may_replace_its_messages_is_on_disk():
+    rig = Rig(3, expired=1, when_disk_full="refuse", delete_when_hours=tuple(range(24)))
+    rig.log.place(100)
+    rig.log.stage((bytes(100),), 100)
+    rig.log.write_out()
+    assert await rig.sweep() == 0
+    rig.log.flushed_to(rig.log.max_offset, None)
+    assert await rig.sweep() == 1
+
+
+@pytest.mark.parametrize(("setting", "is_obsolete"), [("delete", True), ("refuse", False)])
+async def test_expired_segment_that_only_the_other_replica_has_may_be_wanted(setting, is_obsolete):
+    rig = Rig(3, expired=1, when_disk_full=setting, delete_when_hours=tuple(range(24)))
+    assert rig.retention.is_obsolete(SEGMENT, modified_ms=0) == is_obsolete
+    await rig.sweep()
+    assert rig.retention.is_obsolete(SEGMENT, modified_ms=0), "it would be fetched again and again"
 
 
 @pytest.mark.parametrize(("setting", "count"), [("delete", 1), ("refuse", 0)])
@@ -374,6 +395,8 @@ async def test_prediction_counts_only_what_stricter_settings_add():
         ({}, low | hourly, 6),
         (low, {}, 0),
         (keeping, low, 4),
+        (keeping, {"retention_hours": 0}, 4),
+        (keeping, {"when_disk_full": "delete"}, 2),
         (keeping | low, {}, 0),
         (keeping | low, {"when_disk_full": "delete"}, 6),
     ):

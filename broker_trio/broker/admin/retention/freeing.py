@@ -18,6 +18,7 @@ import trio
 
 from broker_trio.broker.admin.retention.holds import RetentionHolds
 from broker_trio.broker.admin.retention.losses import DeletionLosses
+from broker_trio.broker.keeping.overdue import OverdueWaiters
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.backup_ends import BackupEnds
 from broker_trio.model.codes import RequestCode, ResponseCode
@@ -34,6 +35,7 @@ from broker_trio.wire.retention import (
     BackupProgress,
     FreeingPlan,
     FreeingRequest,
+    OverdueHold,
 )
 
 EXPIRY_WAIT_S: Final = 2.0  # Apache's clients give a request 3 s.
@@ -54,7 +56,9 @@ class FreeingAdmin:
         holds: RetentionHolds,
         losses: DeletionLosses,
         backups: BackupEnds,
+        overdue: OverdueWaiters,
     ) -> None:
+        self._overdue = overdue
         self._log = store.log
         self._retention = store.retention
         self._role = role
@@ -120,8 +124,10 @@ class FreeingAdmin:
 
     async def _build_plan(self, *, with_holds: bool) -> FreeingPlan:
         is_master = self._role.is_master()
+        overdue = await self._overdue.search() if with_holds else []
         return FreeingPlan(
             keeps=await self._holds.list_all(is_master=is_master) if with_holds else [],
+            overdue=[OverdueHold(one.group, one.topic, one.reason, one.command) for one in overdue],
             is_master=is_master,
             is_freeing=not with_holds,
             log_begin=self._log.min_offset,

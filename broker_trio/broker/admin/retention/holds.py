@@ -12,9 +12,10 @@ from typing import final
 
 import trio
 
-from broker_trio.broker.admin.retention.losses import DeletionLosses
-from broker_trio.broker.balance.unread import UnreadFinder
+from broker_trio.broker.balance.unread import ANY_TOPIC, UnreadFinder
 from broker_trio.broker.config import BrokerConfig
+from broker_trio.broker.keeping.given_up import GivenUpTransactions
+from broker_trio.broker.keeping.letters import WaitingLetters
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.backup_ends import BackupEnds
 from broker_trio.broker.tables.topics import BrokerTopics
@@ -22,6 +23,7 @@ from broker_trio.model import names
 from broker_trio.model.pair import PAIR_IDS_MAX
 from broker_trio.model.settings.placement import retention_hours_of, retention_text
 from broker_trio.runtime.seams import Clock
+from broker_trio.store.replica import NO_BOUND
 from broker_trio.store.retention import HOUR_MS
 from broker_trio.store.store import Store
 from broker_trio.wire.retention import HoldCause, RetentionHold
@@ -38,7 +40,8 @@ class RetentionHolds:
         role: BrokerRole,
         topics: BrokerTopics,
         unread: UnreadFinder,
-        losses: DeletionLosses,
+        letters: WaitingLetters,
+        given_up: GivenUpTransactions,
         backups: BackupEnds,
         clock: Clock,
         config: BrokerConfig,
@@ -47,7 +50,8 @@ class RetentionHolds:
         self._role = role
         self._topics = topics
         self._unread = unread
-        self._losses = losses
+        self._letters = letters
+        self._given_up = given_up
         self._backups = backups
         self._clock = clock
         self._has_slave = config.replication.is_on or config.classic.serve
@@ -69,6 +73,9 @@ class RetentionHolds:
             ),
         ]
         if is_master:
+            for half in await self._given_up.list_before(NO_BOUND, 1):
+                text = "a given-up transaction waits for its decision in the next segment"
+                holds.append(RetentionHold(HoldCause.TRANSACTION, half.physical_offset, text))
             found = [await self._find_unread(), await self._find_dead_letters()]
             holds += [
                 hold for hold in (*found, await self._find_topic_retention()) if hold is not None
@@ -99,14 +106,16 @@ class RetentionHolds:
             return None
         offset, (group, topic) = found
         text = f"group {group} has not consumed the messages of topic {topic} in the next segment"
+        if topic == ANY_TOPIC:
+            text = f"group {group} was created before the next segment ended, and has not started"
         return RetentionHold(HoldCause.GROUP, offset, text, group)
 
     async def _find_dead_letters(self) -> RetentionHold | None:
-        found = await self._losses.find_oldest_letter()
-        if found is None:
+        found = await self._letters.list_before(NO_BOUND)
+        if not found:
             return None
-        offset, topic = found
-        group = topic.removeprefix(names.dlq_topic(""))
+        offset, queue = found[0]
+        group = queue.topic.removeprefix(names.dlq_topic(""))
         text = f"dead letters of group {group} wait in the next segment"
         return RetentionHold(HoldCause.DEAD_LETTERS, offset, text, group)
 

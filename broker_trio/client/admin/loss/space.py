@@ -26,7 +26,13 @@ from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.deletion import Deletion
 from broker_trio.model.settings.live import LIVE_SINCE
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
-from broker_trio.wire.retention import FreeingPlan, FreeingRequest, HoldCause, RetentionHold
+from broker_trio.wire.retention import (
+    FreeingPlan,
+    FreeingRequest,
+    HoldCause,
+    OverdueHold,
+    RetentionHold,
+)
 
 POLL_S: Final = 0.5
 STALLED_POLLS_MAX: Final = 120  # A minute without a deleted segment ends the wait.
@@ -115,6 +121,10 @@ class SpaceFreer:
         """Ask a master what its segments before this offset hold."""
         request = FreeingRequest(up_to=up_to)
         return (await self._ask(address, RequestCode.PLAN_FREEING, request)).deletion
+
+    async def list_overdue(self, address: str) -> list[OverdueHold]:
+        """Ask a master for whom it keeps expired segments."""
+        return (await self._ask(address, RequestCode.PLAN_FREEING)).overdue
 
     async def free(
         self,

@@ -24,6 +24,7 @@ from typing import Final, TypeVar, final
 import msgspec
 import trio
 
+from broker_trio.broker.groups.creations import NOTE_EVERY_S
 from broker_trio.client.admin.pairs.plans import PairPlan, plan_switchover
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.client.connect import Client
@@ -141,6 +142,7 @@ class DamageRig:
         for group in GROUPS:
             await self.read(group)
         await self.wait_for_repairs()
+        await trio.sleep(2 * NOTE_EVERY_S)  # until the table of groups has saved their starts
         for path in ("config/topics.json", "config/subscriptionGroup.json"):
             table = files.read_table(self.hosts.nodes[0], path)
             assert table is not None

@@ -93,7 +93,7 @@ argument_specs:
       broker_disk_full:
         type: str
         default: refuse
-        description: Whether a broker whose disk is 85 % full deletes unread messages, or refuses sends until they are consumed or have expired.
+        description: Whether age and a disk that is 85 % full delete unread messages and dead letters, or the broker keeps them and refuses sends on such a disk.
       broker_delete_unread:
         type: bool
         default: false

@@ -117,7 +117,7 @@ async def test_a_new_topic_has_a_type(autojump_clock, broker):
 )
 def test_whatever_is_accepted_has_its_effect_listed(accepted, config, effects):
     fields = {field.encode_name for field in msgspec.structs.fields(config)}
-    settings = fields - {"topicName", "groupName", "attributes"}
+    settings = fields - {"topicName", "groupName", "attributes", "creation"}  # No client sets that.
     assert settings | accepted.keys() == effects.keys() - {STATIC}
 
 

@@ -171,7 +171,7 @@ async def test_preview_counts_dead_letters_and_a_lower_disk_limit(autojump_clock
         assert (deletes.segments, deletes.unread, deletes.dead_letters) == (1, 0, 1)
         keeping = {**limits, "when_disk_full": "refuse"}
         deletes = (await preview(broker, changes=keeping)).deletes
-        assert deletes.dead_letters == 1, "refusing sends keeps only what a group waits for"
+        assert (deletes.segments, deletes.dead_letters) == (1, 0), "the letter is copied forward"
 
 
 async def test_lower_disk_limit_deletes_nothing_unread_where_sends_are_refused(autojump_clock):

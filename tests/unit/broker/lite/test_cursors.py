@@ -251,7 +251,11 @@ async def test_the_offset_in_the_parent_is_at_the_oldest_unfinished_message(auto
     async with opened() as rig:
         parts = rig.parts
         finder = UnreadFinder(
-            wanted=parts.balances.wanted, groups=parts.groups, offsets=parts.offsets
+            wanted=parts.balances.wanted,
+            queues=rig.store.queues,
+            groups=parts.groups,
+            offsets=parts.offsets,
+            creations=parts.creations,
         )
 
         async def offset_later():
@@ -269,3 +273,13 @@ async def test_the_offset_in_the_parent_is_at_the_oldest_unfinished_message(auto
         assert await finder.find(rig.store.log.max_offset) is None
         await rig.subscribe("other")
         assert await offset_later() == 0
+
+
+async def test_retention_keeps_a_lite_topic_from_the_moment_of_its_subscription(autojump_clock):
+    async with opened() as rig:
+        await rig.subscribe("a")
+        await rig.put("other")
+        await trio.sleep(6)
+        assert rig.parts.offsets.query("G", "T", 0) == 1
+        await rig.subscribe("other")
+        assert await rig.store.retention._user.find_waiter(rig.store.log.max_offset) is not None

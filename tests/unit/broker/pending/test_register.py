@@ -98,6 +98,7 @@ def test_only_registered_kinds_deliver_later():
 
     kinds = {"produce/delays.py", "timers", "transactions", "pop"}
     kinds.add("lite")  # it delivers nothing later, but deletes a parent on a full disk
+    kinds.add("keeping")  # nor does this, which copies messages out of the oldest segment
     assert kinds | {"pending"} == users(r"\.make_readable\(|retention\.reserve\(")
     assert {"store_user.py"} == users(r"def list_holds\(")
 

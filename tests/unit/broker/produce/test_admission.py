@@ -12,6 +12,7 @@ from msgspec.structs import replace
 import broker_trio.broker
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.counters import TopicStats
+from broker_trio.broker.keeping.waiters import describe_group
 from broker_trio.broker.produce.admission import SMALL_BYTES, Admission, SendTarget
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
@@ -215,7 +216,7 @@ async def test_read_only_broker_refuses_only_ordered_topics(autojump_clock, way,
 
 async def test_disk_that_is_full_of_unread_messages_takes_only_retries(autojump_clock, way, broker):
     way.connect(broker)
-    broker.store.retention.kept_for = UnreadBy("slow", "T")
+    broker.store.retention.kept_for = describe_group(UnreadBy("slow", "T"))
     assert "group [slow]" in (await way.refuse(message())).remark
     assert "group [slow]" in broker.parts.admission.describe_refusal()
     assert way.send(message("%RETRY%slow"), is_usual=False) == 1

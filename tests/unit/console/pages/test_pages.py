@@ -41,7 +41,7 @@ EMPTY = {
 
 
 async def shop(cluster):
-    """billing has no members and lag, audit has dead letters, idle has nothing."""
+    """billing has no members and lag, audit has dead letters, idle has not started."""
     await cluster.topic("orders", 2)
     for group in ("billing", "audit", "idle"):
         await cluster.admin.groups.create(group, {})
@@ -198,7 +198,7 @@ async def test_overview_agrees_with_the_requests_of_the_commands(cluster, mq):
         (found,), _ = await overview.consumer_rows(asked)
         assert found._replace(address=expected.address) == expected  # one for each broker
     assert [(row.lag, row.members, row.dead_waiting) for row in groups.rows] == [
-        (1, 0, 5), (4, 0, 0), (0, 1, 0),
+        (1, 0, 5), (4, 0, 0), (6, 1, 0),
     ]  # fmt: skip
 
 

@@ -1,0 +1,150 @@
+"""A cluster keeps what somebody waits for: on slaves, over failovers, and at every broker."""
+
+import pytest
+import trio
+from msgspec.structs import replace
+
+from broker_trio.model.codes import RequestCode
+from broker_trio.model.names import dlq_topic
+from broker_trio.model.subscription import SubscriptionData
+from broker_trio.model.topic import TopicConfig
+from broker_trio.ops.doctor.cluster_facts import BrokerSeen
+from broker_trio.ops.doctor.overdue import overdue_findings
+from broker_trio.remoting.bridge import through
+from broker_trio.remoting.client import RemotingClient
+from broker_trio.sim.cluster.cluster import SYNC, SimCluster
+from broker_trio.sim.cluster.damage import LOG_FILES
+from broker_trio.wire.bodies.heartbeat import ConsumerData, HeartbeatData
+from tests.sim.admin_calls import asking, create
+from tests.sim.apache.apache_store import put
+from tests.sim.auto_pair import auto_pair
+from tests.sim.clients import Member, client, numbered, send
+from tests.sim.features.poppers import RemotePopper
+from tests.simulated import simulated
+from tests.waiting import until
+
+pytestmark = pytest.mark.medium
+STORE = replace(
+    SYNC, when_disk_full="refuse", delete_when_hours=tuple(range(24)), retention_interval_ms=1_000
+)
+SEGMENT = STORE.commit_log_segment_bytes
+
+
+async def age(cluster, master, *slaves):
+    """Fill two segments, and let all the full ones expire on each replica."""
+    store = cluster.parts(master).store
+    end = (store.log.max_offset // SEGMENT + 2) * SEGMENT
+    while store.log.max_offset <= end:
+        await put(store, "filler", 0, bytes(SEGMENT // 12))
+    await trio.sleep(8)
+    for name in (*slaves, master):
+        disk = cluster.node(name).disk
+        for path in sorted(disk.list_files(LOG_FILES)):
+            if int(path.rpartition("/")[2]) < end:
+                disk.set_modified(path, 1)
+        await trio.sleep(5)
+
+
+def list_begins(cluster, *names):
+    return [cluster.parts(name).store.log.min_offset // SEGMENT for name in names]
+
+
+async def start_pair(world):
+    pair = await auto_pair(world, STORE)
+    await create(pair, 1, "T")
+    await trio.sleep(20)  # Younger nameservers support no failover.
+    async with client(pair, "operator") as mq:
+        await mq.admin.groups.create("G", {"retry_max_times": 0})
+    return pair
+
+
+async def fail_over(pair):
+    pair.kill("a")
+    await until(lambda: pair.replica("b").is_master)
+    while pair.replica("b").min_copies > 1:
+        await pair.send(1)  # The master degrades only while a send waits.
+    await trio.sleep(5)
+
+
+@simulated(1)
+async def test_created_group_gets_its_expired_backlog_from_the_promoted_slave(world):
+    pair = await start_pair(world)
+    await send(pair, numbered(100), "T")
+    await age(pair, "a", "b")
+    await fail_over(pair)
+    member = await Member(pair, "worker", "G", topic="T").joined()
+    await trio.sleep(10)
+    assert sorted(member.bodies) == sorted(numbered(100))
+    await trio.sleep(10)
+    assert list_begins(pair, "b") > [0]
+
+
+@simulated(1)
+async def test_dead_letters_are_shown_once_and_sent_back_after_a_move_and_a_failover(world):
+    pair = await start_pair(world)
+    member = await Member(pair, "worker", "G", topic="T", fail={"m1": 99, "m2": 99}).joined()
+    await send(pair, numbered(4), "T")
+    await until(lambda: pair.parts("a").store.queues.max_offset(dlq_topic("G"), 0) == 2, 3_600)
+    await trio.sleep(10)
+    await member.stop()
+
+    async def list_facts():
+        async with client(pair, "operator") as mq:
+            dead = await mq.admin.dead_letters.of("G")
+            letters = await mq.admin.dead_letters.peek("G", 10, everything=True)
+            causes = await mq.admin.dead_letters.count(dead, "cause")
+            balance = (await mq.admin.offsets.lag("G")).balances["T"]
+        facts = [(one.message_id, one.body, one.store_timestamp_ms) for one in letters]
+        return dead.waiting, dead.total, dead.newest_ms, facts, causes, balance.dead
+
+    before = await list_facts()
+    await age(pair, "a", "b")
+    assert list_begins(pair, "a", "b") == [2, 2]
+    assert await list_facts() == before
+    await fail_over(pair)
+    assert await list_facts() == before
+    member = await Member(pair, "repaired", "G", topic="T").joined()
+    async with client(pair, "operator") as mq:
+        letters = mq.admin.dead_letters
+        assert len([one async for one in letters.send_back(await letters.of("G"), per_s=9)]) == 2
+        assert not (await letters.of("G")).waiting
+    await trio.sleep(40)
+    assert sorted(member.bodies) == ["m1", "m2"]
+
+
+@pytest.mark.parametrize(("heard_by", "begins"), [("a", [2, 2]), ("b", [0, 0])])
+@simulated(1)
+async def test_only_the_master_decides_that_a_group_has_left_a_topic(world, heard_by, begins):
+    pair = await start_pair(world)
+    await create(pair, 1, "U")
+    member = await Member(pair, "old", "G", topic="T").joined()
+    await trio.sleep(6)
+    await member.stop()
+    await send(pair, numbered(5), "T")
+    consumer = ConsumerData("G", subscription_data_set=[SubscriptionData(topic="U")])
+    network = through(world.network.boot("new"))
+    async with RemotingClient(network) as line, client(pair, "operator") as mq:
+        heartbeat = HeartbeatData("new", consumer_data_set=[consumer])
+        await RemotePopper(line, heard_by).call(RequestCode.HEART_BEAT, None, heartbeat)
+        await age(pair, "a", "b")
+        assert pair.parts("b").store.stats.expired_by_age == begins[1]
+        balance = (await mq.admin.offsets.lag("G")).balances["T"]
+    assert list_begins(pair, "a", "b") == begins
+    assert (balance.filtered + balance.waiting, balance.skipped) == (5, {})
+
+
+@simulated(1)
+async def test_group_that_has_started_elsewhere_keeps_nothing_at_a_broker_without_its_topic(world):
+    cluster = SimCluster(world, brokers=2, store=STORE)
+    await cluster.start()
+    cluster.parts("b0").topics.put(TopicConfig("T", 1, 1))
+    async with client(cluster, "operator") as mq:
+        await mq.admin.groups.create("G", {})
+        await age(cluster, "b1")
+        assert list_begins(cluster, "b1") == [0]
+        brokers = [BrokerSeen("b1", 0, (await mq.admin.brokers.masters()).popitem()[1], {}, {})]
+        (finding,) = await overdue_findings(asking(mq), brokers)
+    assert (finding.level, finding[-1]) == ("warn", "broker-trio group delete G")
+    cluster.parts("b0").offsets.commit("G", "T", 0, 0)
+    await trio.sleep(40)
+    assert list_begins(cluster, "b1") == [2]
