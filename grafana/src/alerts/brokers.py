@@ -331,8 +331,8 @@ BROKERS = (
         description="Its disk is full, and it keeps the oldest segment because this group has not consumed it.",
         dashboard="bt-broker",
         panel="Disk shortages",
-        meaning="The disk is fuller than `store.disk_used_ratio_force`, and `store.when_disk_full` is `refuse`, the default. The alert names one group at a time. [DiskRefusing](DiskRefusing.md) pages once a send is refused.",
-        affected="Sends to all topics of this broker fail. Messages that a group waits for stay until their retention ends. On a slave, sends stop only when its disk has no room for replication.",
+        meaning="The disk is fuller than `store.disk_used_ratio_force`, and `store.when_disk_full` is `refuse`, the default. The alert names one group at a time. The topic `*` is that of a group that has never started, and [GroupHoldsLog](GroupHoldsLog.md) explains `%DLQ%` and `TRANS_CHECK_MAX_TIME_TOPIC`. [DiskRefusing](DiskRefusing.md) pages once a send is refused.",
+        affected="Sends to all topics of this broker fail. Messages that a group waits for stay, however old they are. On a slave, sends stop only when its disk has no room for replication.",
         steps=[
             "`broker-trio group why billing` says why the group does not consume. Sends resume seconds after it has consumed the oldest segment.",
             "To gain time without a loss, delete other files on the disk, enlarge it, or raise its limits: `broker-trio cluster config broker-a --set disk_used_ratio_force=93% --set disk_used_ratio_refuse=96%`.",

@@ -12,10 +12,11 @@ input of promtool tests, with a sample every 15 s: "5x100" stays at 5, "100+5x10
 
 from grafana.src import limits
 from grafana.src.alerts.alert import BROKER, AlertRule
-from grafana.src.scrapes import REPORTS_OLD_EVENTS, new_within
+from grafana.src.scrapes import REPORTS_OLD_EVENTS, latest, new_within
 
 GROUP = f'{BROKER},topic="orders",consumer_group="billing"'
 POPPING = f'{BROKER},topic="orders",consumer_group="popping"'
+KEEPING = 'cluster="c",node_type="broker",node_id="keeping",instance="k1"'
 LAG = (
     "`broker-trio group lag billing --queues` shows whether all queues are behind or one is stuck."
 )
@@ -195,12 +196,12 @@ GROUPS = (
         examples={"value": "120", "cause": "retention"},
         dashboard="bt-lag",
         panel="Skipped messages",
-        meaning="The group will not get these messages. `retention`: a broker deleted them unread. `damaged`: they are corrupt on disk. `expired`: their lite topic expired unread. `started_later`: the group began to read a new queue after them. Offset resets, new groups and tags that no member selects raise no alert.",
+        meaning="The group will not get these messages. `retention`: a broker deleted them unread, which it does by itself only if `store.when_disk_full` is `delete`. `damaged`: they are corrupt on disk. `expired`: their lite topic expired unread. `started_later`: the group began to read a new queue after them. Offset resets, new groups and tags that no member selects raise no alert.",
         affected="The group's application has not processed these messages.",
         steps=[
             "`broker-trio group lag billing` counts the skipped messages by cause.",
             WHY,
-            "For `retention`: have the producers send the messages again, and make the group faster or the retention longer. `broker-trio cluster config broker-a` shows the retention as `fileReservedTime`.",
+            "For `retention`: have the producers send the messages again, and keep unread messages from now on with `broker-trio cluster config broker-a --set when_disk_full=refuse`.",
             "For `started_later`: the messages may still be stored. `broker-trio offset reset billing orders --to-time 1h` shows what going back one hour would redeliver.",
             "For `damaged`: the broker's log names each record as `reader.corrupt_record`. Check its disk.",
         ],
@@ -223,20 +224,20 @@ GROUPS = (
     AlertRule(
         name="RetentionEatsUnread",
         severity="page",
-        expr="max by (cluster, node_id, topic, consumer_group) (rocketmq_consumer_lag_latency_milliseconds) > on (cluster, node_id) group_left () 0.8 * min by (cluster, node_id) (rocketmq_storage_message_reserve_time_milliseconds) and on (cluster, node_id) sum by (cluster, node_id) (increase(brokertrio_store_expired_files_total[6h])) > 0",
+        expr=f"max by (cluster, node_id, topic, consumer_group) (rocketmq_consumer_lag_latency_milliseconds) > on (cluster, node_id) group_left () 0.8 * min by (cluster, node_id) (rocketmq_storage_message_reserve_time_milliseconds) and on (cluster, node_id) sum by (cluster, node_id) (increase(brokertrio_store_expired_files_total[6h])) > 0 unless on (cluster, node_id) min by (cluster, node_id) ({latest('brokertrio_store_keeps_unread')}) == 1",
         wait="10m",
         summary="Messages of topic {{ $labels.topic }} will be deleted before group {{ $labels.consumer_group }} consumes them",
         description="The oldest unconsumed message is nearly as old as the oldest one that the broker keeps.",
         dashboard="bt-lag",
         panel="Consumer lag by age",
-        meaning="The broker is deleting old segments, and will soon reach messages that this group has not consumed.",
+        meaning="`store.when_disk_full` is `delete`. The broker is deleting old segments, and will soon reach messages that this group has not consumed.",
         affected="The group's application will lose these messages.",
         steps=[
             WHY,
             LAG,
             "Extend the retention if the disk has space: run `broker-trio cluster config broker-a --set retention_hours=7d --dry-run`, and again without `--dry-run`.",
         ],
-        remedy="Add consumers, or accept the loss and reset the group's offsets.",
+        remedy="Add consumers, or keep the messages with `broker-trio cluster config broker-a --set when_disk_full=refuse`, or accept the loss and reset the group's offsets.",
         history="It is silent until Prometheus has seen the broker delete a segment.",
         checked_at="15m",
         fires=[
@@ -250,6 +251,33 @@ GROUPS = (
             f"rocketmq_consumer_lag_latency_milliseconds{{{GROUP}}}": "9000000x100",
             f"rocketmq_storage_message_reserve_time_milliseconds{{{BROKER}}}": "10000000x100",
             f'brokertrio_store_expired_files_total{{{BROKER},cause="age"}}': "0x100",
+            # A broker that keeps unread messages deletes segments right up to them.
+            f'rocketmq_consumer_lag_latency_milliseconds{{{KEEPING},topic="orders",consumer_group="billing"}}': "9000000x100",
+            f"rocketmq_storage_message_reserve_time_milliseconds{{{KEEPING}}}": "10000000x100",
+            f'brokertrio_store_expired_files_total{{{KEEPING},cause="age"}}': "0+1x100",
+            f"brokertrio_store_keeps_unread{{{KEEPING}}}": "1x100",
         },
+    ),
+    AlertRule(
+        name="GroupHoldsLog",
+        severity="ticket",
+        expr="max by (cluster, node_id, topic, consumer_group) (brokertrio_store_kept_expired) > 0",
+        wait="10m",
+        summary="Group {{ $labels.consumer_group }} keeps the commit log of {{ $labels.node_id }} beyond its retention",
+        description="Nothing newer expires, so the disk fills. If the group is abandoned, delete it: broker-trio group delete {{ $labels.consumer_group }}",
+        dashboard="bt-broker",
+        panel="Disk shortages",
+        meaning="The group waits for a message that is older than the retention, and a broker deletes nothing that somebody waits for. The topic `*` means that the group was created and has never started.",
+        affected="No message is lost. The commit log grows with all topics of this broker, and at 85% of the disk it refuses every send.",
+        steps=[
+            WHY,
+            "If the group is still needed, start or repair its consumers. If it no longer reads this one topic, run `broker-trio offset forget billing orders`.",
+            "If the topic begins with `%DLQ%`, dead letters cannot be copied forward, for example because a group consumes that topic. Resolve them with `broker-trio dlq send-back billing` or `broker-trio dlq dismiss billing`.",
+            "If the topic is `TRANS_CHECK_MAX_TIME_TOPIC`, the name is that of a producer group. Decide the transactions that `broker-trio transaction list` shows.",
+        ],
+        remedy="If the group is abandoned, run `broker-trio group delete billing`, which shows the loss and asks first. Remove it from the inventory too, or the playbook `site` creates it again.",
+        checked_at="12m",
+        fires=[{f"brokertrio_store_kept_expired{{{GROUP}}}": "1x100"}],
+        silent={f"brokertrio_store_kept_expired{{{GROUP}}}": "1x5 stale"},
     ),
 )

@@ -46,7 +46,7 @@ TRANSACTIONS = (
         description="It stopped checking {{ $value | humanize }} transactions in the last hour.",
         dashboard="bt-broker",
         panel="Decisions and checks",
-        meaning="Producers responded to every check that they do not know the outcome. The messages stay in TRANS_CHECK_MAX_TIME_TOPIC until retention deletes them.",
+        meaning="Producers responded to every check that they do not know the outcome. The messages stay in TRANS_CHECK_MAX_TIME_TOPIC until somebody decides them. Retention deletes them only if `store.when_disk_full` is `delete`.",
         affected="These messages are not delivered, although the producer's local transaction may have committed.",
         steps=[
             LIST,

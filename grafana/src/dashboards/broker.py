@@ -148,9 +148,10 @@ def _store(board: Dashboard) -> None:
     )  # fmt: skip
     board.graph(
         "Disk shortages",
-        "1 while a disk lacks room, by what takes it, or while a group's unread messages keep it full.",
+        "1 while a disk lacks room, by what takes it, or while a group's unread messages keep it full or keep expired segments.",
         q("brokertrio_store_disk_shortage{[n]}" + or_none("cause", "no shortage"), "{{instance}} {{cause}}"),
         q("brokertrio_store_kept_unread{[n]}" + or_none("consumer_group", "no group"), "{{instance}} kept for {{consumer_group}} {{topic}}"),
+        q("brokertrio_store_kept_expired{[n]}" + or_none("consumer_group", "none overdue"), "{{instance}} expired, kept for {{consumer_group}} {{topic}}"),
         width=12,
     )  # fmt: skip
     board.stat(

@@ -76,6 +76,7 @@ HEALTHY = {
     f'brokertrio_receipts_total{{{BROKER},durability="slave_timeout"}}': OFF,
     f'rocketmq_messages_in_total{{{BROKER},topic="t",is_system="false"}}': "0+1500x400",
     f"rocketmq_consumer_lag_latency_milliseconds{{{GROUP}}}": "500x400",
+    f"brokertrio_store_keeps_unread{{{BROKER}}}": ON,
     f"up{{{PROXY}}}": ON,
     f"brokertrio_ready{{{PROXY}}}": ON,
     f"brokertrio_proxy_messages_total{{{PROXY}}}": "0+150x400",
