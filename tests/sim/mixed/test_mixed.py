@@ -8,9 +8,11 @@ import pytest
 import trio
 from click.testing import CliRunner
 
+from broker_trio.broker.balance.letter_states import LetterStates
 from broker_trio.broker.balance.unread import UnreadFinder
 from broker_trio.broker.consume.group_tags import GroupTags
 from broker_trio.broker.consume.stopping import StopRefusals
+from broker_trio.broker.groups.creations import GroupCreations
 from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.groups.tags import TopicTags
 from broker_trio.broker.groups.tallies import GroupTallies
@@ -265,6 +267,44 @@ FREEING = """
 """
 
 
+KEEPING_BACKLOG = """
+    broker-a is a pair
+    the brokers delete nothing that somebody waits for
+    a member joins billing: pull, filter *
+    the members of billing stop
+    send 4 tagged red, plain; handlers succeed
+    other topics fill two segments
+    the old segments of broker-a expire
+"""
+KEEPING_LETTERS = """
+    broker-a is a pair
+    the brokers delete nothing that somebody waits for
+    a member joins billing: pop, filter *
+    send 4 tagged red, plain; handlers reject them
+    wait 20 s
+    other topics fill two segments
+    wait 8 s
+    the old segments of broker-a expire
+"""
+STARTING_LATE = """
+    broker-a is a single broker
+    the brokers delete nothing that somebody waits for
+    late is created, gets 4 messages that expire, and then a pull member
+"""
+
+
+def retention_asks_no_dead_letter(patch):
+    patch.setattr(LetterStates, "list_all_waiting", lambda _: iter(()))
+
+
+def an_unstarted_group_keeps_nothing(patch):
+    patch.setattr(GroupCreations, "list_unstarted", lambda _: {})
+
+
+def a_group_starts_with_its_first_member(patch):
+    patch.setattr(GroupCreations, "find_start", lambda *_: None)
+
+
 def a_slave_takes_no_settings(patch):
     patch.setattr(LiveSettings, "adopt", lambda *_: None)
 
@@ -273,7 +313,7 @@ def a_restart_forgets_the_settings(patch):
     patch.setattr(live_settings, "decode_entries", lambda _: {})
 
 
-def freeing_asks_no_group(patch):
+def deletion_asks_no_group(patch):
     patch.setattr(UnreadFinder, "_list_candidates", lambda _: iter(()))
 
 
@@ -379,7 +419,11 @@ def no_sender_waits(patch):
         (a_slave_takes_no_offsets, PAIRED, "I54"),
         (a_slave_takes_no_settings, CONFIGURED, "I54"),
         (a_restart_forgets_the_settings, RECONFIGURED, "I53"),
-        (freeing_asks_no_group, FREEING, "I46"),
+        (deletion_asks_no_group, FREEING, "I46"),
+        (deletion_asks_no_group, KEEPING_BACKLOG, "I65"),
+        (retention_asks_no_dead_letter, KEEPING_LETTERS, "I65"),
+        (an_unstarted_group_keeps_nothing, STARTING_LATE, "I65"),
+        (a_group_starts_with_its_first_member, STARTING_LATE, "I46"),
         (a_pause_does_nothing, PAUSED, "I53"),
         (a_reset_does_nothing, SKIPPING, "I53"),
         (a_lite_topic_ignores_its_reservations, LITE, "I49"),

@@ -17,7 +17,7 @@ from broker_trio.broker.config import BrokerConfig, PullSection, ReplicationSect
 from broker_trio.broker.pair.replica import PairReplica
 from broker_trio.model.addresses import BROKER_PORT, host_of
 from broker_trio.model.errors import StoreFailed
-from broker_trio.model.message import MessageExt
+from broker_trio.model.message import OUR_DLQ_MOVED_FROM, MessageExt
 from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.sim.cluster.cluster import SYNC, Plant, SimCluster
 from broker_trio.sim.cluster.pair import RESTORE_MS, Pair, is_in_sync, with_witness_section
@@ -161,10 +161,16 @@ class MixedCluster(SimCluster):
         return master is not None and slave is not None and is_in_sync(master, slave)
 
     async def read_host(self, host: str, topic: str) -> list[StoredCopy]:
-        """All records of a topic on one host, from its files."""
+        """All records of a topic on one host, from its files.
+
+        A dead letter that was copied forward counts once, as its copy.
+        """
+        records = await stored_messages(self.parts(host).store, topic)
+        replaced = {record.properties.get(OUR_DLQ_MOVED_FROM) for record in records}
         return [
             StoredCopy(host[:-1], record.queue_id, record.queue_offset, record.body.decode())
-            for record in await stored_messages(self.parts(host).store, topic)
+            for record in records
+            if str(record.queue_offset) not in replaced
         ]
 
     async def read(self, topic: str) -> list[StoredCopy]:

@@ -131,6 +131,9 @@ DAMAGE_CHANCE: Final = 0.6  # among the seeds whose pairs have the default mode
 FREEING_CHANCE: Final = 0.25
 FIREWALL_CHANCE: Final = 0.25
 FLOOD_CHANCE: Final = 0.3
+KEEPING_CHANCE: Final = 0.7
+LATE_GROUP_CHANCE: Final = 0.2
+LATE_GROUP: Final = "late"
 DEPLOYMENT_CHANCE: Final = 0.3  # among the seeds with one of these modes
 LOSSLESS_MODES: Final = (BrokerMode.SINGLE, BrokerMode.PAIR, BrokerMode.MANUAL_PAIR)
 DEPLOYMENT_FAULTS: Final = (StepVerb.KILL, StepVerb.POWER, StepVerb.SHUT_DOWN, StepVerb.SWITCHOVER)
@@ -178,7 +181,20 @@ def draw_plan(seed: int) -> MixedPlan:
     plan = StepDrawer(rng, features + _draw_lite_features(seed)).draw()
     for insert in (_insert_damages, _insert_retention_steps, _insert_firewall, _insert_flood):
         plan = insert(plan, seed)
-    return _insert_deployment(plan, seed)
+    return _insert_keeping(_insert_deployment(plan, seed), seed)
+
+
+def _insert_keeping(plan: MixedPlan, seed: int) -> MixedPlan:
+    """In most seeds, keep what somebody waits for. In some of them, a new group starts late."""
+    rng = random.Random(f"{seed}/keeping")
+    if rng.random() >= KEEPING_CHANCE:
+        return plan
+    steps = list(plan.steps)
+    if rng.random() < LATE_GROUP_CHANCE:
+        kind = rng.choice((ConsumerKind.PULL, ConsumerKind.POP))
+        late = MixedStep(StepVerb.JOIN_LATE, LATE_GROUP, kind, messages=rng.randint(1, 6))
+        _insert_before_send(steps, [late], rng)
+    return plan._replace(steps=(MixedStep(StepVerb.KEEP), *steps))
 
 
 def _insert_deployment(plan: MixedPlan, seed: int) -> MixedPlan:

@@ -221,6 +221,16 @@ class ModelGroup:
             if message.is_acknowledged and name not in dead
         ]
 
+    def is_known_to_wait(self, name: str) -> bool:
+        """Whether the brokers can know that the group waits for a message.
+
+        A broadcasting group has its offsets in its members. A group that names lite topics waits
+        for none that it has not named at the message's broker.
+        """
+        if self.kind.names_lite_topics:
+            return self.messages[name].lite_topic in self.started_lite_topics
+        return self.kind is not ConsumerKind.BROADCAST
+
     def list_untouched_debts(self) -> list[ModelMessage]:
         """The messages that its offsets cannot have passed."""
         touched = self.tried | self.interrupted

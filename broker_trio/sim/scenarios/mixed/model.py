@@ -43,6 +43,7 @@ REPLICATED: Final = "I54"  # a master and its slave agree
 SLOWED: Final = "I55"  # a flood of sends is slowed down, and not refused
 BACKS_OFF: Final = "I56"  # a stopping master refuses a Java consumer's pull before it closes
 STORED_ONCE: Final = "I62"  # a broker does not store the repeat of a send again
+KEPT: Final = "I65"  # a broker deletes nothing that somebody waits for
 
 
 @final
@@ -182,6 +183,13 @@ class DeliveryModel:
             self.messages[name].is_deleted = True
         for group in self.groups.values():
             group.forgive(names)
+
+    def delete_unwanted(self, names: Collection[str]) -> None:
+        """Record a deletion by a broker that keeps what is waited for, and so forgives nothing."""
+        for name in names:
+            self.messages[name].is_deleted = True
+        for group in self.groups.values():
+            group.forgive(name for name in names if not group.is_known_to_wait(name))
 
     def expire_lite_topics(self) -> None:
         for message in self.messages.values():

@@ -80,7 +80,10 @@ async def run_plan(
     Raises `Violation`, which is a `WrongFigure` only if all else was right.
     """
     cluster = MixedCluster(world, plant, mode=plan.mode, has_learners=has_learners)
-    if any(step.verb in (StepVerb.RETENTION, StepVerb.ABSENCE) for step in plan.steps):
+    if plan.keeps_unread:
+        cluster.store = msgspec.structs.replace(cluster.store, when_disk_full="refuse")
+    expiring = (StepVerb.RETENTION, StepVerb.ABSENCE, StepVerb.JOIN_LATE)
+    if any(step.verb in expiring for step in plan.steps):
         cluster.store = msgspec.structs.replace(cluster.store, retention_interval_ms=RETENTION_MS)
     if any(step.verb in DAMAGES for step in plan.steps):
         cluster.store = msgspec.structs.replace(cluster.store, scrub_interval_s=SCRUB_S)
@@ -189,6 +192,8 @@ class MixedRun:
             StepVerb.CHECK: self._check,
             StepVerb.LOSE_MASTER: partial(self._lose_master, step.broker),
             StepVerb.JOIN: partial(self._join, step),
+            StepVerb.JOIN_LATE: partial(self._join_late, step),
+            StepVerb.KEEP: trio.lowlevel.checkpoint,  # The brokers have started with it.
             StepVerb.ADD_QUEUES: self._tables.add_queues,
             StepVerb.ADD_BROKER: partial(self._brokers.add_broker, BROKERS[1]),
             StepVerb.REMOVE_BROKER: partial(self._brokers.remove_broker, step.broker),
@@ -296,6 +301,18 @@ class MixedRun:
             group.interrupt(PAUSE_S[group.kind])
             group.kind = step.kind
             await self._tables.configure(group)
+        await self._add_member(group)
+
+    async def _join_late(self, step: MixedStep) -> None:
+        """Create a group, which is owed all messages from then on, long before its first member."""
+        await self._faults.wait_for_repairs()
+        group = self._model.add_group(step.group, step.kind, step.tag)
+        await self._tables.configure(group)
+        self._model.start(group)
+        self._producer.begin(MixedStep(StepVerb.SEND, messages=step.messages, tag=TAGS[0]))
+        await self._producer.finish()
+        await self._producer.fill_segments(self._cluster.in_service)
+        await self._disks.expire_segments(step.broker)
         await self._add_member(group)
 
     async def _add_member(self, group: ModelGroup) -> None:

@@ -152,6 +152,8 @@ class StepVerb(StrEnum):
     REPLACE_DISK = "the slave of {broker} gets an empty disk"
     DELETE_FOR_SPACE = "the disks of {broker} fill up, so that it deletes old segments"
     RETENTION = "the old segments of {broker} expire"
+    KEEP = "the brokers delete nothing that somebody waits for"
+    JOIN_LATE = "{group} is created, gets {messages} messages that expire, and then a {kind} member"
     ABSENCE = "the slave of {broker} is away for longer than the retention"
     CONFIGURE = "change the retention and a quota of {broker}"
     FREE_SPACE = "free the space of {broker} that nothing needs"
@@ -226,6 +228,11 @@ class MixedPlan(NamedTuple):
     def has_lite_topics(self) -> bool:
         """Whether a lite group joins. If so, every message is a plain one in a lite topic."""
         return any(step.verb is StepVerb.JOIN and step.kind.is_lite for step in self.steps)
+
+    @property
+    def keeps_unread(self) -> bool:
+        """Whether `when_disk_full` is "refuse" from the start, and not "delete"."""
+        return any(step.verb is StepVerb.KEEP for step in self.steps)
 
     def __str__(self) -> str:
         return "\n".join([f"broker-a is {self.mode}", *map(str, self.steps)])

@@ -18,6 +18,7 @@ from broker_trio.sim.cluster.damage import LOG_FILES
 from broker_trio.sim.media import Names
 from broker_trio.sim.scenarios.mixed.faults import HEALTHY_S, POLL_S, UNSAFE_S
 from broker_trio.sim.scenarios.mixed.group import StoredCopy
+from broker_trio.sim.scenarios.mixed.kept_checks import check_kept
 from broker_trio.sim.scenarios.mixed.operator.desk import OperatorDesk
 from broker_trio.sim.scenarios.mixed.operator.pairs import ACCEPT_LOSS, PairOperator
 from broker_trio.sim.scenarios.mixed.steps import TOPIC
@@ -147,8 +148,14 @@ class DiskOperator:
         """Run `cause`, and tell the model which messages it has deleted from the host's files."""
         before = await self._read_all(host)
         await cause(host)
-        deleted = before - await self._read_all(host)
-        self._model.delete({copy.name for _, copy in deleted})
+        left = await self._read_all(host)
+        deleted = before - left
+        if self._cluster.store.when_disk_full == "delete":
+            self._model.delete({copy.name for _, copy in deleted})
+        else:
+            for group in self._model.groups.values():
+                check_kept(group, host, deleted, left)
+            self._model.delete_unwanted({copy.name for _, copy in deleted})
         self._model.deleted_for_space += sum(topic == TOPIC for topic, _ in deleted)
         if self._cluster.parts(host).store.log.min_offset:
             self._model.forget_deleted_topics()
