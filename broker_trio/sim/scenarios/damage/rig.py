@@ -142,7 +142,7 @@ class DamageRig:
         for group in GROUPS:
             await self.read(group)
         await self.wait_for_repairs()
-        await trio.sleep(2 * NOTE_EVERY_S)  # until the table of groups has saved their starts
+        await trio.sleep(NOTE_EVERY_S + 1)  # until the table of groups has saved their starts
         for path in ("config/topics.json", "config/subscriptionGroup.json"):
             table = files.read_table(self.hosts.nodes[0], path)
             assert table is not None
