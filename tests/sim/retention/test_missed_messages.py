@@ -1,0 +1,80 @@
+"""A stopped tag holds the log only while a member selects it, and what it loses is counted."""
+
+import pytest
+import trio
+import trio.lowlevel
+from msgspec.structs import replace
+
+from broker_trio.broker.store_user import BrokerStoreUser
+from broker_trio.sim.cluster.cluster import SYNC, SimCluster
+from broker_trio.sim.cluster.damage import LOG_FILES
+from broker_trio.store.user import NoBroker
+from tests.sim.apache.apache_store import put
+from tests.sim.clients import Member
+from tests.sim.groups.shop import BOTH, FILTERS, MODES, roll_back, run_member
+from tests.simulated import simulated
+
+pytestmark = pytest.mark.medium
+STORE = replace(
+    SYNC, when_disk_full="refuse", delete_when_hours=tuple(range(24)), retention_interval_ms=1_000
+)
+
+
+async def expire_all(cluster: SimCluster) -> bool:
+    """Let every message so far pass its retention, and return whether the first one is gone."""
+    store = cluster.parts("b0").store
+    segment = STORE.commit_log_segment_bytes
+    end = (store.log.max_offset // segment + 2) * segment
+    while store.log.max_offset <= end:
+        await put(store, "filler", 0, bytes(segment // 12))
+    await trio.sleep(8)
+    disk = cluster.node("b0").disk
+    for path in disk.list_files(LOG_FILES):
+        if int(path.rpartition("/")[2]) < end:
+            disk.set_modified(path, 1)
+    await trio.sleep(10)
+    return store.log.min_offset > 0
+
+
+@pytest.mark.parametrize("mode", ["pull", "pop"])
+@pytest.mark.parametrize("filters", ["tags", "sql"])
+@simulated(1, store=STORE)
+async def test_unselected_tag_holds_no_disk_and_its_loss_is_counted_once(
+    cluster: SimCluster, mode, filters
+) -> None:
+    old, new = FILTERS[filters]
+    shop = await roll_back(cluster, old, new, **MODES[mode])
+    for _ in range(2):
+        assert await expire_all(cluster)
+        assert (await shop.read_balance()).skipped == {"unselected": 8}
+        await cluster.stop("b0")
+        await cluster.up("b0")
+    later = await shop.send("refunded")
+    await run_member(cluster, "old-again", old, **MODES[mode])
+    assert sorted(await run_member(cluster, "new", new, **MODES[mode])) == sorted(later)
+    assert await shop.count_states() == {"done": 12, "filtered": 4, "skipped": 8}
+
+
+@simulated(2, store=STORE)
+async def test_tag_that_has_not_caught_up_keeps_its_messages_while_the_group_is_down(
+    cluster: SimCluster,
+) -> None:
+    shop = await roll_back(cluster)
+    hanging = await Member(cluster, "hanging", filter=BOTH, handle_s=60, drain_s=0).joined()
+    await hanging.stop()
+    assert not await expire_all(cluster)
+    assert sorted(await run_member(cluster, "new", BOTH)) == shop.tagged("refunded")
+    assert await expire_all(cluster)
+
+
+@pytest.mark.parametrize("mode", ["pull", "pop"])
+@simulated(3, store=STORE)
+async def test_loss_that_nobody_has_counted_is_counted_when_the_tag_returns(
+    cluster: SimCluster, mode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """So it is on a slave that deletes a segment before its master, and is then promoted."""
+    shop = await roll_back(cluster, **MODES[mode])
+    monkeypatch.setattr(BrokerStoreUser, "note_deleting", NoBroker.note_deleting)
+    assert await expire_all(cluster)
+    assert await run_member(cluster, "new", BOTH, **MODES[mode]) == []
+    assert (await shop.read_balance()).skipped["unselected"] >= 8
