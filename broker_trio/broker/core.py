@@ -279,6 +279,7 @@ class BrokerCore:
             clock=clock,
             broker_name=config.broker_name,
         )
+        self.peer_starts.on_tags.append(self.tags.adopt)
 
     def _apply_live_settings(self, config: BrokerConfig) -> None:
         self.store.retention.configure(config.store)

@@ -8,9 +8,9 @@ that has started, unless it delivers the message or the tag has been stopped bef
                                   ▼
                         broker/groups/tags.py, which defines the terms
 
-A tag starts when a heartbeat or a read first names it here. A group's first filter in a topic
-starts with the group, and so does the first one after its tags were not known, as in a store of
-Apache's broker. The members of a broadcasting group keep their own offsets, and have no tags here.
+A tag starts when a heartbeat, a read or another broker first names it here. A group's first filter
+in a topic starts with the group, and so does the first one after its tags were not known, as in a
+store of Apache's broker. A broadcasting group has no tags, since its members keep the offsets.
 """
 
 from collections.abc import Collection, Iterable
@@ -34,6 +34,7 @@ from broker_trio.remoting.rate_limited_log import LogLimit
 from broker_trio.runtime.seams import Clock
 from broker_trio.runtime.slices import Slices
 from broker_trio.store.queues.queues import ConsumeQueues
+from broker_trio.wire.bodies.group import StartedTag
 from broker_trio.wire.pop.handles import popped_topic
 
 CHARS_MAX: Final = 64 << 20  # of the tags of all groups
@@ -181,6 +182,25 @@ class GroupTags:
 
     # -- starting tags ----------------------------------------------------------------------------
 
+    def adopt(self, group: str, topic: str, reported: list[StartedTag]) -> None:
+        """Start the tags that another broker has for a group with offsets here."""
+        if f"{topic}@{group}" not in self._offsets.table or not self._role.is_master():
+            return
+        try:
+            for from_first in (True, False):
+                named = {
+                    Tag(topic, one.kind, one.expression)
+                    for one in reported
+                    if one.is_from_first == from_first
+                }
+                self._start(group, topic, named, from_first=from_first)
+        except Refused as refusal:
+            self._warn_of_refusal(group, refusal)
+
+    def _warn_of_refusal(self, group: str, refusal: Refused) -> None:
+        if self._refusal_log.skipped_before(self._clock.monotonic()) is not None:
+            log.warning("group.tags_refused", group=group, reason=refusal.remark)
+
     def _find_or_add(self, group: str, topic: str) -> TopicTags:
         tags = self.table.find(group, topic)
         if tags is None:
@@ -287,8 +307,7 @@ class GroupTags:
                 for topic in variant.tags_by_topic:
                     self._start_variant(group, topic, variant)
         except Refused as refusal:  # The member's reads are refused for the same reason.
-            if self._refusal_log.skipped_before(self._clock.monotonic()) is not None:
-                log.warning("group.tags_refused", group=group, reason=refusal.remark)
+            self._warn_of_refusal(group, refusal)
         selected = set[Tag]().union(*_list_selected(online))
         for topic, tags in self.table.groups.get(group, {}).items():
             for state in tags.states.values():

@@ -13,12 +13,13 @@ would look new there, and might begin at the end of the queues.
 1 and 2 make lag, metrics and retention know a group at a broker that it has never contacted. They
 run in the background, and are repeated while a broker is silent. 3 covers a consumer that arrives
 before them. It does not wait for a silent broker: the consumer then chooses its start as a new
-group does.
+group does. With 2 a broker also learns the tags (tags.py) that started without it.
 
 4 is for a created group (creations.py) whose topics are all at other brokers. The request names its
 retry topic, which every broker of the group has.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from math import inf
 from typing import Any, Final, NamedTuple, final
@@ -29,6 +30,7 @@ import trio
 from broker_trio.broker.groups.collaborators import MasterRole
 from broker_trio.broker.groups.creations import GroupCreations
 from broker_trio.broker.groups.offsets import NONE, ConsumerOffsets
+from broker_trio.broker.groups.tags import TopicTags
 from broker_trio.broker.groups.topic_starts import TopicStarts
 from broker_trio.broker.registrar import Registrar
 from broker_trio.broker.route_lookup import RouteLookup
@@ -45,7 +47,7 @@ from broker_trio.runtime.seams import Clock
 from broker_trio.store.store import Store
 from broker_trio.wire.access.rights import SERVERS
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
-from broker_trio.wire.bodies.group import StartedGroup, StartedGroups
+from broker_trio.wire.bodies.group import StartedGroup, StartedGroups, StartedTag
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.base import Header, to_ext
 from broker_trio.wire.headers.offset import GroupStartedRequestHeader, StartedGroupsRequestHeader
@@ -58,6 +60,7 @@ ASKED_S: Final = 5.0  # the least time between two queries about one group and t
 ASKED_MAX: Final = 10_000  # pairs of topic and group; the oldest are forgotten first
 AGAIN_S: Final = 10.0  # until a request is repeated, if a broker was silent
 UNSTARTED_S: Final = 30.0  # the least time between two queries about one unstarted group
+TAG_CHARS_MAX: Final = 2 << 20  # of one response; the tags of further groups are left out
 PAUSE_S: Final = 0.01  # between two topics, so that a new master with thousands stays responsive
 
 log = structlog.get_logger()
@@ -86,6 +89,7 @@ class PeerReports(NamedTuple):
 
     started_at: dict[str, float]
     silent: list[str]
+    tags: dict[str, list[StartedTag]]  # by group
 
 
 class Exchange(NamedTuple):
@@ -121,6 +125,7 @@ class PeerStarts:
         clock: Clock,
         broker_name: str,
     ) -> None:
+        self.on_tags: list[Callable[[str, str, list[StartedTag]], None]] = []  # group, topic, tags
         self._starts = starts
         self._store = store
         self._role = role
@@ -166,11 +171,14 @@ class PeerStarts:
             return Response(body=encode_body(body, request.command.serialize))
         named = header.consumer_group
         groups = self._groups.table if named is None else [named]
-        started = [
-            StartedGroup(group, self._starts.age_ms(group, topic))
-            for group in groups
-            if f"{topic}@{group}" in self._offsets.table and not _is_tool(group)
-        ]
+        started = []
+        chars = 0
+        for group in groups:
+            if f"{topic}@{group}" in self._offsets.table and not _is_tool(group):
+                known = self._offsets.tags.find(group, topic)
+                chars += 0 if known is None else known.weight
+                tags = None if known is None or chars > TAG_CHARS_MAX else _describe_tags(known)
+                started.append(StartedGroup(group, self._starts.age_ms(group, topic), tags=tags))
         return Response(body=encode_body(StartedGroups(started), request.command.serialize))
 
     def accept_start(self, _request: Request, header: GroupStartedRequestHeader) -> Later:
@@ -213,7 +221,7 @@ class PeerStarts:
 
     async def ask(self, group: str, topic: str) -> None:
         """Find out whether the group has started, elsewhere or by creation. Raises `OSError`."""
-        reports = PeerReports({}, [])
+        reports = PeerReports({}, [], {})
         if self._lookup.nameservers:
             header = StartedGroupsRequestHeader(topic=topic, consumer_group=group)
             reports = await self._collect(header)
@@ -262,10 +270,12 @@ class PeerStarts:
     async def _collect(self, header: StartedGroupsRequestHeader) -> PeerReports:
         responses = await self._call_peers(header.topic, RequestCode.STARTED_GROUPS, header)
         started_at: dict[str, float] = {}
+        tags: dict[str, list[StartedTag]] = {}
         for one in responses.decode_started():
+            tags.setdefault(one.group, []).extend(one.tags or ())
             moment = self._moment_of(one.age_ms)
             started_at[one.group] = min(moment, started_at.get(one.group, inf))
-        return PeerReports(started_at, responses.silent)
+        return PeerReports(started_at, responses.silent, tags)
 
     async def _call_peers(self, topic: str, code: RequestCode, header: Header) -> PeerResponses:
         """Send one request to each other broker of the topic.
@@ -381,6 +391,8 @@ class PeerStarts:
             # The other broker may not have got that deletion yet, and must not bring them back.
             if f"{topic}@{group}" not in self._offsets.generations:
                 await self._adopt(group, topic, started_at)
+            for adopt in self.on_tags:
+                adopt(group, topic, reports.tags[group])
         return not reports.silent
 
     async def _fetch_all_starts(self, retry: str) -> None:
@@ -422,6 +434,11 @@ class PeerStarts:
             start = self._starts.start_in_queue(group, topic, queue_id)
             if start is not None and self._offsets.query(group, topic, queue_id) == NONE:
                 self._offsets.start_tentatively(group, topic, queue_id, start)
+
+
+def _describe_tags(tags: TopicTags) -> list[StartedTag]:
+    states = tags.states.values()
+    return [StartedTag(one.tag.kind, one.tag.expression, not one.starts) for one in states]
 
 
 def _is_tool(group: str) -> bool:

@@ -52,6 +52,14 @@ class GroupList(msgspec.Struct, frozen=True, rename="camel"):
     group_list: list[str] = []
 
 
+class StartedTag(msgspec.Struct, frozen=True, array_like=True):
+    """A tag of a group. `is_from_first`: it has started at the first message."""
+
+    kind: str
+    expression: str
+    is_from_first: bool
+
+
 class StartedGroup(msgspec.Struct, frozen=True, rename="camel"):
     """A group with offsets in a topic, and the time since its first one, if that is known.
 
@@ -61,6 +69,7 @@ class StartedGroup(msgspec.Struct, frozen=True, rename="camel"):
     group: str
     age_ms: int | None = None
     topics: list[str] | None = None
+    tags: list[StartedTag] | None = None  # in the request's topic
 
 
 class StartedGroups(msgspec.Struct, frozen=True, rename="camel"):

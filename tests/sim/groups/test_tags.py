@@ -13,7 +13,8 @@ from broker_trio.ops.views.balances import balance_text, balance_to_json
 from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.wire.headers.pull import PullMessageRequestHeader
 from broker_trio.worker import Worker
-from tests.sim.clients import TOPIC, Member, client
+from tests.sim.admin_calls import create
+from tests.sim.clients import TOPIC, Member, client, numbered, send
 from tests.sim.groups.shop import (
     BOTH,
     FILTERS,
@@ -298,3 +299,19 @@ async def test_tags_of_a_reader_without_offsets_are_forgotten(cluster: SimCluste
         await trio.sleep(100)
         assert shop.parts.offsets.tags.groups
     await until(lambda: not shop.parts.offsets.tags.groups, 125)
+
+
+@simulated(18, brokers=2)
+async def test_broker_that_is_added_during_a_rollback_keeps_the_dropped_tag(
+    cluster: SimCluster,
+) -> None:
+    await cluster.stop("b1")
+    await create(cluster, 2, TOPIC)
+    await run_member(cluster, "first", BOTH)
+    await cluster.up("b1")
+    await create(cluster, 2, TOPIC)
+    await trio.sleep(5)
+    await send(cluster, numbered(8), tag="refunded")
+    assert cluster.parts("b1").store.queues.max_offset(TOPIC, 0) > 0
+    assert await run_member(cluster, "old", "placed") == []
+    assert sorted(await run_member(cluster, "new", BOTH)) == numbered(8)
