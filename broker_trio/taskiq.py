@@ -24,7 +24,7 @@ except ModuleNotFoundError as error:
     raise
 
 LOG: Final = logging.getLogger("broker_trio.taskiq")
-DEFAULTS: Final[SubscribeNames] = {"start": "first", "concurrency": 100, "handover": True}
+DEFAULTS: Final[SubscribeNames] = {"start": "first", "concurrency": 100}
 
 # Taskiq runs, saves and acknowledges each task in one asyncio task of its own.
 _failure: Final = ContextVar[BaseException | None]("failure", default=None)
@@ -56,7 +56,7 @@ class RocketMQBroker(AsyncBroker):
     """Sends tasks to `topic`; Taskiq's workers share them as members of the consumer group `group`.
 
     `nameservers` and `options` are those of `connect`. The other arguments are those of
-    `Client.subscribe`, here with `start="first"`, `concurrency=100` and `handover=True`. The label
+    `Client.subscribe`, here with `start="first"` and `concurrency=100`. The label
     `delay` of a task is in seconds. Raises `InvalidArgument`.
     """
 

@@ -90,13 +90,12 @@ class Worker:
         `def`, `BlockingClient` the client, and one other the payload, decoded by its type or by
         `codec`. With `batch_size`, payloads and messages come in lists of up to that many, at most
         `batch_wait_s` (1 s) after the first one. The other arguments are those of
-        `Client.subscribe`, with `handover=True`. Raises `InvalidArgument` or `HandlerConflict`.
+        `Client.subscribe`. Raises `InvalidArgument` or `HandlerConflict`.
         """
 
         def declare(function: F) -> F:
             check_names(named)
-            given: SubscribeNames = {"handover": True, **named}
-            options = ConsumerOptions(group=group, filters=filters_of(topics, filter), **given)
+            options = ConsumerOptions(group=group, filters=filters_of(topics, filter), **named)
             self._add_handler(DeclaredHandler(function, options, codec, batch_size, batch_wait_s))
             return function
 

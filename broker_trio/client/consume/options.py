@@ -166,7 +166,7 @@ class ConsumerOptions:
     the handler."""
     drain_s: float = 10.0
     """How long leaving the subscription waits for running handlers."""
-    handover: bool = False
+    handover: bool = True
     """Whether a queue that moves to another member first finishes its running handlers, for up to
     `drain_s`, so that a rebalance repeats no message. All members need it. Ordered consumers always
     do this."""

@@ -38,6 +38,7 @@ from broker_trio.model.message import (
     MessageExt,
 )
 from broker_trio.model.names import TBW102, retry_topic
+from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.headers.send import SendMessageV2RequestHeader
 from broker_trio.wire.records.properties import format_properties
 
@@ -118,10 +119,9 @@ class Returns:
         member = self._member
         message = one.held.message
         broker = one.source.queue.broker_name
-        # The fallback, a plain send to the retry topic, cannot request a dead letter. It is also
-        # unsafe with `handover`: while a group holds queue locks, Apache's brokers and our older
-        # ones turn every such send into a dead letter.
-        may_send = one.level != REJECT and not member.options.hands_over
+        # The fallback, a plain send to the retry topic, cannot request a dead letter.
+        brokers = member.session.routes.brokers.values()
+        may_send = one.level != REJECT and any(self._takes_fallback(b.master) for b in brokers)
         # The message's broker has just been silent: use the fallback without another timeout.
         if may_send and anyio.current_time() < self._silent.get(broker, 0.0):
             return await self._send_instead(one)
@@ -149,6 +149,17 @@ class Returns:
         self._failing = False
         return True
 
+    def _takes_fallback(self, address: str | None) -> bool:
+        """Whether the broker would store a plain send to the retry topic as a retry.
+
+        Apache's brokers make it a dead letter while the group holds locks, as it does for
+        `handover`. Only our brokers read CBOR.
+        """
+        if not self._member.options.hands_over:
+            return True
+        remoting = self._member.session.remoting
+        return address is not None and remoting.spoken(address) is Serialize.CBOR
+
     async def _send_instead(self, one: Return) -> bool:
         try:
             await self._send(one.held.message, one)
@@ -161,8 +172,9 @@ class Returns:
         member = self._member
         topic = retry_topic(member.group)
         route = await member.session.routes.get(topic)
-        queues = write_queues(topic, route)
         addresses = masters(route)
+        writable = write_queues(topic, route)
+        queues = [queue for queue in writable if self._takes_fallback(addresses[queue.broker_name])]
         if not queues:
             raise NoRoute(topic, "none of its brokers accepts messages")
         others = [queue for queue in queues if queue.broker_name not in self._silent] or queues

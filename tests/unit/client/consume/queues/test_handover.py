@@ -1,4 +1,4 @@
-"""With `handover=True` a rebalance repeats no handled message, and a crash stalls no queue."""
+"""By default a rebalance repeats no handled message, and a crash stalls no queue."""
 
 from collections import Counter
 from itertools import count
@@ -23,7 +23,7 @@ async def rocketmq(rocketmq_simulated):
 
 
 async def member(rocketmq, handler, stop, *, task_status, **options):
-    options = {"start": "first", "handover": True, **options}
+    options = {"start": "first", **options}
     async with (
         rocketmq.connect() as mq,
         mq.subscribe("orders", group="g", **options) as messages,
@@ -38,6 +38,7 @@ async def member(rocketmq, handler, stop, *, task_status, **options):
 @pytest.mark.parametrize("handover", [True, False])
 async def test_only_handover_keeps_a_rolling_restart_from_repeating(rocketmq, handover):
     handled, calls, stops = Counter(), count(), []
+    options = {} if handover else {"handover": False}
 
     async def handler(message):
         number = next(calls)
@@ -51,7 +52,7 @@ async def test_only_handover_keeps_a_rolling_restart_from_repeating(rocketmq, ha
         stops.append(trio.Event())
         return await tasks.start(
             lambda task_status: member(
-                rocketmq, handler, stops[-1], task_status=task_status, handover=handover
+                rocketmq, handler, stops[-1], task_status=task_status, **options
             )
         )
 
