@@ -14,7 +14,7 @@ import anyio
 
 from broker_trio.client.consume.batches import Batch
 from broker_trio.client.consume.error_log import ConsumerLog
-from broker_trio.client.consume.queues.delivered import Delivered, Verdict
+from broker_trio.client.consume.queues.delivered import PLAIN_ACK, Delivered, Outcome, Verdict
 from broker_trio.client.consume.subscribe import Subscription
 from broker_trio.client.consume.workers import HandlerWorkers
 from broker_trio.metrics.families_worker import HANDLER_SECONDS
@@ -24,6 +24,7 @@ from broker_trio.worker.middleware import Middleware
 from broker_trio.worker.stats import HandlerStats
 
 BOUNDS: Final = tuple(map(float, HANDLER_SECONDS))  # floats compare faster with floats
+RETRY: Final = Outcome(Verdict.RETRY)
 
 
 @final
@@ -114,16 +115,51 @@ class GroupDispatcher:
         try:
             payloads, messages = await self._decode_batch(batch, handler)
             if messages:
-                # Each function gets a list of its own, which it may sort or empty.
-                middleware = (*self._middleware, *handler.middleware)
-                arguments = handler.function.list_arguments(payloads, [*messages], self._clients)
-                contexts = [one([*messages]) for one in middleware]
-                await handler.function.call_inside(contexts, messages, arguments)
+                await self._call_or_halve(handler, payloads, messages)
             has_returned = True
         finally:
             seconds = perf_counter() - began
             for message, stats in counted:
                 _count_end(stats, message, seconds, has_returned)
+
+    async def _call_or_halve(
+        self, handler: DeclaredHandler, payloads: list[object], messages: list[Delivered]
+    ) -> None:
+        """Call the handler. If it raises, call it with each half, to find the messages at fault.
+
+        A message for which the failed call has chosen a verdict keeps it, and is left out.
+        """
+        try:
+            await self._call_batch(handler, payloads, messages)
+        except Exception as error:
+            if handler.options.on_error == "raise":
+                raise
+            undecided = [at for at, message in enumerate(messages) if message.chosen is None]
+            if len(messages) == 1 or not undecided:
+                for message in messages:
+                    message.chosen = (message.chosen or RETRY)._replace(error=error)
+                return
+            failure = error
+        else:
+            for message in messages:
+                message.chosen = message.chosen or PLAIN_ACK
+            return
+        middle = len(undecided) // 2
+        for half in filter(None, (undecided[:middle], undecided[middle:])):
+            its_payloads = [payloads[at] for at in half] if payloads else []
+            await self._call_or_halve(handler, its_payloads, [messages[at] for at in half])
+        # No message fails by itself, so none of them will have the error logged.
+        if not any(message.chosen and message.chosen.error for message in messages):
+            what = f"a batch of {len(messages)} messages, whose halves have succeeded"
+            self._log.handler_failed(what, failure, perf_counter())
+
+    async def _call_batch(
+        self, handler: DeclaredHandler, payloads: list[object], messages: list[Delivered]
+    ) -> None:
+        # Each function gets a list of its own, which it may sort or empty.
+        arguments = handler.function.list_arguments([*payloads], [*messages], self._clients)
+        contexts = [one([*messages]) for one in (*self._middleware, *handler.middleware)]
+        await handler.function.call_inside(contexts, messages, arguments)
 
     async def _decode_batch(
         self, batch: Batch, handler: DeclaredHandler

@@ -4,10 +4,16 @@ async for batch in subscription.batches(100):
     async with batch:                    leaving normally     all acknowledged
         await insert(batch)              by an exception      all tried again later
         batch[7].reject("no price")      this one alone, either way
+
+A message that has failed before is a batch of its own. So one bad message cannot use up the retries
+of the others.
 """
 
+from collections import deque
 from collections.abc import Awaitable, Callable, Hashable, Iterator, Sequence
 from typing import Self, final, overload
+
+import anyio.lowlevel
 
 from broker_trio.client.arguments import check_whole, plain, read_number
 from broker_trio.client.consume.options import ConsumerOptions
@@ -82,9 +88,25 @@ class Batches:
     def __init__(self, take: Callable[[], Awaitable[list[Delivered]]], settle: SettleBatch) -> None:
         self._settle = settle
         self._take = take
+        self._parts: deque[Batch] = deque()
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> Batch:
-        return Batch(await self._take(), self._settle)
+        if self._parts:
+            await anyio.lowlevel.checkpoint()
+        while True:
+            while self._parts:
+                part = self._parts.popleft()
+                # A part that became overdue while it waited here is retried, and must not run too.
+                if not any(message.is_overdue for message in part):
+                    return part
+            batch = Batch(await self._take(), self._settle)
+            if all(message.attempt == 1 for message in batch):
+                return batch
+            self._parts.extend(batch.split(_separate_retries))
+
+
+def _separate_retries(message: Delivered) -> int | None:
+    return id(message) if message.attempt > 1 else None

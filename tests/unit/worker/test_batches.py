@@ -32,7 +32,8 @@ def test_payloads_and_messages_come_in_the_same_order(service, style):
 
 def test_an_exception_retries_all_messages_without_a_verdict(service, style):
     def insert(messages: list[Delivered]):
-        messages.pop().reject("no price")
+        if messages[-1].body == b"c":
+            messages.pop().reject("no price")
         raise OSError("no database")
 
     service.handler(batch_size=3, batch_wait_s=30, retries_max=0)(in_style(style, insert))
@@ -42,7 +43,7 @@ def test_an_exception_retries_all_messages_without_a_verdict(service, style):
     assert service.counts() == (0, 2, 1)
 
 
-def test_middleware_runs_once_and_its_failure_retries_the_whole_batch(service, style):
+def test_middleware_runs_once_a_call_and_its_failure_undoes_the_handlers_acks(service, style):
     wrapped = []
 
     def insert(messages: list[Delivered]):
@@ -56,7 +57,59 @@ def test_middleware_runs_once_and_its_failure_retries_the_whole_batch(service, s
 
     service.handler(batch_size=2, batch_wait_s=30, retries_max=0)(in_style(style, insert))
     service.run(["a", "b"])
-    assert (wrapped, service.dead_letters().keys()) == ([[b"a", b"b"]], {b"a", b"b"})
+    assert wrapped == [[b"a", b"b"], [b"a"], [b"b"]]
+    assert service.dead_letters().keys() == {b"a", b"b"}
+
+
+@pytest.mark.parametrize("bad", [{7}, {0, 19}, set()])
+def test_only_the_rows_that_raise_become_dead_letters(service, style, bad):
+    inserted = []
+
+    def insert(numbers: list[int]):
+        if bad.intersection(numbers):
+            raise ValueError("no price")
+        inserted.extend(numbers)
+
+    service.handler(batch_size=20, batch_wait_s=30, retries_max=0)(in_style(style, insert))
+    service.run([str(number) for number in range(20)])
+    assert service.dead_letters() == {b"%d" % number: "ValueError: no price" for number in bad}
+    assert sorted(inserted) == sorted(set(range(20)) - bad)
+    assert service.counts() == (20 - len(bad), len(bad), 0)
+
+
+@both_modes
+async def test_a_row_that_hangs_takes_no_other_to_the_dead_letters(cluster, mode):
+    app, inserted = Worker(), []
+    options = {"batch_size": 5, "handle_timeout_s": 5, "retries_max": 2, "retry_delay": 1}
+
+    @app.handler("sales", group="g", mode=mode, **options)
+    async def insert(numbers: list[int]):
+        if 3 in numbers:
+            await trio.sleep_forever()
+        inserted.extend(numbers)
+
+    async with cluster.connect() as mq, app.running(mq):
+        await mq.send_batch("sales", [str(number) for number in range(5)])
+        await trio.sleep(60)
+    assert sorted(inserted) == [0, 1, 2, 4]
+    assert [one.body for one in cluster.dead_letters("g")] == [b"3"]
+
+
+@both_modes
+async def test_a_loop_over_batches_loses_only_the_row_that_raises(cluster, mode):
+    inserted = []
+    options = {"group": "g", "mode": mode, "retries_max": 1, "retry_delay": 1}
+    async with cluster.connect() as mq, mq.subscribe("sales", **options) as subscription:
+        await mq.send_batch("sales", [str(number) for number in range(20)])
+        with trio.move_on_after(30):
+            async for batch in subscription.batches(20):
+                async with batch:
+                    numbers = [int(one.body) for one in batch]
+                    if 7 in numbers:
+                        raise ValueError("no price")
+                    inserted += numbers
+    assert sorted(inserted) == [number for number in range(20) if number != 7]
+    assert [one.body for one in cluster.dead_letters("g")] == [b"7"]
 
 
 @both_modes

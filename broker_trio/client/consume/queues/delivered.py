@@ -111,7 +111,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
 
     __slots__ = (
         "_around", "_entered", "_left", "_settle", "_span", "_thread", "chosen", "extension_s",
-        "held", "on_overdue", "schedule", "source", "trace_context",
+        "held", "is_overdue", "on_overdue", "schedule", "source", "trace_context",
     )  # fmt: skip
 
     def __init__(
@@ -130,6 +130,7 @@ class Delivered(Received, HandledInBlock[Outcome]):
         self._settle = settle
         self._span = span
         self._thread = thread
+        self.is_overdue = False
         self.on_overdue: Callable[[], None] | None = None
         self._around: AbstractContextManager[None] | None = None
         self.trace_context: Context | None = None  # In it, a log line belongs to the span.
@@ -232,8 +233,10 @@ class Delivered(Received, HandledInBlock[Outcome]):
             trace = None if error is None else error.__traceback__
             self._around.__exit__(None if error is None else type(error), error, trace)
         self._left = True
-        if self.chosen is None and error is None:
+        if error is None and (self.chosen is None or self.chosen is PLAIN_ACK):
             return PLAIN_ACK
+        if error is None and self.chosen is not None:
+            error = self.chosen.error  # A worker has caught it, for this message of a batch.
         # A call of `ack`, `retry` or `reject` (`chosen`) decides, even if the handler raised
         # afterwards. An exception without such a call means a retry.
         chosen = self.chosen or Outcome(Verdict.RETRY)

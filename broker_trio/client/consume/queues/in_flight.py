@@ -431,6 +431,7 @@ class InFlightMessages:
             _find_log_context(message).run(member.emit, event)
             cause = f"not handled within {limit_s:g} s"
             self.settle(message, Outcome(Verdict.RETRY, cause=cause))
+            message.is_overdue = True
             if message.on_overdue is not None:
                 message.on_overdue()
             elif message.entered:
