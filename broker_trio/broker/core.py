@@ -47,6 +47,7 @@ from broker_trio.broker.tables.catalogue import TABLES, TableSaving
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.holders import LateTable, TableHolder, WholeTable
 from broker_trio.broker.tables.live_settings import ConfigFile, LiveSettings
+from broker_trio.broker.tables.lock_holders import LockHolders
 from broker_trio.broker.tables.queue_locks import Locks
 from broker_trio.broker.tables.saving import ChangeSaver
 from broker_trio.broker.tables.table_file import Persister
@@ -178,7 +179,8 @@ class BrokerCore:
             self.topics,
             config.topics.lite_expiration_minutes_min,
         )
-        self.locks = Locks(clock, self.sessions.is_member)
+        holders = self._add_late_table(LockHolders(disk))
+        self.locks = Locks(clock, self.sessions.is_member, holders, self.role)
         self.groups.on_resume.append(self.held.wake_paused)
         self.topics.on_delete.append(self.held.wake_topic)
         self.sql = SqlFilters(self.store.reader)
@@ -238,6 +240,7 @@ class BrokerCore:
             offsets=self.offsets.stored,
             clock=clock,
         )
+        self.locks.attach(self.confirmer)
 
     def _build_starts(self, clock: Clock, config: BrokerConfig) -> None:
         """Create the parts that know where groups begin to consume, and what they have not read."""
@@ -305,4 +308,5 @@ class BrokerCore:
             self.creations.clamp()
         for table in self._late_tables:
             table.load()
+        self.locks.inherit()
         self.loss_causes.note_start(is_pair=config.replication.is_on)

@@ -25,6 +25,7 @@ from broker_trio.broker.produce.delays import DelayedDelivery
 from broker_trio.broker.registrar import BrokerIdentity
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
+from broker_trio.broker.tables.queue_locks import Locks
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model import names
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
@@ -84,6 +85,7 @@ class OffsetAdmin:
         *,
         lite: BrokerLite,
         role: BrokerRole,
+        locks: Locks,
     ) -> None:
         self._store = store
         self._topics = topics
@@ -97,6 +99,7 @@ class OffsetAdmin:
         self._balances = balances
         self._lite = lite
         self._role = role
+        self._locks = locks
 
     def routes(self) -> tuple[Route[Any], ...]:
         code = RequestCode
@@ -149,6 +152,7 @@ class OffsetAdmin:
                 balances if serialize is Serialize.CBOR else None,
                 self._is_paused(group) if serialize is Serialize.CBOR else None,
                 self._lite_parent(group) if serialize is Serialize.CBOR else None,
+                self._locks.is_orderly(group) if serialize is Serialize.CBOR else None,
             )
             return Response(body=encode_body(stats, serialize))
 

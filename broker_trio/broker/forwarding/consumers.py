@@ -13,7 +13,8 @@ queue is locked twice, and a member that gets a queue begins where the previous 
 
 A slave responds by itself if it has no master, or if the master's release does not know the
 forwarding request, PAIR_PASS_CONSUMERS.
-If it cannot reach an attached master, it responds to all requests but those for a lock.
+If it cannot reach an attached master, it responds to all requests but those for a lock. It never
+grants an orderly consumer's lock by itself, of which the master would not know.
 """
 
 from typing import Final, NamedTuple, final
@@ -106,6 +107,8 @@ class ConsumerForwarder:
         is_switchover = machine.current.handover if self._leads else machine.has_switched_over
         self._switchover_until = self._clock.monotonic() + SWITCHOVER_S if is_switchover else NEVER
         self._back_off_until = NEVER
+        if self._leads:
+            self._locks.inherit()
         self._locks.expect_switchover(expected=self._leads and is_switchover)
         self._has_work.set()
 

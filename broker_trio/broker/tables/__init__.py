@@ -6,7 +6,7 @@ topics.py       topics; groups.py: consumer groups
 live_settings.py retention, disk limits and quotas as changed at run time; live_values.py: as text
 backup_ends.py  how far the backups have come
 returned_runs.py the file of dead letters that were sent back
-queue_locks.py  the locks of orderly consumers, in memory only
+queue_locks.py  the locks of orderly consumers; lock_holders.py saves who holds them
 table_file.py   loads and saves a table; entry_texts.py: caches the JSON of its entries
 saving.py       saves the changes that someone waits for; spare_files.py: also on a full disk
 """

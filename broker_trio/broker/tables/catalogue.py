@@ -142,6 +142,14 @@ RETURNED_LETTERS: Final = DeclaredTable(
     rank=returned_runs.rank_copy,
     backup=TableBackup.BEFORE_LOG_END,
 )
+LOCK_HOLDERS: Final = DeclaredTable(
+    path="broker_trio/lock_holders.cbor",
+    saving=TableSaving.BEFORE_RESPONSE,
+    streams=("holders",),
+    repair=None,  # Consumers lock their queues again within seconds.
+    rank=None,
+    backup=None,
+)
 BACKUP_ENDS: Final = DeclaredTable(
     path="broker_trio/backup_ends.cbor",
     saving=TableSaving.IN_BACKGROUND,
@@ -178,6 +186,7 @@ TABLES: Final = {
         CONSUMER_OFFSETS,
         DELAY_OFFSETS,
         RETURNED_LETTERS,
+        LOCK_HOLDERS,
         BACKUP_ENDS,
         DELETIONS,
         DELAY_LEVELS,

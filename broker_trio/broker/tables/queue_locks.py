@@ -3,9 +3,10 @@
     group ─▶ (topic, broker name, queue id) ─▶ (client id, last renewed)
 
 A lock ends when it is released or has not been renewed for 60 s. A client renews every 20 s and
-trusts its lock for 30 s, so two clients never both rely on one. Locks are kept in memory only:
-after a restart a queue may have two consumers for up to 30 s, as in RocketMQ 5.3. The same
-holds after a failover. At a switchover the former master hands its locks to the new one.
+trusts its lock for 30 s, so two clients never both rely on one. The holders are saved and
+replicated before a grant is answered (lock_holders.py). After a restart or a failover each keeps
+its lock for `INHERITED_S`, unless it renews it. At a switchover the former master hands over its
+locks with their ages. Only a master that may write grants or renews such a lock.
 
 Our client also locks queues without being orderly, to hand them over at a rebalance. Its client id
 then ends in `HANDOVER_SUFFIX`, and its lock also ends when it leaves the group. The other members
@@ -13,13 +14,16 @@ could not release that lock: those that start after a crash have never heard of 
 """
 
 from collections.abc import Callable, Iterable
-from typing import Any, Final, NamedTuple, final
+from typing import Any, Final, NamedTuple, Protocol, final
 
+import trio
+
+from broker_trio.broker.tables.lock_holders import LockHolder, LockHolders
 from broker_trio.model import names
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.route import MessageQueue
-from broker_trio.remoting.dispatch import Request, Response, Route
+from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Route
 from broker_trio.runtime.seams import Clock
 from broker_trio.wire.access.rights import lock_queues
 from broker_trio.wire.bodies.lock import (
@@ -31,6 +35,8 @@ from broker_trio.wire.bodies.lock import (
 from broker_trio.wire.replication import HandedLock
 
 LOCK_S: Final = 60.0
+INHERITED_S: Final = 35.0  # a little longer than a client trusts a lock of the former master
+EXPIRE_S: Final = 20.0  # between two scans for expired locks, which must not be inherited
 LOCKS_MAX: Final = 100_000  # of all groups together
 QUEUES_PER_REQUEST_MAX: Final = 10_000
 NAME_CHARS_MAX: Final = 255  # of a client id or a broker's name
@@ -45,12 +51,32 @@ class Lock(NamedTuple):
     renewed: float
 
 
+class LockingRole(Protocol):
+    """Says whether this broker may grant locks. See broker/role.py."""
+
+    def is_master(self) -> bool: ...
+
+    def check_master(self) -> None: ...
+
+
+class GrantConfirmer(Protocol):
+    """Holds a response until the tables are durable. See broker/confirming.py."""
+
+    def respond_when_confirmed(self, handled: Response, *, is_start: bool) -> Later: ...
+
+
 @final
 class Locks:
-    """The table of queue locks and its two requests. No method waits."""
+    """The table of queue locks and its two requests."""
 
     def __init__(
-        self, clock: Clock, is_member: Callable[[str, str], bool], *, locks_max: int = LOCKS_MAX
+        self,
+        clock: Clock,
+        is_member: Callable[[str, str], bool],
+        holders: LockHolders,
+        role: LockingRole,
+        *,
+        locks_max: int = LOCKS_MAX,
     ) -> None:
         """`is_member` says whether a group has a client with this id: `Sessions.is_member`."""
         self._clock = clock
@@ -61,6 +87,48 @@ class Locks:
         self._sweep_at = SWEEP_MIN
         self.awaits_switchover = False
         self.is_member = is_member
+        self._holders = holders
+        self._role = role
+        self._confirmer: GrantConfirmer | None = None
+        self._changed_groups: set[str] = set()  # whose holders are not in `holders` yet
+        self._unconfirmed: dict[str, int] = {}  # by group, the number of its last new grant
+        self._grants = 0
+        self._has_handed_locks = False
+
+    def attach(self, confirmer: GrantConfirmer) -> None:
+        self._confirmer = confirmer
+
+    def inherit(self) -> None:
+        """Take the locks from the saved holders, at the start and on becoming the master."""
+        renewed = self._clock.monotonic() - (LOCK_S - INHERITED_S)
+        self._groups = {
+            group: {one.queue: Lock(one.client_id, renewed) for one in holders}
+            for group, holders in self._holders.table.items()
+        }
+        self.held = sum(map(len, self._groups.values()))
+        self._changed_groups.clear()
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Drop expired locks until cancelled."""
+        task_status.started()
+        while True:
+            await trio.sleep(EXPIRE_S)
+            self.forget_expired(self._clock.monotonic())
+            self._save_holders()
+
+    def _save_holders(self) -> None:
+        """Pass changes on to `holders`. A slave's table is its master's, and stays as it is."""
+        changed = {
+            group: [
+                LockHolder(queue.topic, queue.broker_name, queue.queue_id, lock.client_id)
+                for queue, lock in self._groups.get(group, {}).items()
+                if _is_orderly(lock.client_id)
+            ]
+            for group in sorted(self._changed_groups)
+        }
+        self._changed_groups.clear()
+        if changed and (self._role.is_master() or self.awaits_switchover):
+            self._holders.put(changed)
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (
@@ -70,11 +138,14 @@ class Locks:
                   processor="lock"),
         )  # fmt: skip
 
-    def lock_batch(self, request: Request, _header: None) -> Response:
+    def lock_batch(self, request: Request, _header: None) -> Response | Later:
         """LOCK_BATCH_MQ (41): lock queues, and respond with those that the client now holds."""
         command = request.command
         body = decode_lock_request(command.body, command.serialize)
         _check(body)
+        is_orderly = _is_orderly(body.client_id)
+        if is_orderly:
+            self._role.check_master()
         now = self._clock.monotonic()
         refused = self.refused
         locked = [
@@ -87,7 +158,30 @@ class Locks:
                 ResponseCode.SYSTEM_BUSY,
                 f"{self.held} queues are locked, limit {self.locks_max} (LOCKS_MAX)",
             )
-        return Response(body=encode_lock_result(locked, command.serialize))
+        group = body.consumer_group
+        if is_orderly and group in self._changed_groups:
+            self._grants += 1
+            self._unconfirmed[group] = self._grants
+        self._save_holders()
+        response = Response(body=encode_lock_result(locked, command.serialize))
+        # A repeated request changes nothing, and must still wait for the first one's confirmation.
+        if is_orderly and group in self._unconfirmed:
+            return self._respond_when_confirmed(group, response)
+        return response
+
+    def _respond_when_confirmed(self, group: str, response: Response) -> Later:
+        assert self._confirmer is not None
+        grant = self._unconfirmed[group]
+        # As for a group's start, a full disk must not stop the consumer.
+        confirmed = self._confirmer.respond_when_confirmed(response, is_start=True)
+
+        async def later() -> Response | Parked:
+            result = await confirmed()
+            if self._unconfirmed.get(group) == grant:
+                del self._unconfirmed[group]
+            return result
+
+        return later
 
     def unlock_batch(self, request: Request, _header: None) -> Response:
         """UNLOCK_BATCH_MQ (42): release those of the named queues that the client holds."""
@@ -96,6 +190,7 @@ class Locks:
         _check(body)
         for queue in body.mq_set:
             self.unlock(body.consumer_group, queue, body.client_id)
+        self._save_holders()
         return Response()
 
     def try_lock(self, group: str, queue: MessageQueue, client_id: str, now: float) -> bool:
@@ -119,13 +214,20 @@ class Locks:
                 self.refused += 1
                 return False  # as if another held it: the client asks again in 20 s
             self.held += 1
+        former = None if held is None else held.client_id
+        if former != client_id:
+            self._note_change(group, client_id, former)
         self._groups.setdefault(group, {})[queue] = Lock(client_id, now)
         return True
+
+    def _note_change(self, group: str, *client_ids: str | None) -> None:
+        if any(one is not None and _is_orderly(one) for one in client_ids):
+            self._changed_groups.add(group)
 
     def _has_ended(self, group: str, lock: Lock, now: float) -> bool:
         if now - lock.renewed > LOCK_S:
             return True
-        if not lock.client_id.endswith(HANDOVER_SUFFIX):
+        if _is_orderly(lock.client_id):
             return False  # an orderly consumer relies on its lock also while it is disconnected
         return not self.is_member(group, lock.client_id.removesuffix(HANDOVER_SUFFIX))
 
@@ -135,6 +237,7 @@ class Locks:
         if held is None or held.client_id != client_id:
             return False
         del locks[queue]
+        self._note_change(group, client_id)
         self.held -= 1
         if not locks:
             del self._groups[group]
@@ -152,7 +255,7 @@ class Locks:
         """Whether the group consumes orderly now; its sends to the retry topic are dead letters."""
         now = self._clock.monotonic()
         return any(
-            now - lock.renewed <= LOCK_S and not lock.client_id.endswith(HANDOVER_SUFFIX)
+            now - lock.renewed <= LOCK_S and _is_orderly(lock.client_id)
             for lock in self._groups.get(group, {}).values()
         )
 
@@ -169,26 +272,35 @@ class Locks:
     def expect_switchover(self, *, expected: bool) -> None:
         """Begin or end the time in which the former master's locks replace those of this table."""
         self.awaits_switchover = expected
-        if expected:
-            self._groups = {}
-            self.held = 0
+        self._has_handed_locks = False
 
     def adopt(self, handed: Iterable[HandedLock]) -> None:
         """Take the locks of an attaching slave, which are outdated except at a switchover."""
-        if self.awaits_switchover:
-            now = self._clock.monotonic()
-            for group, topic, broker_name, queue_id, client_id, age_s in handed:
-                queue = MessageQueue(topic, broker_name, queue_id)
-                self.try_lock(group, queue, client_id, now - age_s)
+        if not self.awaits_switchover:
+            return
+        if not self._has_handed_locks:  # They may come in several parts.
+            self._has_handed_locks = True
+            self._changed_groups.update(self._groups)
+            self._groups = {}
+            self.held = 0
+        now = self._clock.monotonic()
+        for group, topic, broker_name, queue_id, client_id, age_s in handed:
+            queue = MessageQueue(topic, broker_name, queue_id)
+            self.try_lock(group, queue, client_id, now - age_s)
+        self._save_holders()
 
     def forget_expired(self, now: float) -> None:
         """Drop the expired locks, which clients that ended without unlocking leave behind."""
         for group, locks in list(self._groups.items()):
             for queue in [queue for queue, lock in locks.items() if now - lock.renewed > LOCK_S]:
-                del locks[queue]
+                self._note_change(group, locks.pop(queue).client_id)
                 self.held -= 1
             if not locks:
                 del self._groups[group]
+
+
+def _is_orderly(client_id: str) -> bool:
+    return not client_id.endswith(HANDOVER_SUFFIX)
 
 
 def _check(body: LockRequest) -> None:

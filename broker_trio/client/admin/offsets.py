@@ -73,6 +73,7 @@ class Lag(NamedTuple):
     over the brokers; also for topics in which an online group has only left offsets behind.
     `is_paused`: on at least one broker. A group that consumes the lite topics of `lite_parent` has
     all its figures in queue 0 of each broker; `lite_backlogs` is for callers that list the largest.
+    `is_locked`: a member that consumes in order holds a queue.
     """
 
     group: str
@@ -83,6 +84,7 @@ class Lag(NamedTuple):
     is_paused: bool = False
     lite_parent: str | None = None
     lite_backlogs: LitePage | None = None
+    is_locked: bool = False
 
     @property
     def messages(self) -> int:
@@ -130,10 +132,12 @@ def lag_of(group: str, responses: Iterable[ConsumeStats], problems: dict[str, st
     shares: dict[str, list[Balance]] = {}
     rate = 0.0
     is_paused = False
+    is_locked = False
     lite_parent = None
     for stats in responses:
         lite_parent = stats.lite_parent or lite_parent
         is_paused |= bool(stats.is_paused)
+        is_locked |= bool(stats.is_locked)
         queues.update(stats.offset_table)
         rate += stats.consume_tps
         for share in _from_offsets(stats) if stats.balances is None else stats.balances:
@@ -143,7 +147,14 @@ def lag_of(group: str, responses: Iterable[ConsumeStats], problems: dict[str, st
         for balance in balances.values():
             balance.mark_estimates(STATES, max(balance.stored, 1))
     return Lag(
-        group, dict(sorted(queues.items())), rate, problems, balances, is_paused, lite_parent
+        group,
+        dict(sorted(queues.items())),
+        rate,
+        problems,
+        balances,
+        is_paused,
+        lite_parent,
+        is_locked=is_locked,
     )
 
 

@@ -82,6 +82,7 @@ class ConsumeStats(msgspec.Struct, frozen=True, rename="camel"):
     balances: list[Balance] | None = None
     is_paused: bool | None = None  # ours, since 0.9.0
     lite_parent: str | None = None  # ours, since 0.9.0: the parent of the group's lite topics
+    is_locked: bool | None = None  # ours, since 0.14.0: an orderly consumer holds a queue's lock
 
 
 class BrokerConsumeStats(msgspec.Struct, frozen=True, rename="camel"):
