@@ -25,8 +25,9 @@ import structlog
 import trio
 
 from broker_trio.broker.config import Settings
-from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.broker.tables.topics import BrokerTopics, TopicOrigin
 from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.key_queues import is_for_ordered_messages
 from broker_trio.model.route import MASTER_ID, Perm, QueueData, TopicRouteData
 from broker_trio.model.topic import DataVersion, TopicConfig
 from broker_trio.remoting.client import RemotingClient, Unreachable
@@ -344,13 +345,16 @@ class Registrar:
             masked(config, permission).perm,
             config.topic_sys_flag,
         )
+        origin = self._topics.origins.get(config.topic_name, TopicOrigin())
         header = RegisterTopicRequestHeader(
             topic=config.topic_name,
             store_id=identity.store_id or None,
             version_timestamp=None if version is None else version.timestamp,
             version_counter=None if version is None else version.counter,
+            ordered=is_for_ordered_messages(config) or None,
+            template=origin.template,
         )
-        body = encode_route(TopicRouteData([queues]), Serialize.JSON)
+        body = encode_route(TopicRouteData([queues], key_queues=origin.planned), Serialize.JSON)
         return Command(RequestCode.REGISTER_TOPIC_IN_NAMESRV, ext=to_ext(header), body=body)
 
     async def _table(self) -> _Table:

@@ -184,6 +184,7 @@ class NoRoute(ClientError):
         self.topic = topic
         self.why = why
         self.certain = certain
+        self.absent_queues: dict[str, int] = {}  # by broker, if the topic's brokers are all away
 
 
 class NoPermission(NoRoute):

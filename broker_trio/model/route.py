@@ -69,10 +69,16 @@ class BrokerData(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class TopicRouteData(msgspec.Struct, frozen=True, rename="camel"):
-    """The route of one topic. Members that are None are not written."""
+    """The route of one topic. Members that are None are not written.
+
+    The last two are ours. `key_queues`: see key_queues.py. `creating_brokers`: those of them that
+    lack a topic which a send has created, and at which the next send creates it too.
+    """
 
     queue_datas: list[QueueData] = []
     broker_datas: list[BrokerData] = []
     filter_server_table: dict[str, list[str]] = {}
     order_topic_conf: str | None = None
     topic_queue_mapping_by_broker: dict[str, object] | None = None
+    key_queues: dict[str, int] | None = None
+    creating_brokers: list[BrokerData] | None = None

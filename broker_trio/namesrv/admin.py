@@ -15,11 +15,12 @@ from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.namesrv.hot import HotSwitches
 from broker_trio.namesrv.kv import KeyValues
 from broker_trio.namesrv.routes.intake import SLICE
+from broker_trio.namesrv.routes.key_queue_file import KeyQueueFile
 from broker_trio.namesrv.routes.requests import make_response
 from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.namesrv.routes.turns import Turns
 from broker_trio.namesrv.shown import shown_settings
-from broker_trio.remoting.dispatch import Later, Request, Response, Route
+from broker_trio.remoting.dispatch import Later, Parked, Request, Response, Route
 from broker_trio.runtime.slices import Slices
 from broker_trio.wire.access.rights import (
     ADMINISTRATORS,
@@ -50,12 +51,14 @@ class AdminRequests:
         hot: HotSwitches,
         config: NameserverConfig,
         turns: Turns,
+        key_queue_file: KeyQueueFile,
     ) -> None:
         self._table = table
         self._kv = kv
         self._hot = hot
         self._config = config
         self._turns = turns
+        self._key_queue_file = key_queue_file
 
     def routes(self) -> tuple[Route[Any], ...]:
         """The codes that tools send."""
@@ -138,13 +141,16 @@ class AdminRequests:
         def wiping() -> Slices[Response]:
             before = self._describe_write_perm(header.broker_name)
             count = yield from self._table.wipe_write_perm(header.broker_name)
+            if header.moves_keys:
+                self._table.key_queues.set_keyless(header.broker_name, is_keyless=True)
             after = self._describe_write_perm(header.broker_name)
             request.notes.compare(f"Broker:{header.broker_name}", before=before, after=after)
             self._log("broker.write_wiped", request, header.broker_name, count)
             answered = headers.WipeWritePermOfBrokerResponseHeader(wipe_topic_count=count)
             return Response(ext=to_ext(answered))
 
-        return self._turns.take(request, wiping(), long=self._is_long(header.broker_name))
+        result = self._turns.take(request, wiping(), long=self._is_long(header.broker_name))
+        return self._respond_when_saved(result) if header.moves_keys else result
 
     def add_write_perm(
         self, request: Request, header: headers.AddWritePermOfBrokerRequestHeader
@@ -154,13 +160,28 @@ class AdminRequests:
         def adding() -> Slices[Response]:
             before = self._describe_write_perm(header.broker_name)
             count = yield from self._table.add_write_perm(header.broker_name)
+            if header.moves_keys:
+                self._table.key_queues.set_keyless(header.broker_name, is_keyless=False)
             after = self._describe_write_perm(header.broker_name)
             request.notes.compare(f"Broker:{header.broker_name}", before=before, after=after)
             self._log("broker.write_added", request, header.broker_name, count)
             answered = headers.AddWritePermOfBrokerResponseHeader(add_topic_count=count)
             return Response(ext=to_ext(answered))
 
-        return self._turns.take(request, adding(), long=self._is_long(header.broker_name))
+        result = self._turns.take(request, adding(), long=self._is_long(header.broker_name))
+        return self._respond_when_saved(result) if header.moves_keys else result
+
+    def _respond_when_saved(self, result: Response | Later) -> Later:
+        """Wait until moved keys are on disk. Otherwise a restart would move them back."""
+
+        async def later() -> Response | Parked:
+            response = result if isinstance(result, Response) else await result()
+            if not await self._key_queue_file.save():
+                text = "changed, but the moved keys are not on disk yet: see the nameserver's log"
+                raise Refused(ResponseCode.SYSTEM_ERROR, text)
+            return response
+
+        return later
 
     def _describe_write_perm(self, broker_name: str) -> dict[str, bool]:
         return {"write permission wiped": broker_name in self._table.wiped}

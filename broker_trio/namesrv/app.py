@@ -31,6 +31,7 @@ from broker_trio.namesrv.metrics import NameserverSource
 from broker_trio.namesrv.pairs.epoch_service import EpochService
 from broker_trio.namesrv.pairs.probing import ReplicaProbes
 from broker_trio.namesrv.proxies import ProxyList
+from broker_trio.namesrv.routes.key_queue_file import KeyQueueFile
 from broker_trio.namesrv.routes.live import LiveBroker
 from broker_trio.namesrv.routes.requests import BrokerRequests, RouteRequests
 from broker_trio.namesrv.routes.table import RouteTable
@@ -76,6 +77,7 @@ class NameserverApp:
         self.address = self.http_address = ""
         self.table = RouteTable(config.routes)
         self.kv = KeyValues(disk)
+        self._key_queue_file = KeyQueueFile(disk, self.table)
         self.hot = HotSwitches(config.hot)
         self.stats = NameserverStats()
         self._clock = clock
@@ -101,7 +103,9 @@ class NameserverApp:
         routes = RouteRequests(
             clock, self.table, self.kv, self.hot, self.stats, not_ready_s=not_ready_s
         )
-        admin = AdminRequests(self.table, self.kv, self.hot, config, self.turns)
+        admin = AdminRequests(
+            self.table, self.kv, self.hot, config, self.turns, self._key_queue_file
+        )
         proxies = ProxyList(clock)
         facts = FactsRequest(clock, disk, self.table, self.stats, proxies, config, self.tls)
         self._probes = ReplicaProbes(network, clock)
@@ -148,6 +152,7 @@ class NameserverApp:
     async def _serve(self, stopping: trio.Event, task_status: trio.TaskStatus[None]) -> None:
         self._disk.lock()
         self.kv.load()
+        self._key_queue_file.load()
         self.access.load(self._accounts, is_new=self._config.witness.new)
         self.epoch_service.load()
         self.recorder.open(self._config.name)
@@ -158,6 +163,7 @@ class NameserverApp:
             services.start_soon(self.epoch_service.run, client)
             services.start_soon(self._probes.run)
             services.start_soon(self._expire)
+            services.start_soon(self._key_queue_file.run)
             services.start_soon(self.tls.watch, self._clock)
             async with trio.open_nursery() as serving:
                 self.address = await serving.start(self.server.serve, self._config.listen)
@@ -180,6 +186,7 @@ class NameserverApp:
                 self._source.ready = False
                 self.server.stop()
             services.cancel_scope.cancel()
+        await self._key_queue_file.save()
         log.info("nameserver.stopped", address=self.address)
 
     def list_clients(self) -> list[tuple[Session, str]]:

@@ -68,7 +68,7 @@ class WitnessSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
 
 
 class NameserverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """All settings of one nameserver. Directory `data` holds `kvConfig.json` and `witness.cbor`.
+    """All settings of one nameserver. Directory `data` holds its files, such as `witness.cbor`.
 
     `name` and `cluster_name` are labels of its metrics; the default of `name` is its address.
     """

@@ -57,7 +57,7 @@ LEGAL_TOPIC: Final = rf"(?:{NAME}{{1,255}}|%RETRY%{NAME}{{1,120}}\+{NAME}{{1,127
 """Only the broker makes the second kind: the retries of a group that pops, by their topic."""
 KNOWN_FILES: Final = re.compile(
     rf"commitlog/\d{{20}}|consumequeue/{LEGAL_TOPIC}/\d{{1,4}}/\d{{20}}|index/\d{{17}}|checkpoint"
-    r"|abort|lock|broker_trio/[a-z_]+\.(cbor(\.bak)?|log)|kvConfig\.json"
+    r"|abort|lock|broker_trio/[a-z_]+\.(cbor(\.bak)?|log)|(kvConfig|keyQueues)\.json"
     r"|broker_trio/checksums/\d{20}|abort\.spare|events/(current|previous|range)"
     r"|broker_trio/spare-table-\d"
     r"|config/(topics|subscriptionGroup|consumerOffset|delayOffset)\.json(\.bak)?"

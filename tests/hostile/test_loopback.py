@@ -118,6 +118,7 @@ async def test_no_name_reaches_the_real_disk(tmp_path):
     assert topics == {"good"}
     assert {parts[1] for parts in found if parts[0] == "ns" and len(parts) > 1} <= {
         "events",
+        "keyQueues.json",
         "kvConfig.json",
         "lock",
     }

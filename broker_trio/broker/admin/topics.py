@@ -25,10 +25,11 @@ from broker_trio.broker.pending.register import PendingWork
 from broker_trio.broker.registrar import BrokerIdentity, Registrar
 from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
-from broker_trio.broker.tables.topics import BrokerTopics
+from broker_trio.broker.tables.topics import BrokerTopics, TopicOrigin
 from broker_trio.model import names
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import Refused
+from broker_trio.model.key_queues import parse_key_counts
 from broker_trio.model.route import MessageQueue
 from broker_trio.model.settings.attribute_values import parse_attributes
 from broker_trio.model.settings.placement import RESERVE_TIME
@@ -73,6 +74,15 @@ from broker_trio.wire.headers.base import to_ext
 PERM_MASK: Final = 0b1111
 NEW: Final = {"message.type": "NORMAL"}
 """The default attributes of a new topic; Apache's dashboard lists no topic without a type."""
+
+
+def _read_origin(header: CreateTopicRequestHeader) -> TopicOrigin | None:
+    if not header.planned_queues:
+        return None
+    try:
+        return TopicOrigin(planned=parse_key_counts(header.planned_queues))
+    except ValueError as error:
+        raise Refused(ResponseCode.INVALID_PARAMETER, f"plannedQueues: {error}") from error
 
 
 @final
@@ -144,7 +154,7 @@ class TopicAdmin:
         )
         self._check(config)
         before = self._topics.get(header.topic)
-        is_changed = self._topics.put(config)
+        is_changed = self._topics.put(config, _read_origin(header))
         self._note_change(request.notes, header.topic, before)
         return self._respond_after_registration if is_changed else Response()
 

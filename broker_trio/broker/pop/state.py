@@ -34,6 +34,7 @@ from broker_trio.broker.role import BrokerRole
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.topics import BrokerTopics
 from broker_trio.model.lite import bound_parent
+from broker_trio.model.settings.attribute_values import MESSAGE_TYPE
 from broker_trio.remoting.dispatch import Parked, Request, Response
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.entry import Entry
@@ -159,6 +160,11 @@ class PopState:
             return False
         return config.consume_message_orderly or bound_parent(config) is not None
 
+    def _is_fifo(self, topic: str) -> bool:
+        """Whether proxies pop this topic in order for every group."""
+        config = self.topics.get(topic)
+        return config is not None and config.attributes.get(MESSAGE_TYPE) == "FIFO"
+
     def pop_time(self, queue: QueueReservations | None = None) -> int:
         """Return `popTime` for a response. Acks repeat it, which reveals an earlier master's."""
         return max(self.clock.wall_ms(), self.find_oldest_pop_time(queue))
@@ -228,9 +234,10 @@ class PopState:
         confirmed = self._confirmed_grants  # None unless this broker was a slave before
         for grant in [grant for grant in table.grants.values() if grant.holder]:
             may_be_unsent = confirmed is not None and grant.number not in confirmed
-            is_doubted = (may_lack_acks or may_be_unsent) and self.is_ordered(grant.group)
-            due_ms = now_ms + (DOUBTED_MS if is_doubted else RESTORED_MS)
             for queue, reservation in reservations_of(grant):
+                is_ordered = self.is_ordered(grant.group) or self._is_fifo(queue.topic)
+                is_doubted = (may_lack_acks or may_be_unsent) and is_ordered
+                due_ms = now_ms + (DOUBTED_MS if is_doubted else RESTORED_MS)
                 if is_doubted:
                     self._doubted_below[queue] = queue.cursor
                 if reservation.due_ms > due_ms:

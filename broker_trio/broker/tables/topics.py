@@ -15,7 +15,7 @@ retention creates none for a send, and closes the system topics that would attra
 """
 
 from collections.abc import Callable, Iterable
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 import msgspec
 import structlog
@@ -27,6 +27,7 @@ from broker_trio.broker.tables.table_file import MetadataFile
 from broker_trio.model import names
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
+from broker_trio.model.key_queues import KeyCounts
 from broker_trio.model.route import Perm
 from broker_trio.model.settings.placement import (
     NO_TOPIC_RETENTION,
@@ -75,6 +76,16 @@ def system_topics(cluster: str, broker_name: str, settings: Settings) -> list[To
     ]
 
 
+class TopicOrigin(NamedTuple):
+    """Tells the nameservers which other brokers a new topic will reach (model/key_queues.py).
+
+    A send has created it from `template`, or a command that creates the `planned` queues.
+    """
+
+    template: str | None = None
+    planned: KeyCounts | None = None
+
+
 @final
 class BrokerTopics:
     """The table of topics. Each method is atomic, and its change is on disk a moment later."""
@@ -95,6 +106,7 @@ class BrokerTopics:
         self.get: Callable[[str], TopicConfig | None] = self.table.get
         self.data_version = DataVersion()
         self.on_change: list[Callable[[list[TopicConfig]], None]] = []
+        self.origins: dict[str, TopicOrigin] = {}  # of topics that were created since the start
         self.on_delete: list[Callable[[str], None]] = []
         self._printed = Printed(self.table, entry_text)
         self.watched = [self._printed.changed]  # each set collects the names of changed topics
@@ -209,7 +221,7 @@ class BrokerTopics:
 
     # -- changes -------------------------------------------------------------------------------
 
-    def put(self, config: TopicConfig) -> bool:
+    def put(self, config: TopicConfig, origin: TopicOrigin | None = None) -> bool:
         """Create or change one topic; False if nothing changed.
 
         Raises `Refused` 29 for an illegal name or value, 1 when the table is full.
@@ -217,6 +229,9 @@ class BrokerTopics:
         self._check(config)
         if self.get(config.topic_name) == config:
             return False
+        self.origins.pop(config.topic_name, None)
+        if origin is not None:
+            self.origins[config.topic_name] = origin
         self._put_all([config])
         return True
 
@@ -235,6 +250,7 @@ class BrokerTopics:
         config = self.table.pop(topic, None)
         if config is None:
             return False
+        self.origins.pop(topic, None)
         self._publish_change([config])
         for hook in self.on_delete:
             hook(topic)
@@ -287,7 +303,7 @@ class BrokerTopics:
             topic_filter_type=template.topic_filter_type,
         )
         try:
-            self.put(config)
+            self.put(config, TopicOrigin(template=default_topic))
         except Refused as refusal:
             raise Refused(ResponseCode.TOPIC_NOT_EXIST, refusal.remark) from refusal
         return config

@@ -56,7 +56,11 @@ def check_retention(text: str) -> str:
 )
 @click.option("--cluster", default="", help="Only brokers of this cluster.")
 @click.option("--broker", type=BrokerName(), default="", help="Only the broker of this name.")
-@click.option("--order", is_flag=True, help="Keep queue numbers fixed for ordered messages.")
+@click.option(
+    "--order",
+    is_flag=True,
+    help="For ordered messages: Java's queue selectors also see a broker that is away.",
+)
 @click.option("--attributes", default="", help=ATTRIBUTES_HELP)
 @click.option(
     "--retention",

@@ -36,10 +36,12 @@ from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.causes import mask_cause
 from broker_trio.client.errors import BrokerRefused, ClientError, NoRoute
 from broker_trio.client.produce.message import RESENT_FLAGS
+from broker_trio.client.produce.retry import queue_of_key
 from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.client.routes.nameservers import Nameservers, masters, read_queues
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.dead_letters import find_death_ms, find_newest_death_ms
+from broker_trio.model.key_queues import count_key_queues, list_key_queues
 from broker_trio.model.message import (
     OUR_DLQ_CAUSE,
     OUR_DLQ_MOVED_FROM,
@@ -50,6 +52,7 @@ from broker_trio.model.message import (
     PROPERTY_MIN_OFFSET,
     PROPERTY_ORIGIN_MESSAGE_ID,
     PROPERTY_RETRY_TOPIC,
+    PROPERTY_SHARDING_KEY,
     PROPERTY_TRAN_MSG,
     PROPERTY_WAIT,
     MessageExt,
@@ -61,6 +64,7 @@ from broker_trio.model.names import (
     dlq_topic,
     full_topic,
     is_dlq,
+    is_retry,
     retry_topic,
     split_namespace,
 )
@@ -413,7 +417,7 @@ class DeadLetters:
             topic=topic,
             default_topic=TBW102,
             default_topic_queue_nums=1,
-            queue_id=-1,  # any queue
+            queue_id=await self._choose_queue_id(dead, message, topic),
             sys_flag=message.sys_flag & RESENT_FLAGS,
             born_timestamp=message.born_timestamp_ms,
             flag=message.flag,
@@ -427,6 +431,15 @@ class DeadLetters:
             dead.address, RequestCode.SEND_MESSAGE_V2, header, message.stored_body
         )
         return topic
+
+    async def _choose_queue_id(self, dead: DeadQueue, message: MessageExt, topic: str) -> int:
+        """The queue of the letter's ordering key at its broker; else -1, which is any queue."""
+        key = message.properties.get(PROPERTY_SHARDING_KEY)
+        if not key or is_retry(topic):
+            return -1
+        name = dead.queue.broker_name
+        count = count_key_queues(await self._nameservers.route(topic)).get(name, 0)
+        return queue_of_key(list_key_queues(topic, {name: count}), key).queue_id if count else -1
 
     async def check_not_dead_again(self, dead: DeadQueue, message: MessageExt, group: str) -> None:
         """Raises `OrderedGroup` if the broker has made the message a dead letter again."""

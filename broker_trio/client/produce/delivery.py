@@ -49,10 +49,12 @@ from broker_trio.client.produce.retry import (
     pause_s,
     queue_of_key,
 )
-from broker_trio.client.routes.lite_queues import LiteQueues
+from broker_trio.client.routes.key_queues import KeyQueueLists
+from broker_trio.client.routes.key_trust import KeyTrust
 from broker_trio.client.routes.nameservers import unwritable
 from broker_trio.client.routes.route_table import KnownRoute
 from broker_trio.model.codes import ResponseCode
+from broker_trio.model.key_queues import count_key_queues, list_key_queues
 from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.client import Unreachable
 from broker_trio.wire.frames.command import Serialize
@@ -181,7 +183,8 @@ class Deliveries:
         self.masters = MasterSearch(session)
         self._now = session.remoting.now
         self._attempts_max = options.send_attempts_max
-        self._lite_queues = LiteQueues()
+        self._key_queues = KeyQueueLists()
+        self._key_trust = KeyTrust(self.masters.refresh, session.start_soon)
         self._turns: dict[str, Iterator[int]] = {}  # each topic's round-robin counter
 
     async def deliver(
@@ -213,7 +216,12 @@ class Deliveries:
                 routed = self._routes.kept_for_send(topic)
                 # A retry, or a send without a usable cached route, may have to wait. The usual
                 # first attempt chooses its queue without an `await`.
-                if failed.count or routed is None or not routed.queues:
+                if (
+                    failed.count
+                    or routed is None
+                    or not routed.queues
+                    or ((ordering_key or lite_topic) and not self._key_trust.is_trusted(topic, now))
+                ):
                     routed, chosen = await self._wait_for_queue(target, failed, deadline)
                     now = self._now()
                 else:
@@ -250,6 +258,12 @@ class Deliveries:
                 return result
         raise self._choose_error(topic, failed, timeout_s, deadline)
 
+    async def _renew_key_queues(self, topic: str, deadline: float) -> None:
+        """Ask for the topic's key queues, unless a send has just done so."""
+        if not (self._key_trust.is_trusted(topic, self._now()) or self._session.is_closed):
+            self._routes.note_keys(topic)
+            await self._key_trust.renew(topic, deadline)
+
     def _trust(self, broker_name: str) -> None:
         """If sends have been avoiding this broker after a failure, let them use it again."""
         if self.windows.succeeded(broker_name):
@@ -264,6 +278,8 @@ class Deliveries:
         if target.ordering_key and failed.incomplete is not None:
             stored = failed.incomplete.receipts[0]
             target.queue = MessageQueue(target.topic, stored.broker_name, stored.queue_id)
+        if target.ordering_key or target.lite_topic:
+            await self._renew_key_queues(target.topic, deadline)
         before = failed.route
         if not failed.count or failed.at_broker:
             failed.route = await self._find_route(target.topic, failed, deadline)
@@ -320,15 +336,17 @@ class Deliveries:
     ) -> MessageQueue:
         """Choose the queue of one attempt. Raises `NoRoute` or `NoPermission` if there is none.
 
-        - A given queue, or that of a lite topic, is kept in every attempt.
-        - An ordering key picks its queue among the writable ones, even at a broker that has failed.
+        - A given queue is kept in every attempt.
+        - So is that of an ordering key or a lite topic, even while its broker is away or read-only.
         - Any other send goes round-robin, and avoids the brokers that have failed in this send
           (`tried`) or lately in others (`faults`).
         """
         queues = routed.queues
         faults = self.windows.faults
         now = self._now() if faults else 0.0
-        fixed = target.queue if target.lite_topic is None else self._find_lite_queue(target, routed)
+        fixed = target.queue
+        if fixed is None and (target.ordering_key or target.lite_topic is not None):
+            fixed = self._find_key_queue(target, routed)
         if fixed is not None:
             chosen = fixed
             # An attempt has failed, and the route shows that the queue's broker forbids writing.
@@ -340,8 +358,6 @@ class Deliveries:
             if brokers := unwritable(routed.route):
                 raise NoPermission(target.topic, "write", brokers)
             raise NoRoute(target.topic, "none of its brokers accepts messages now (no master)")
-        elif target.ordering_key:
-            chosen = queue_of_key(queues, target.ordering_key)
         else:
             turn = next(self._turns.get(target.topic) or self._start_turns(target.topic))
             if not faults and not tried:  # All queues rank equally.
@@ -352,12 +368,30 @@ class Deliveries:
             self.windows.probe(chosen.broker_name, now)
         return chosen
 
-    def _find_lite_queue(self, target: _SendTarget, routed: KnownRoute) -> MessageQueue | None:
-        assert target.lite_topic is not None
-        if routed.template:  # the send would create a topic without lite topics
-            create = f"broker-trio topic create {quote(target.topic)} --lite"
-            raise NoRoute(target.topic, f"a send cannot create a parent of lite topics: {create}")
-        return self._lite_queues.choose(target.topic, routed.route, target.lite_topic, self._now())
+    def _find_key_queue(self, target: _SendTarget, routed: KnownRoute) -> MessageQueue:
+        """The queue of an ordering key or a lite topic. Raises `NoRoute` or `NoPermission`."""
+        topic = target.topic
+        route = routed.route
+        if target.lite_topic is None:
+            if routed.template:  # Its brokers must not be remembered as the topic's.
+                queues = list_key_queues(topic, count_key_queues(route))
+            else:
+                queues = self._key_queues.list_queues(topic, route, self._now())
+            queue = queue_of_key(queues, target.ordering_key or "") if queues else None
+        elif routed.template:  # the send would create a topic without lite topics
+            create = f"broker-trio topic create {quote(topic)} --lite"
+            raise NoRoute(topic, f"a send cannot create a parent of lite topics: {create}")
+        else:
+            queue = self._key_queues.find_lite_queue(topic, route, target.lite_topic, self._now())
+        if queue is None:
+            raise NoPermission(topic, "write", sorted(count_key_queues(route)))
+        # Brokers store a message for a read-only topic too, so only the route can stop it.
+        if brokers := unwritable(route, queue.broker_name):
+            raise NoPermission(topic, "write", brokers)
+        if queue.broker_name not in routed.masters:
+            why = f"broker {queue.broker_name} has no master now, and the message's key stays there"
+            raise NoRoute(topic, why)
+        return queue
 
     def _start_turns(self, topic: str) -> Iterator[int]:
         if len(self._turns) >= self._session.options.topics_max:

@@ -49,6 +49,7 @@ from broker_trio.client.produce.receipt import STORED, Receipt, TimerReceipt
 from broker_trio.client.produce.timers import recall, timing
 from broker_trio.client.produce.tracing import NO_SPAN, no_span, tracing_of
 from broker_trio.model.codes import RequestCode
+from broker_trio.model.key_queues import NEW_TOPIC_QUEUES_MAX
 from broker_trio.model.message import PROPERTY_PGROUP, PROPERTY_TRAN_MSG
 from broker_trio.model.names import TBW102
 from broker_trio.model.route import MessageQueue
@@ -60,7 +61,6 @@ from broker_trio.wire.sends.forwarded import FORWARDED
 if TYPE_CHECKING:
     from broker_trio.client.routes.session import ClientSession
 
-NEW_TOPIC_QUEUES: Final = 4  # of a topic that the send creates
 _SEND: Final = RequestCode.SEND_MESSAGE_V2  # looking up a member of an enum is slow
 _BORN_MS: Final = "g"  # in the header of a send
 _NO_MARKS: Final[Mapping[str, str]] = {}
@@ -483,7 +483,7 @@ class Producer:
             "a": self._options.group,  # the producer group
             "b": queue.topic,
             "c": TBW102,  # the template of a topic that the send creates
-            "d": NEW_TOPIC_QUEUES,
+            "d": NEW_TOPIC_QUEUES_MAX,
             "e": queue.queue_id,
             "f": sys_flag,
             _BORN_MS: self._options.wall_ms(),

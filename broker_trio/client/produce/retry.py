@@ -10,7 +10,7 @@ its end one send tries the broker, and the others follow if it succeeds. If that
 at once, as with a refused connection, it cost little, so the broker is tried again after `first_s`.
 
 An ordering key goes to the queue with the highest hash of (key, queue). When queues are added or
-removed, only the keys of those queues move; all clients that know the same queues choose alike.
+removed, only the keys of those queues move; all clients choose among the topic's key queues.
 """
 
 from collections.abc import Collection, Sequence

@@ -7,7 +7,11 @@ none of them knows it.
 """
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Final, final
+
+import anyio
+import msgspec
 
 from broker_trio.client.errors import (
     AccessRefused,
@@ -19,6 +23,13 @@ from broker_trio.client.errors import (
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
+from broker_trio.model.key_queues import (
+    ABSENT_QUEUES,
+    NEW_TOPIC_QUEUES_MAX,
+    KeyCounts,
+    count_from_template,
+    parse_key_counts,
+)
 from broker_trio.model.names import TBW102
 from broker_trio.model.route import BrokerData, MessageQueue, QueueData, TopicRouteData
 from broker_trio.remoting.client import TlsRefused, Unreachable
@@ -32,8 +43,7 @@ from broker_trio.wire.frames.command import Command
 from broker_trio.wire.headers.base import Header
 from broker_trio.wire.headers.route import GetRouteInfoRequestHeader
 
-NEW_TOPIC_QUEUES_MAX: Final = 4
-"""The most write queues of a topic that a send creates, as in RocketMQ's clients."""
+COMPARE_S: Final = 0.5  # how long a comparison of key queues waits for a nameserver
 
 
 @final
@@ -105,26 +115,29 @@ class Nameservers:
 
         Raises `NoRoute` if no nameserver knows the topic, and `Unreachable` if none responds.
         """
-        header = GetRouteInfoRequestHeader(
-            topic=topic, accept_standard_json_only=True, pair_addresses=self._pair_addresses or None
-        )
+        header = self._build_route_header(topic)
         unknown = 0  # the number of nameservers that do not know the topic
+        absent: KeyCounts = {}
         problems = list[ClientError]()
         # Routes in which a broker lacks its master: (number of masters, nameserver's index, route).
         headless = list[tuple[int, int, TopicRouteData]]()
         for index, address in self._rotate_addresses():
             try:
-                response = await self._ask_one(address, RequestCode.GET_ROUTEINFO_BY_TOPIC, header)
+                response = await self.calls.ask(
+                    address,
+                    RequestCode.GET_ROUTEINFO_BY_TOPIC,
+                    header,
+                    accept=(ResponseCode.SUCCESS, ResponseCode.TOPIC_NOT_EXIST),
+                    within_s=self._timeout_s,
+                )
+                if response.code == ResponseCode.TOPIC_NOT_EXIST:
+                    absent |= _read_absent_queues(response)
+                    unknown += 1
+                    continue
                 route = decode_route(response.body, response.serialize)
             except AccessRefused:
                 raise
-            except BrokerRefused as error:
-                if error.code == ResponseCode.TOPIC_NOT_EXIST:
-                    unknown += 1
-                else:
-                    problems.append(error)
-                continue
-            except (Unreachable, NoAnswer, RemoteProtocolError) as error:
+            except (BrokerRefused, Unreachable, NoAnswer, RemoteProtocolError) as error:
                 problems.append(error)
                 continue
             if len(masters(route)) < len(route.broker_datas):
@@ -141,7 +154,49 @@ class Nameservers:
             raise self._build_unreachable_error(problems)
         # If some nameservers failed, one of them may know the topic, so the error is not `certain`.
         why = [f"unknown to {unknown} of {len(self.addresses)} nameservers", *map(str, problems)]
-        raise NoRoute(topic, "; ".join(why), certain=not problems)
+        no_route = NoRoute(topic, "; ".join(why), certain=not problems)
+        no_route.absent_queues = absent
+        raise no_route
+
+    def _build_route_header(self, topic: str) -> GetRouteInfoRequestHeader:
+        return GetRouteInfoRequestHeader(
+            topic=topic,
+            accept_standard_json_only=True,
+            pair_addresses=self._pair_addresses or None,
+            key_queues=True,
+        )
+
+    async def route_for_keys(self, topic: str, known: KeyCounts | None) -> TopicRouteData:
+        """As `route`. Key queues other than the `known` ones are compared among all nameservers.
+
+        A nameserver that is new, or was down or cut off, may never have heard of one of the topic's
+        brokers. While one does not respond, no known broker is dropped.
+        """
+        route = await self.route(topic)
+        if route.key_queues in (known, None) or len(self.addresses) == 1:
+            return route
+        routes, is_complete = await self._ask_all_for_route(topic)
+        counts = _merge_key_queues([route, *routes])
+        if not is_complete:
+            counts = (known or {}) | counts
+        fullest = max([route, *routes], key=lambda one: len(masters(one)))
+        return msgspec.structs.replace(fullest, key_queues=counts)
+
+    async def _ask_all_for_route(self, topic: str) -> tuple[list[TopicRouteData], bool]:
+        """The routes that come within `COMPARE_S`, and whether every nameserver has sent one."""
+        header = self._build_route_header(topic)
+        routes: list[TopicRouteData] = []
+
+        async def ask(address: str) -> None:
+            with suppress(ClientError, RemoteProtocolError):  # The result counts it as missing.
+                response = await self._ask_one(address, RequestCode.GET_ROUTEINFO_BY_TOPIC, header)
+                routes.append(decode_route(response.body, response.serialize))
+
+        with anyio.move_on_after(COMPARE_S):
+            async with anyio.create_task_group() as tasks:
+                for address in self.addresses:
+                    tasks.start_soon(ask, address)
+        return routes, len(routes) == len(self.addresses)
 
     async def route_for_send(self, topic: str) -> TopicRouteData:
         """The topic's route; for an unknown topic the one that it gets when a send creates it."""
@@ -150,10 +205,13 @@ class Nameservers:
         except NoRoute as error:
             unknown = error
         try:
-            return template_of(await self.route(TBW102))
+            template = template_of(await self.route(TBW102))
         except NoRoute as error:
             why = f"{unknown.why}, and {await self._explain_missing_template()}"
             raise NoRoute(topic, why, certain=unknown.certain and error.certain) from error
+        if unknown.absent_queues:  # The topic exists, so its keys must wait for its brokers.
+            return msgspec.structs.replace(template, key_queues=unknown.absent_queues)
+        return template
 
     async def _explain_missing_template(self) -> str:
         try:
@@ -174,11 +232,35 @@ class Nameservers:
         return sorted(decode_topic_list(response.body, response.serialize).topic_list)
 
 
+def _read_absent_queues(response: Command) -> KeyCounts:
+    text = response.ext.get(ABSENT_QUEUES)
+    try:
+        return parse_key_counts(str(text)) if text else {}
+    except ValueError as error:
+        raise RemoteProtocolError(f"{ABSENT_QUEUES}: {error}") from error
+
+
+def _merge_key_queues(routes: Sequence[TopicRouteData]) -> KeyCounts:
+    """The key queues of every broker that any route names.
+
+    A nameserver at which the broker is registered knows its count best. Among those the lowest
+    counts, since a new nameserver does not know that the broker's keys were moved.
+    """
+    reports: dict[str, list[tuple[bool, int]]] = {}
+    for route in routes:
+        registered = {data.broker_name for data in route.queue_datas}
+        for name, count in (route.key_queues or {}).items():
+            is_remembered = name not in registered
+            reports.setdefault(name, []).append((is_remembered, count))
+    return {name: min(reports[name])[1] for name in sorted(reports)}
+
+
 def template_of(route: TopicRouteData) -> TopicRouteData:
     """The route that a topic will have once a send creates it, from the template topic TBW102."""
     return TopicRouteData(
         queue_datas=[_clamp_queue_counts(queue) for queue in route.queue_datas],
         broker_datas=route.broker_datas,
+        key_queues=None if route.key_queues is None else count_from_template(route.key_queues),
     )
 
 

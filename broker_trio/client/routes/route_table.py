@@ -31,6 +31,7 @@ from broker_trio.client.routes.nameservers import (
     unreadable,
     write_queues,
 )
+from broker_trio.model.key_queues import KeyCounts
 from broker_trio.model.route import BrokerData, MessageQueue, TopicRouteData
 from broker_trio.remoting.attempt_lock import AttemptLock
 from broker_trio.remoting.client import Unreachable
@@ -56,6 +57,9 @@ class KnownRoute:
         self.template = template
         self.queues: list[MessageQueue] = write_queues(topic, route)
         self.masters: dict[str, str] = masters(route)
+        for data in route.creating_brokers or ():
+            if data.master:
+                self.masters[data.broker_name] = data.master
         self.with_slaves = {data.broker_name for data in route.broker_datas if data.has_slave}
         self.has_slave = bool(self.with_slaves)
 
@@ -83,6 +87,8 @@ class KnownRoutes:
         self._kept: dict[str, KnownRoute] = {}
         self.kept_for_send: Callable[[str], KnownRoute | None] = self._kept.get
         """The kept route for sends, or None; sends no request."""
+        # The topics that get sends with keys, and their key queues once they are compared.
+        self._key_counts: dict[str, KeyCounts | None] = {}
         self._brokers: dict[str, BrokerData] = {}
         self._watchers: dict[str, list[Watcher]] = {}
         self._requests: dict[tuple[str, bool], _Request] = {}
@@ -148,6 +154,12 @@ class KnownRoutes:
         While no nameserver responds, the result is the kept route, if there is one.
         """
         return await self._ask(topic, for_send=for_send, again=True)
+
+    def note_keys(self, topic: str) -> None:
+        """Note that sends rely on the topic's key queues, which are then checked in each route."""
+        if topic not in self._key_counts and len(self._key_counts) >= self._options.topics_max:
+            del self._key_counts[next(iter(self._key_counts))]
+        self._key_counts.setdefault(topic, None)
 
     async def broker_address(self, broker_name: str, *, read: bool = False) -> str:
         """The address of the broker's master, with `read` of any replica. Raises `NoRoute`."""
@@ -260,7 +272,7 @@ class KnownRoutes:
           master that the kept one has. That master may not have registered again yet.
         """
         try:
-            route = await self._nameservers.route(topic)
+            route = await self._fetch_route(topic)
             template = False
         except Unreachable as error:
             self._note_lost(str(error))
@@ -285,6 +297,13 @@ class KnownRoutes:
             return kept
         self._note_response()
         return self._keep(topic, new)
+
+    async def _fetch_route(self, topic: str) -> TopicRouteData:
+        if topic not in self._key_counts:
+            return await self._nameservers.route(topic)
+        route = await self._nameservers.route_for_keys(topic, self._key_counts[topic])
+        self._key_counts[topic] = route.key_queues
+        return route
 
     def _may_lack_brokers(self) -> bool:
         """Whether the nameservers may still lack brokers, because they were away until recently."""
@@ -319,6 +338,8 @@ class KnownRoutes:
             del self._brokers[next(iter(self._brokers))]
 
     def _forget(self, topic: str, why: str) -> None:
+        if topic in self._key_counts:
+            self._key_counts[topic] = None
         if self._kept.pop(topic, None) is not None:
             self._events.emit(RouteLost(topic, why))
 

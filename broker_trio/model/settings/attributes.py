@@ -56,7 +56,7 @@ TOPIC_EFFECTS: Final[dict[str, str | NoEffect]] = {
     "readQueueNums": "the queues that consumers read",
     "writeQueueNums": "the queues that producers send to",
     "perm": "allows reading and writing",
-    "order": "sends obey `brokerPermission`, and the retry topics of its groups are marked too",
+    "order": "routes have `orderTopicConf`, sends obey `brokerPermission`, retry topics are marked",
     "topicSysFlag": "nameservers list unit topics by it",
     "topicFilterType": NoEffect("SINGLE_TAG", UNUSED, is_weaker=False),
 }

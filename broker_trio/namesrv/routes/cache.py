@@ -9,7 +9,7 @@ from collections import OrderedDict
 from typing import Final, NamedTuple, final
 
 from broker_trio.namesrv.routes.table import RouteTable
-from broker_trio.namesrv.routes.views import pick_route
+from broker_trio.namesrv.routes.views import find_order_topic_conf, pick_route, with_key_queues
 from broker_trio.wire.bodies.route import encode_route
 from broker_trio.wire.frames.command import Serialize
 
@@ -26,6 +26,7 @@ class RouteQuery(NamedTuple):
     floating: bool
     serialize: Serialize
     is_standard_json: bool
+    names_key_queues: bool = False
 
 
 def build_route_body(table: RouteTable, query: RouteQuery) -> bytes | None:
@@ -33,12 +34,14 @@ def build_route_body(table: RouteTable, query: RouteQuery) -> bytes | None:
     route = pick_route(
         table,
         query.topic,
-        order_topic_conf=query.order_topic_conf,
+        order_topic_conf=query.order_topic_conf or find_order_topic_conf(table, query.topic),
         acting_master=query.acting_master,
         floating=query.floating,
     )
     if route is None:
         return None
+    if query.names_key_queues:
+        route = with_key_queues(table, query.topic, route)
     return encode_route(route, query.serialize, standard=query.is_standard_json)
 
 

@@ -11,6 +11,7 @@ already are not checked and hashed again, and only one slice of topic configurat
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
+from broker_trio.model.key_queues import is_for_ordered_messages
 from broker_trio.model.route import MASTER_ID, Perm, QueueData
 from broker_trio.model.topic import TopicConfig
 from broker_trio.namesrv.routes import registration
@@ -31,6 +32,7 @@ class Prepared(NamedTuple):
     news: Mapping[str, QueueData]  # those of `queues` that the table did not have
     hashes: Mapping[str, int]  # of `news`
     seen: int  # `TopicTable.moved` of this broker when the check began.
+    ordered: set[str]  # the topics for ordered messages
 
     def news_to(self, table: TopicTable) -> Mapping[str, QueueData]:
         """Return the topics that may be new to the table, or have changed.
@@ -56,10 +58,13 @@ def prepare(
     queues: dict[str, QueueData] = {}
     news: dict[str, QueueData] = {}
     hashes: dict[str, int] = {}
+    ordered: set[str] = set()
     for part in parts:
         yield
         for topic, config in part.items():
             queue = registration.queue_data(new.broker_name, config, mask)
+            if is_for_ordered_messages(config):
+                ordered.add(topic)
             known = table.get(topic, new.broker_name)
             if known == queue:
                 queues[topic] = known
@@ -69,4 +74,4 @@ def prepare(
                 hashes[topic] = queue_hash(topic, queue)
         registration.check_topics(len(queues), topics_max)
         yield
-    return Prepared(new, queues, news, hashes, seen)
+    return Prepared(new, queues, news, hashes, seen, ordered)

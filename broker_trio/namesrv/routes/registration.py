@@ -21,6 +21,7 @@ QUEUE_NUMS_MAX: Final = 65_536  # read or write queues of one topic on one broke
 PERM_MAX: Final = 15  # READ 4, WRITE 2, INHERIT 1, PRIORITY 8
 SYS_FLAG_MAX: Final = (1 << 31) - 1
 INT64: Final = 1 << 63
+PLANNED_BROKERS_MAX: Final = 256  # of one new topic
 REPLICAS_MAX: Final = 64  # addresses of one broker name
 CLUSTERS_MAX: Final = 8  # clusters of one broker name
 
@@ -128,6 +129,15 @@ def check_queues(topic: str, queue: QueueData) -> None:
     ):
         if not 0 <= value <= most:
             raise refuse(f"topic {topic}: {what} = {value}, limit {most}")
+
+
+def check_plan(topic: str, counts: Mapping[str, int]) -> None:
+    """Raise `Refused` unless brokers could register these numbers of queues."""
+    what = f"brokers planned for {topic}"
+    check_count(what, "PLANNED_BROKERS_MAX", len(counts), PLANNED_BROKERS_MAX)
+    for name, count in counts.items():
+        _check_name("brokerName", name)
+        check_queues(topic, QueueData(name, count, count))
 
 
 def queue_data(broker_name: str, config: TopicConfig, perm_mask: int = -1) -> QueueData:

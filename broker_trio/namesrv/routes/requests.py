@@ -18,13 +18,21 @@ import structlog
 
 from broker_trio.model.codes import RequestCode, ResponseCode, is_our_client
 from broker_trio.model.errors import Refused, RemoteProtocolError
+from broker_trio.model.key_queues import ABSENT_QUEUES, count_from_template, format_key_counts
 from broker_trio.model.names import CANARY_GROUP, retry_topic
+from broker_trio.model.route import TopicRouteData
 from broker_trio.model.topic import DataVersion
 from broker_trio.namesrv.hot import HotSwitches
 from broker_trio.namesrv.kv import KeyValues
 from broker_trio.namesrv.routes import views
 from broker_trio.namesrv.routes.cache import RouteCache, RouteQuery
-from broker_trio.namesrv.routes.registration import MappingInfo, Registered, Registration
+from broker_trio.namesrv.routes.key_queues import PlannedQueues
+from broker_trio.namesrv.routes.registration import (
+    MappingInfo,
+    Registered,
+    Registration,
+    check_plan,
+)
 from broker_trio.namesrv.routes.table import RouteTable
 from broker_trio.namesrv.routes.turns import Turns
 from broker_trio.namesrv.stats import NameserverStats
@@ -251,7 +259,13 @@ class BrokerRequests:
                 if self._table.has_left(request.session.id, queue.broker_name):
                     log.warning("broker.ignored", broker=queue.broker_name, topic=header.topic)
                     return Response()
-            self._table.register_topic(header.topic, route.queue_datas, header.store_id)
+            self._table.register_topic(
+                header.topic,
+                route.queue_datas,
+                header.store_id,
+                plan=self._read_plan(header, route),
+                is_ordered=bool(header.ordered),
+            )
             timestamp = header.version_timestamp
             counter = header.version_counter
             if timestamp is not None and counter is not None:
@@ -259,6 +273,18 @@ class BrokerRequests:
             return Response()
 
         return self._turns.take(request, in_one(put), long=False)
+
+    def _read_plan(
+        self, header: headers.RegisterTopicRequestHeader, route: TopicRouteData
+    ) -> PlannedQueues | None:
+        """The brokers that a new topic will reach, if its first one says so. Raises `Refused`."""
+        if header.template is not None:
+            template = self._table.key_queues.count(header.template)
+            return PlannedQueues(count_from_template(template), by_sends=True)
+        if route.key_queues is None:
+            return None
+        check_plan(header.topic, route.key_queues)
+        return PlannedQueues(route.key_queues, by_sends=False)
 
 
 @final
@@ -324,6 +350,7 @@ class RouteRequests:
             is_standard_json=bodies.wants_standard_json(
                 command.version, accept_standard_json_only=header.accept_standard_json_only
             ),
+            names_key_queues=bool(header.key_queues),
         )
         body = self._cache.get(query)
         self._stats.route_cache_bytes = self._cache.used_bytes
@@ -334,6 +361,8 @@ class RouteRequests:
                 ResponseCode.TOPIC_NOT_EXIST,
                 f"no route for the topic {header.topic}: no registered broker has it",
             )
+            if header.key_queues and (absent := self._table.key_queues.count_absent(header.topic)):
+                response.ext = {ABSENT_QUEUES: format_key_counts(absent)}
         else:
             self._stats.route_found += 1
             response = make_response(body)

@@ -34,6 +34,7 @@ from broker_trio.model.topic import DataVersion
 from broker_trio.namesrv.config import RoutesSection
 from broker_trio.namesrv.routes import registration
 from broker_trio.namesrv.routes.intake import SLICE, Prepared, Topics, prepare
+from broker_trio.namesrv.routes.key_queues import KeyQueueTable, PlannedQueues
 from broker_trio.namesrv.routes.live import LiveBroker, LiveBrokers
 from broker_trio.namesrv.routes.registration import Registered, Registration, Result, check_count
 from broker_trio.namesrv.routes.topics import MASK, TopicTable, entry_hash
@@ -52,6 +53,7 @@ class RouteTable:
         self.live = LiveBrokers()
         self.wiped: set[str] = set()  # broker names whose write permission an operator took away
         self._write_taken: dict[str, set[str]] = {}  # By broker name: the topics made read-only.
+        self.key_queues = KeyQueueTable(self.topics, self._write_taken)
         self._config = config
         self._address_count = 0
         self._brokers_hash = 0
@@ -60,7 +62,8 @@ class RouteTable:
     @property
     def revision(self) -> int:
         """A number that grows whenever a route changes, but not with a repeated registration."""
-        return self._brokers_revision + self.topics.revision + self.live.revision
+        tables = self.topics.revision + self.live.revision + self.key_queues.revision
+        return self._brokers_revision + tables
 
     @property
     def fingerprint(self) -> int:
@@ -232,6 +235,8 @@ class RouteTable:
             self._forget_name(name)
 
     def _forget_name(self, name: str) -> None:
+        self.key_queues.keep(name)
+        self.key_queues.set_ordered(name, set())
         self.topics.remove_broker(name)
         for cluster in self.clusters_of(name):
             self.clusters[cluster].discard(name)
@@ -254,6 +259,7 @@ class RouteTable:
         queues = prepared.queues
         name = new.broker_name
         table = self.topics
+        self._note_key_queues(prepared)
         # A nameserver setting can have topics removed that the broker no longer lists. That skips a
         # registration of a single topic, which is only an update, and one with static topics.
         if new.delete_missing_topics and len(queues) > 1 and not new.mappings:
@@ -272,6 +278,19 @@ class RouteTable:
             self._write_taken.get(name, set()).difference_update(queues)
             for topic in queues.keys() & (new.mappings.keys() | table.mapped()):
                 table.put_mapping(topic, name, new.mappings.get(topic))
+
+    def _note_key_queues(self, prepared: Prepared) -> None:
+        """Report a registration to `key_queues`, before its topics are stored."""
+        name = prepared.new.broker_name
+        # The topic that is named like its broker is read-only only if the whole broker is.
+        own = prepared.queues.get(name)
+        if own is not None and not own.writable:
+            self.key_queues.keep(name)
+        else:
+            self.key_queues.release(name)
+        self.key_queues.note_registered(name, prepared.queues)
+        if len(prepared.queues) > 1:  # else it is the update of a single topic
+            self.key_queues.set_ordered(name, prepared.ordered)
 
     def _put_queue(self, topic: str, queue: QueueData) -> None:
         self.topics.put(topic, queue)
@@ -369,11 +388,18 @@ class RouteTable:
         return live.data_version != version, live.data_version
 
     def register_topic(
-        self, topic: str, queues: Iterable[QueueData], store_id: str | None = None
+        self,
+        topic: str,
+        queues: Iterable[QueueData],
+        store_id: str | None = None,
+        *,
+        plan: PlannedQueues | None = None,
+        is_ordered: bool = False,
     ) -> None:
         """Add one topic's queues. Raises `Refused` and changes nothing if a broker is unknown.
 
-        `store_id`: of the replica that asks; it is refused unless it is its pair's master.
+        `store_id`: of the replica that asks; it is refused unless it is its pair's master. `plan`:
+        all brokers that a new topic will reach.
         """
         by_broker = {queue.broker_name: queue for queue in queues}
         for name, queue in by_broker.items():
@@ -386,8 +412,12 @@ class RouteTable:
                 raise Refused(ResponseCode.SYSTEM_ERROR, problem)
         entries = sum(self.topics.get(topic, name) is None for name in by_broker)
         self._check_room(entries, topic not in self.topics)
-        for queue in by_broker.values():
+        for name, queue in by_broker.items():
+            if plan is not None:
+                self.key_queues.plan(topic, name, plan)
             self._put_queue(topic, queue)
+            self.key_queues.note_registered(name, [topic])
+            self.key_queues.mark_ordered(name, topic, is_ordered=is_ordered)
 
     def delete_topic(self, topic: str, cluster: str | None = None) -> int:
         """Remove a topic from all brokers, or from those of one cluster; return their number."""
@@ -396,6 +426,8 @@ class RouteTable:
             names = [name for name in names if name in self.clusters.get(cluster, ())]
         for name in names:
             self.topics.remove(topic, name)
+        if topic not in self.topics:
+            self.key_queues.forget(topic)
         return len(names)
 
     def has_master(self, broker_name: str) -> bool:

@@ -103,6 +103,13 @@ class TopicTable:
         """The topics of a broker name, sorted."""
         return sorted(self._queues.get(broker_name, ()))
 
+    def of_broker(self, broker_name: str) -> Mapping[str, QueueData]:
+        """A broker name's queues by topic."""
+        return self._queues.get(broker_name, {})
+
+    def broker_names(self) -> list[str]:
+        return sorted(self._queues)
+
     def count_of(self, broker_name: str) -> int:
         """The number of topics of a broker name."""
         return len(self._queues.get(broker_name, ()))

@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from broker_trio.model.key_queues import format_key_counts, has_key_queues
 from broker_trio.model.names import SYNC_MEMBER_PREFIX
 from broker_trio.model.route import MASTER_ID, BrokerData, QueueData, TopicRouteData
 from broker_trio.namesrv.routes.table import RouteTable
@@ -50,6 +51,30 @@ def pick_route(
         order_topic_conf=order_topic_conf,
         topic_queue_mapping_by_broker=None if mappings is None else {**mappings},
     )
+
+
+def with_key_queues(table: RouteTable, topic: str, route: TopicRouteData) -> TopicRouteData:
+    """The route for our own clients, which names the topic's key queues."""
+    if not has_key_queues(topic):
+        return route
+    creating = [
+        table.with_named_master(table.brokers[name])
+        for name in table.key_queues.list_creating(topic)
+        if name in table.brokers
+    ]
+    return msgspec.structs.replace(
+        route, key_queues=table.key_queues.count(topic), creating_brokers=creating or None
+    )
+
+
+def find_order_topic_conf(table: RouteTable, topic: str) -> str | None:
+    """The key queues of a topic for ordered messages, as Apache's producers read them.
+
+    Other topics have none, because those producers then choose an absent broker for any message.
+    """
+    if not (has_key_queues(topic) and table.key_queues.is_ordered(topic)):
+        return None
+    return format_key_counts(table.key_queues.count(topic)) or None
 
 
 def with_floating_master(table: RouteTable, broker: BrokerData) -> BrokerData:

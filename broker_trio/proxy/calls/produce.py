@@ -24,8 +24,9 @@ from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.hosts import decode_message_id
+from broker_trio.model.key_queues import NEW_TOPIC_QUEUES_MAX
 from broker_trio.model.message import SysFlag
-from broker_trio.model.names import CANARY_TOPIC
+from broker_trio.model.names import CANARY_TOPIC, TBW102
 from broker_trio.proxy.calls.access import CallSender
 from broker_trio.proxy.calls.context import (
     CallContext,
@@ -129,11 +130,24 @@ class ProduceCalls:
         host = host_of(call.connection.peer_address)
         messages = self._convert_messages(given, topic, facts, host, sender.client_id)
         send = OpenSend(call, sender, topic, facts, messages, deadline_of(call))
-        _require_awaited(call)
-        queue = self._choose_queue_again(send, messages[0])
+        trust = self._context.facts.key_trust
+        if messages[0].queue_key and not trust.is_trusted(topic, self._masters.now()):
+            self._run_in_task(call, partial(self._renew_key_queues_and_start, send))
+        else:
+            self._start_checked(send)
+
+    async def _renew_key_queues_and_start(self, send: OpenSend) -> None:
+        cluster = self._context.facts
+        await cluster.key_trust.renew(send.topic, send.deadline)
+        facts = await cluster.topics.get(send.topic, send.deadline)
+        self._start_checked(msgspec.structs.replace(send, facts=facts))
+
+    def _start_checked(self, send: OpenSend) -> None:
+        _require_awaited(send.call)
+        queue = self._choose_queue_again(send, send.messages[0])
         if not self._start_attempt(send, queue):
-            first = partial(self._attempt, send, messages[0], queue)
-            self._run_in_task(call, partial(self._store_all, send, first))
+            first = partial(self._attempt, send, send.messages[0], queue)
+            self._run_in_task(send.call, partial(self._store_all, send, first))
 
     def _start_attempt(self, send: OpenSend, queue: BrokerQueue) -> bool:
         """Send the first message now. Return False if it must wait."""
@@ -304,6 +318,8 @@ class ProduceCalls:
         header = _make_send_header(send.sender, send.topic, queue, message)
         if self._doubts.find(send.topic, message.id) is not None:
             header[REPEAT] = True
+        if queue.broker_name in send.facts.creating:  # The topic exists, but not yet there.
+            header |= {"c": TBW102, "d": NEW_TOPIC_QUEUES_MAX}
         return header
 
     def _choose_queue_again(self, send: OpenSend, message: BrokerMessage) -> BrokerQueue:
@@ -338,11 +354,16 @@ class ProduceCalls:
         # The canary tests each broker. gRPC cannot name one, so it puts the name into the key.
         if topic == CANARY_TOPIC and message.queue_key in facts.brokers:
             return BrokerQueue(message.queue_key, 0)
-        queues = facts.write_queues
+        queues = facts.key_queues if message.queue_key else facts.write_queues
         if not queues:
             raise CallRefused(StatusCode.FORBIDDEN, f"no broker allows writing to topic {topic}")
         if message.queue_key:
-            return facts.find_queue_of_key(message.queue_key)
+            queue = facts.find_queue_of_key(message.queue_key)
+            data = facts.brokers.get(queue.broker_name)
+            if data is not None and not data.writable:
+                text = f"{queue.broker_name} has this key, and allows no writing to topic {topic}"
+                raise CallRefused(StatusCode.FORBIDDEN, text)
+            return queue
         queue = facts.take_turn()
         for _ in queues:
             if not self._masters.is_avoided(queue.broker_name):

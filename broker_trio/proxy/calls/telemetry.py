@@ -80,7 +80,7 @@ class TelemetryStream:
         self.needs: list[Need] = []  # rights that the settings need and the account has
         self.client: KnownClient | None = None
         self.lite_key: LiteClientKey | None = None
-        self.group_key: GroupAndTopic | None = None
+        self.group_keys: list[GroupAndTopic] = []  # its group, with each subscribed topic
         self.sent_facts: SettingsFacts | None = None  # None while a response is owed
         self.is_looking_up = False
         self.has_ended = False
@@ -179,7 +179,7 @@ class TelemetryCalls:
     def _register(self, stream: TelemetryStream) -> None:
         """Note the client of the stream's latest settings. Raises `CallRefused`."""
         stream.needs = []
-        stream.group_key = None
+        stream.group_keys = []
         self._detach(stream)
         if stream.settings.HasField("subscription"):
             self._register_consumer(stream)
@@ -221,7 +221,7 @@ class TelemetryCalls:
         for entry in wanted.subscriptions:
             topic = read_topic(entry.topic)
             if stream.note_need(on_topic(SUB, topic)):
-                stream.group_key = stream.group_key or GroupAndTopic(group, topic)
+                stream.group_keys.append(GroupAndTopic(group, topic))
                 given = read_filter(entry.expression)
                 clients.subscribe(client, topic, given.kind, given.expression)
 
@@ -233,7 +233,7 @@ class TelemetryCalls:
     async def _look_up(self, stream: TelemetryStream) -> None:
         """Load what the settings need from the cluster, and send them.
 
-        A consumer needs its group's settings (`group_key`), and a producer the limit on bodies. If
+        A consumer needs its group's settings (`group_keys`), and a producer the limit on bodies. If
         the group or topic does not exist, the consumer gets defaults. If the cluster does not
         respond, it gets nothing until a sweep has the group, because it would keep a wrong `fifo`
         (whether the group is ordered).
@@ -244,8 +244,8 @@ class TelemetryCalls:
             stream.is_restart = False
             await self._context.clients.release_reservations(stream.client)
         try:
-            if key := stream.group_key:
-                await self._context.facts.groups.get(key, trio.current_time() + LOOKUP_S)
+            if stream.group_keys:
+                await self._look_up_group(stream)
             elif not stream.settings.HasField("subscription"):
                 await self._context.facts.first_limit()
         except CallRefused as refusal:
@@ -259,10 +259,27 @@ class TelemetryCalls:
             self._send_known_settings(stream)
 
     def _send_known_settings(self, stream: TelemetryStream) -> None:
-        key = stream.group_key
-        config = self._context.facts.groups.peek(key) if key else None
-        if config or not key:
-            self._send_settings_if_changed(stream, config)
+        if not stream.group_keys:
+            self._send_settings_if_changed(stream, None)
+            return
+        configs = [self._context.facts.groups.peek(key) for key in stream.group_keys]
+        if configs[0] is not None:
+            # A client has one `fifo` for all its topics, so one FIFO topic decides.
+            ordered = (one for one in configs if one is not None and one.consume_message_orderly)
+            self._send_settings_if_changed(stream, next(ordered, configs[0]))
+
+    async def _look_up_group(self, stream: TelemetryStream) -> None:
+        """Load the group for each topic. Raises `CallRefused`, but not for a later unknown one."""
+        first, *others = stream.group_keys
+        groups = self._context.facts.groups
+        deadline = trio.current_time() + LOOKUP_S
+        await groups.get(first, deadline)
+        for key in others:
+            try:
+                await groups.get(key, deadline)
+            except CallRefused as refusal:
+                if refusal.code not in NOT_FOUND:
+                    raise
 
     def _send_settings_if_changed(
         self, stream: TelemetryStream, config: SubscriptionGroupConfig | None

@@ -6,24 +6,27 @@ also creates it at brokers that lack it and allow that.
 """
 
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import count
 from operator import attrgetter
 from typing import Final, NamedTuple, final
 
+import msgspec
 import trio
 
 from broker_trio.client.errors import ClientError, NoRoute
+from broker_trio.client.routes.key_trust import KeyTrust
 from broker_trio.client.routes.nameservers import Nameservers
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.hashes import jump_hash
+from broker_trio.model.key_queues import KeyCounts, list_key_queues
 from broker_trio.model.lite import LITE_TYPE
 from broker_trio.model.names import CANARY_GROUP
 from broker_trio.model.parse.numbers import whole_number
-from broker_trio.model.route import QueueData
+from broker_trio.model.route import QueueData, TopicRouteData
 from broker_trio.proxy.cluster.cache import FactCache
 from broker_trio.proxy.cluster.masters import BrokerMasters, MasterAway
 from broker_trio.proxy.status import CallRefused, StatusCode, refusal_of
@@ -71,10 +74,13 @@ class KnownTopic:
         kind: str,
         absent: dict[str, float],
         turns: Iterator[int],
+        key_counts: KeyCounts | None = None,
+        creating: Collection[str] = (),
     ) -> None:
         """`absent` says since when no nameserver knows a broker.
 
-        `turns` is the counter by which sends use the queues round-robin.
+        `turns` is the counter by which sends use the queues round-robin. `key_counts` and
+        `creating` are the route's `key_queues` and `creating_brokers`.
         """
         self.brokers = {one.broker_name: one for one in sorted(brokers, key=_name_of)}
         self.type = kind
@@ -90,18 +96,24 @@ class KnownTopic:
         ]
         self._in_turns = sorted(self.write_queues, key=attrgetter("queue_id", "broker_name"))
         self.turns = turns
+        self.key_counts = key_counts
+        self.creating = creating
+        self.key_queues = self.write_queues
+        if key_counts is not None:
+            queues = list_key_queues("", key_counts)
+            self.key_queues = [BrokerQueue(one.broker_name, one.queue_id) for one in queues]
 
     def accepts(self, message_type: str) -> bool:
         """A topic without a type accepts all messages but those for lite topics."""
         return message_type == self.type if self.type else message_type != LITE_TYPE
 
     def find_queue_of_key(self, key: str) -> BrokerQueue:
-        """The queue of a message group or a lite topic. There must be a writable one."""
-        return self.write_queues[jump_hash(key, len(self.write_queues))]
+        """The queue of a message group or a lite topic. There must be a key queue."""
+        return self.key_queues[jump_hash(key, len(self.key_queues))]
 
     def find_lite_home(self, lite_topic: str) -> str:
         """The broker that gets a lite topic's messages; the first, while none accepts any."""
-        if not self.write_queues:
+        if not self.key_queues:
             return next(iter(self.brokers))
         return self.find_queue_of_key(lite_topic).broker_name
 
@@ -129,6 +141,7 @@ class ClusterFacts:
         self._masters = masters
         self._nameservers = Nameservers(masters.calls, nameservers)
         self.topics = FactCache(self._load_topic, tasks, masters.now)
+        self.key_trust = KeyTrust(self._renew_topic, tasks.run)
         self.groups = FactCache(self._load_group, tasks, masters.now)
         self.body_bytes_max = BODY_BYTES_MAX
         self._has_limit = False
@@ -188,13 +201,17 @@ class ClusterFacts:
         if name not in (await self.topics.get(topic, deadline)).brokers:
             raise CallRefused(code, f"topic {topic} has no queue at a broker {name!r}")
 
+    async def _renew_topic(self, topic: str) -> None:
+        await self.topics.refresh(topic).done.wait()
+
     async def _load_topic(self, topic: str, old: KnownTopic | None, deadline: float) -> KnownTopic:
         """Load a topic's queues and type. `old` is the cached result, if there is one.
 
         A broker that has left the route may only be restarting. Its queues stay for `ABSENT_S`,
         unless it responds that it lacks the topic. If no master responds, the old type stays.
         """
-        brokers = await self._load_route(topic)
+        route = await self._load_route(topic, None if old is None else old.key_counts)
+        brokers = {data.broker_name: data for data in route.queue_datas}
         now = self._masters.now()
         absent: dict[str, float] = {}
         if old is not None:
@@ -213,18 +230,23 @@ class ClusterFacts:
             if old is None:
                 raise
             kind = old.type
-        return KnownTopic(brokers.values(), kind, absent, old.turns if old else count())
+        key_counts = route.key_queues
+        if old is not None and not route.queue_datas:  # All its brokers are away.
+            key_counts = old.key_counts
+        creating = [data.broker_name for data in route.creating_brokers or ()]
+        turns = old.turns if old else count()
+        return KnownTopic(brokers.values(), kind, absent, turns, key_counts, creating)
 
-    async def _load_route(self, topic: str) -> dict[str, QueueData]:
+    async def _load_route(self, topic: str, key_counts: KeyCounts | None) -> TopicRouteData:
         try:
-            route = await self._nameservers.route(topic)
+            route = await self._nameservers.route_for_keys(topic, key_counts)
         except NoRoute:
-            return {}
+            return TopicRouteData()
         except ClientError as error:
             text = f"the proxy cannot look up topic {topic}: {error}"
             raise CallRefused(StatusCode.PROXY_TIMEOUT, text) from None
         self._masters.learn(route.broker_datas)
-        return {data.broker_name: data for data in route.queue_datas}
+        return route
 
     async def _may_have(self, name: str, topic: str) -> bool:
         """Return whether a broker that has left the topic's route may still have the topic.
@@ -257,6 +279,8 @@ class ClusterFacts:
         If one broker has the group, the others get its settings. If none has it, it is created as
         ordered for a FIFO topic; a pop would create it too, but never as ordered. Raises
         `CallRefused` if no broker has it or creates groups.
+
+        Every group gets a FIFO topic in order, so for one the result is always ordered.
         """
         group = names.group
         if group.startswith(CANARY_GROUP):  # Every broker creates a system group at its first pop.
@@ -286,7 +310,7 @@ class ClusterFacts:
             advice = shlex.join(["broker-trio", "group", "create", group])
             text = f"group {group} does not exist: {advice}"
             raise CallRefused(StatusCode.CONSUMER_GROUP_NOT_FOUND, text)
-        return config
+        return msgspec.structs.replace(config, consume_message_orderly=True) if is_fifo else config
 
     async def _ask_for_group(
         self, group: str, facts: KnownTopic, deadline: float

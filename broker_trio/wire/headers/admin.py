@@ -15,6 +15,7 @@ class CreateTopicRequestHeader(Header, frozen=True, kw_only=True):
     """UPDATE_AND_CREATE_TOPIC.
 
     `attributes` is `+key=value,-key`; `topic_filter_type` SINGLE_TAG or MULTI_TAG.
+    `planned_queues` (ours): the key queues of a new topic on all its brokers, as "a:8;b:8".
     """
 
     topic: str
@@ -27,6 +28,7 @@ class CreateTopicRequestHeader(Header, frozen=True, kw_only=True):
     order: bool
     attributes: str | None = None
     force: bool = False
+    planned_queues: str | None = None
 
 
 class GetAllTopicConfigRequestHeader(Header, frozen=True, kw_only=True):

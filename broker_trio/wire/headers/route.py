@@ -95,18 +95,23 @@ class GetRouteInfoRequestHeader(Header, frozen=True, kw_only=True):
     pair_addresses: bool | None = None
     zone_mode: bool = msgspec.field(default=False, name="__ZONE_MODE")
     zone_name: str | None = msgspec.field(default=None, name="__ZONE_NAME")
+    key_queues: bool | None = None  # ours: add the topic's key queues to the route
 
 
 class RegisterTopicRequestHeader(Header, frozen=True, kw_only=True):
     """REGISTER_TOPIC_IN_NAMESRV. `store_id` (ours): the replica of a pair that registers it.
 
     `version_…` (ours): the DataVersion of the broker's table, if the nameserver now has all of it.
+    `ordered` (ours): the topic is for ordered messages. `template` (ours): a send has just created
+    the topic from that one.
     """
 
     topic: str
     store_id: str | None = None
     version_timestamp: I64 | None = None
     version_counter: I64 | None = None
+    ordered: bool | None = None
+    template: str | None = None
 
 
 class DeleteTopicFromNamesrvRequestHeader(Header, frozen=True, kw_only=True):
@@ -164,9 +169,10 @@ class GetKVListByNamespaceRequestHeader(Header, frozen=True, kw_only=True):
 
 
 class WipeWritePermOfBrokerRequestHeader(Header, frozen=True, kw_only=True):
-    """WIPE_WRITE_PERM_OF_BROKER."""
+    """WIPE_WRITE_PERM_OF_BROKER. `moves_keys` (ours): its ordering keys go to other brokers."""
 
     broker_name: str
+    moves_keys: bool | None = None
 
 
 class WipeWritePermOfBrokerResponseHeader(Header, frozen=True, kw_only=True):
@@ -176,9 +182,10 @@ class WipeWritePermOfBrokerResponseHeader(Header, frozen=True, kw_only=True):
 
 
 class AddWritePermOfBrokerRequestHeader(Header, frozen=True, kw_only=True):
-    """ADD_WRITE_PERM_OF_BROKER."""
+    """ADD_WRITE_PERM_OF_BROKER. `moves_keys` (ours): its ordering keys come back."""
 
     broker_name: str
+    moves_keys: bool | None = None
 
 
 class AddWritePermOfBrokerResponseHeader(Header, frozen=True, kw_only=True):

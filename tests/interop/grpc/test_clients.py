@@ -68,9 +68,10 @@ def test_fifo_messages_keep_their_order_through_failures(language, site, start):
     steps = ["first", "flaky", "poison", "last"]
     for body in steps:
         producer.send(topic, body, fifo="order-17")
-    group = site.group(retry_max_times=1, consume_message_orderly=True)
+    # Both groups are created beforehand, and neither as an ordered one.
+    group = site.group(retry_max_times=1)
     push = start(language, site, "push", topic, group=group)
-    simple_group = site.group()  # a group that is made for a FIFO topic is ordered
+    simple_group = site.group(retry_max_times=16)
     one, other = (start(language, site, "simple", topic, group=simple_group) for _ in range(2))
     held = take(one, 4, ack=False)
     producer.send(topic, "later", fifo="order-17")

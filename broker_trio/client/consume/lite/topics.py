@@ -21,7 +21,7 @@ from broker_trio.client.consume.membership import Backoff, Membership
 from broker_trio.client.consumer_events import LiteTopicLost
 from broker_trio.client.errors import BrokerRefused, ClientError, Unreachable
 from broker_trio.client.produce.receipt import STORED
-from broker_trio.client.routes.lite_queues import LiteQueues
+from broker_trio.client.routes.key_queues import KeyQueueLists
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.route import TopicRouteData
 from broker_trio.wire.bodies.coding.codec import encode_body
@@ -60,7 +60,7 @@ class SubscribedLiteTopics:
         self.accepted = anyio.Event()  # set once a broker has had the set
         self._adding: list[Collection[str]] = []
         self._locks = defaultdict[str, anyio.Lock](anyio.Lock)  # One request at a time per broker.
-        self._queues = LiteQueues()
+        self._queues = KeyQueueLists()
 
     def wants(self, lite_topic: str) -> bool:
         """Whether a popped message is for this member. A pop may overlap a change of the set."""
@@ -230,7 +230,7 @@ class SubscribedLiteTopics:
 
     def _find_home(self, route: TopicRouteData, lite_topic: str) -> str:
         """Return a lite topic's home, or the first broker if the parent has no writable queue."""
-        queue = self._queues.choose(self.parent, route, lite_topic, anyio.current_time())
+        queue = self._queues.find_lite_queue(self.parent, route, lite_topic, anyio.current_time())
         return min(_list_brokers(route), default="") if queue is None else queue.broker_name
 
     # ---- requests

@@ -86,6 +86,18 @@ async def test_to_the_origin_it_is_a_new_message_of_that_topic(cluster: Running)
     assert "RETRY_TOPIC" not in message.properties
 
 
+async def test_at_the_origin_a_letter_returns_to_the_queue_of_its_key(cluster: Running) -> None:
+    await cluster.topic("orders", queues=8)
+    await cluster.admin.groups.put(SubscriptionGroupConfig("billing"))
+    async with cluster.rocketmq.connect() as mq:
+        for _ in range(4):
+            receipt = await mq.send("orders", "x", ordering_key="o-17")
+            await cluster.kill_off("billing", receipt.offset_message_id)
+    await all_of(cluster, to="origin")
+    queue_ids = [one.queue_id for one in await cluster.admin.messages.newest("orders", 10)]
+    assert queue_ids == [receipt.queue_id] * 8
+
+
 @pytest.mark.parametrize("consumed", ["dev%orders", "orders"])
 async def test_a_bare_origin_is_the_topic_that_the_group_consumes(
     cluster: Running, consumed: str

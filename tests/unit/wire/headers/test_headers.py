@@ -66,6 +66,7 @@ BESIDE_THE_TABLE = {
     "floatingAddr",
     "masterAddr",
     "pairAddresses",
+    *("keyQueues", "plannedQueues", "ordered", "template", "movesKeys"),  # of key queues
     "__ZONE_NAME",
     "__ZONE_MODE",
     "MSG_REGION",

@@ -1,0 +1,78 @@
+"""Saves the key queues of all topics, so that a restarted nameserver knows of absent brokers.
+
+Only a drain waits for the file. A nameserver that lacks it, or its last change, learns a broker's
+queues when that registers. Until then our senders get them from the other nameservers.
+"""
+
+from typing import Final, final
+
+import msgspec
+import structlog
+import trio
+
+from broker_trio.namesrv.routes.key_queues import SavedKeyQueues
+from broker_trio.namesrv.routes.table import RouteTable
+from broker_trio.runtime.seams import Disk
+
+log = structlog.get_logger("namesrv")
+
+FILE: Final = "keyQueues.json"
+SAVE_S: Final = 1.0
+
+
+@final
+class KeyQueueFile:
+    """Loads and saves the `key_queues` of a route table."""
+
+    def __init__(self, disk: Disk, table: RouteTable) -> None:
+        self._disk = disk
+        self._table = table
+        self._saved = SavedKeyQueues()
+        self._saved_revision = (0, 0)
+        self._is_failing = False
+        self._saving = trio.Lock()
+
+    def load(self) -> None:
+        """Read the file, if there is one. A damaged one does not stop the nameserver."""
+        if not self._disk.exists(FILE):
+            return
+        try:
+            self._saved = msgspec.json.decode(self._disk.read(FILE), type=SavedKeyQueues)
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, OSError) as error:
+            log.warning("key_queues.not_loaded", path=FILE, problem=str(error))
+        else:
+            self._table.key_queues.restore(self._saved)
+
+    async def run(self) -> None:
+        """Save changes until cancelled."""
+        while True:
+            await trio.sleep(SAVE_S)
+            await self.save()
+
+    async def save(self) -> bool:
+        """Write the file if it is outdated, and return whether it is up to date now."""
+        async with self._saving:
+            await self._write()
+            return not self._is_failing
+
+    async def _write(self) -> None:
+        key_queues = self._table.key_queues
+        revision = (self._table.topics.revision, key_queues.revision)
+        if revision == self._saved_revision:
+            return
+        kept = {}
+        for name in key_queues.list_brokers():
+            kept[name] = key_queues.count_at(name)
+            await trio.lowlevel.checkpoint()  # A broker may have thousands of topics.
+        saved = key_queues.build_saved(kept)
+        try:
+            if saved != self._saved:
+                await self._disk.replace(FILE, msgspec.json.encode(saved))
+        except OSError as error:
+            if not self._is_failing:
+                log.warning("key_queues.not_saved", path=FILE, problem=str(error))
+            self._is_failing = True
+            return
+        self._is_failing = False
+        self._saved = saved
+        self._saved_revision = revision
