@@ -26,7 +26,7 @@ DEAD_SHARE: Final = 0.1
 NOT_ABOUT_WAITING: Final = frozenset(
     {
         "dead_letters", "deleted_unread", "damaged_messages", "unreadable_queue", "started_behind",
-        "filter_matches_nothing", "idle_members", "unordered_fifo", "empty_topic", "not_due",
+        "filter_matches_nothing", "idle_members", "empty_topic", "not_due",
         "expired_unread", "left_topic",
     }
 )  # fmt: skip

@@ -22,7 +22,7 @@ CauseKind = Literal[
     "not_receiving", "lease_limit", "blocked_queue",
     "stuck_member", "unassigned_queue", "dead_letters", "deleted_unread", "damaged_messages",
     "unreadable_queue", "filter_matches_nothing", "started_behind", "retries", "too_slow",
-    "idle_members", "unordered_fifo", "empty_topic", "not_due", "no_subscriber", "suspended",
+    "idle_members", "empty_topic", "not_due", "no_subscriber", "suspended",
     "expired_unread", "no_lite_topic", "uncommitted", "left_topic", "no_queue_known",
     "unexplained",
 ]  # fmt: skip
@@ -36,7 +36,6 @@ Most names explain themselves. The others mean:
     not_receiving     members subscribe, but have never asked for messages
     lease_limit       too many popped messages are not acknowledged
     started_behind    the group began after the topic's older messages, and so skipped them
-    unordered_fifo    a group that is not ordered pops a FIFO topic
     not_due           the topic has only delayed messages, timers or open transactions so far
     no_subscriber     lite topics have messages, but no member subscribes to them
     suspended         members have suspended lite topics for a while

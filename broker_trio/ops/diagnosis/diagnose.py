@@ -7,7 +7,6 @@ these commands.
 """
 
 from collections.abc import Callable
-from functools import partial
 from typing import Final
 
 from broker_trio.client.admin.asking import ask_each
@@ -21,7 +20,6 @@ from broker_trio.ops.diagnosis.causes import Diagnosis
 from broker_trio.ops.diagnosis.facts import OBSERVE_S, STUCK_S, GroupFacts
 from broker_trio.ops.diagnosis.gather import Gathering
 from broker_trio.ops.diagnosis.judge import judge
-from broker_trio.ops.diagnosis.popped import unordered_fifo_topics
 from broker_trio.ops.text import now_ms
 
 WORST_MAX: Final = 20
@@ -64,10 +62,6 @@ async def diagnose_worst(
     for name, problem in next((lag.problems for lag in lags.values()), {}).items():
         raise ClientError(f"no response from {name}: {problem}")
     behind = [lag for lag in lags.values() if lag.messages and not is_hidden(lag.group)]
-    # A group that pops a FIFO topic without being ordered has a problem even without lag.
-    popped = {name: lag for name, lag in lags.items() if lag.is_popped and not lag.messages}
-    fifo = (await ask_each(popped, partial(unordered_fifo_topics, cluster))).answers
-    behind += [popped[name] for name, topics in fifo.items() if topics]  # no lag would show that
     worst = {lag.group: lag.group for lag in sorted(behind, key=urgency, reverse=True)[:count]}
     asked = await ask_each(worst, lambda name: diagnose(cluster, target, name, observe_s=observe_s))
     found = list(asked.some().values())

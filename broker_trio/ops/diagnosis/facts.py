@@ -142,8 +142,6 @@ class GroupFacts:
     reservations: dict[MessageQueue, LeaseList] = field(default_factory=dict)
     """The oldest reservation, in some of the popped queues that have one."""
     lite: LiteFacts | None = None
-    unordered_fifo: list[str] = field(default_factory=list)
-    """The FIFO topics that the group pops although it is not an ordered group."""
     refusals: list[WouldBeDenial] = field(default_factory=list)
     """Recent requests for the group or its topics that access control has refused."""
     barred: list[str] = field(default_factory=list)

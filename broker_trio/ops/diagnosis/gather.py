@@ -36,7 +36,6 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.connections import Member
 from broker_trio.client.admin.dead_letters import cause_of
 from broker_trio.client.admin.loss.pending import PendingCounts
-from broker_trio.client.admin.offsets import Lag
 from broker_trio.client.admin.problems import NoSuchGroup
 from broker_trio.client.consume.group_calls import GroupCalls
 from broker_trio.client.consume.received import NOT_USERS
@@ -61,7 +60,6 @@ from broker_trio.ops.diagnosis.facts import (
     TopicFacts,
 )
 from broker_trio.ops.diagnosis.lite import gather_lite
-from broker_trio.ops.diagnosis.popped import unordered_fifo_topics
 from broker_trio.wire.bodies.facts import HostFacts
 from broker_trio.wire.bodies.heartbeat import CONSUME_ACTIVELY, CONSUME_POP
 from broker_trio.wire.bodies.offsets import OffsetWrapper
@@ -475,9 +473,6 @@ class Gathering:
                 address = self._masters[queue.broker_name]
                 if (found := await self._admin.offsets.leases(facts.group, queue, address)).leases:
                     facts.reservations[queue] = found
-        with self._note_failed_check("the order of FIFO topics"):
-            lag = Lag(facts.group, queues, 0.0, {})
-            facts.unordered_fifo = await unordered_fifo_topics(self._cluster, lag)
 
     async def _observe(self, queues: list[MessageQueue]) -> None:
         """Read the offsets again after `observe_s`, and note the queues that have not moved."""

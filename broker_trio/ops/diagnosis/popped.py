@@ -10,47 +10,18 @@ level, a sentence, lines of evidence and the next command.
 """
 
 from collections.abc import Iterator
-from typing import Final
 
-from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.offsets import Lag
-from broker_trio.client.admin.problems import listed
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.diagnosis.causes import GroupCause, command, queue_text, some
 from broker_trio.ops.diagnosis.facts import GroupFacts
 from broker_trio.ops.diagnosis.stalls import LATE_S
 from broker_trio.ops.text import counted, span_text
 
-FIFO_TOPICS_MAX: Final = 32
-
-
-async def unordered_fifo_topics(cluster: Cluster, lag: Lag) -> list[str]:
-    """The FIFO topics that a group pops although it is not ordered. Raises `ClientError`."""
-    topics = sorted({queue.topic for queue, progress in lag.queues.items() if progress.is_popped})
-    fifo = []
-    for topic in topics[:FIFO_TOPICS_MAX]:
-        configs = (await cluster.admin.topics.configs(topic)).values()
-        if any(config.attributes.get("message.type") == "FIFO" for config in configs):
-            fifo.append(topic)
-    groups = (await cluster.admin.groups.configs(lag.group)).values() if fifo else ()
-    return [] if all(config.consume_message_orderly for config in groups) else fifo
-
-
-def unordered_cause(group: str, topics: list[str]) -> GroupCause:
-    text = (
-        f"the group is not ordered, so gRPC clients get the FIFO topic {listed(topics)} unordered"
-    )
-    evidence = ("consumeMessageOrderly is false",)
-    advice = command("group", "change", group, "--ordered")
-    return GroupCause("unordered_fifo", "warn", text, evidence, advice)
-
 
 def popped_queues(facts: GroupFacts) -> Iterator[GroupCause]:
-    """Report lost FIFO order, reservations that are old or at a limit, and pending retries."""
+    """Report reservations that are old or at a limit, and pending retries."""
     if facts.lite is not None:
         return
-    if facts.unordered_fifo:
-        yield unordered_cause(facts.group, facts.unordered_fifo)
     yield from _reservation_limit(facts)
     yield from _explain_old_reservations(facts)
     waiting = {

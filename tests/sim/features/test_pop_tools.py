@@ -10,15 +10,13 @@ from broker_trio.cli.group.command import lag_table, queues_table
 from broker_trio.metrics.collector import Identity, MetricsCollector
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.route import MessageQueue
-from broker_trio.model.topic import TopicConfig
-from broker_trio.ops.doctor.groups import group_findings
 from broker_trio.ops.views.groups import lag_to_json
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.heartbeat import ConsumerData, HeartbeatData
 from broker_trio.wire.frames.command import Serialize
 from broker_trio.wire.pop.bodies import QueryAssignment, QueueAssignments, RequestMode
 from broker_trio.wire.records.record import decode_records
-from tests.sim.admin_calls import TARGET, asking, only, why, words
+from tests.sim.admin_calls import only, why
 from tests.sim.auto_pair import auto_pair
 from tests.sim.clients import client
 from tests.sim.features.poppers import popping
@@ -133,20 +131,6 @@ async def test_why_finds_members_that_do_not_pop(cluster):
             await popper.name("c", "d")
             await trio.sleep(5)
         assert "pop nothing" in only(await why(cluster, "G"), "stuck_member", "fail").text
-
-
-@simulated(6)
-async def test_doctor_names_an_unordered_group_of_a_fifo_topic_without_lag(cluster):
-    async with popping(cluster) as popper, client(cluster, "tool") as mq:
-        cluster.parts("b0").topics.put(TopicConfig("T", 1, 1, attributes={"message.type": "FIFO"}))
-        await popper.ack(*await popper.pop())
-        await popper.name("c")
-        (finding,) = await group_findings(asking(mq), TARGET)
-        assert "the group is not ordered" in str(finding)
-        assert (
-            words(only(await why(cluster, "G"), "unordered_fifo", "warn"))
-            == "group change G --ordered"
-        )
 
 
 @simulated(7, brokers=2)
