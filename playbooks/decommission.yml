@@ -17,6 +17,7 @@
     decommission_quiet_s: 5 # seconds without a new message before the pair is stopped
     decommission_abandon: [] # topics whose messages may be lost, as -e '{"decommission_abandon": ["audit"]}'
     decommission_give_back: false # true ends a drain instead: producers may write to the pair again
+    decommission_reorder: false # true moves ordering keys even if later messages may overtake unread ones
     # Computed:
     decommission_seconds: "{{ decommission_timeout | broker_trio.cluster.play_amount('decommission_timeout') }}"
     silence_subject: "pair {{ pair }}"
@@ -76,6 +77,8 @@
         program: "{{ broker_program }}"
         broker_name: "{{ pair }}"
         state: "{{ 'open' if decommission_give_back | bool else 'drained' }}"
+        move_keys: true
+        even_with_messages: "{{ decommission_reorder | bool }}"
         quiet_for: 0 # delayed messages still come due, and are waited for below
       delegate_to: "{{ asking_host }}"
       run_once: true

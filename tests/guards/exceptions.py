@@ -28,7 +28,7 @@ LOSES_NOTHING = {
     ),
     **_each(
         "it holds messages back or lets them flow, and all stay stored and wanted",
-        "group pause, console pause-group, cluster drain, cluster undrain",
+        "group pause, console pause-group",
     ),
     **_each(
         "it is a server, or runs some",

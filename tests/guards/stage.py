@@ -189,6 +189,8 @@ async def read_state(cluster: Running) -> dict[str, Any]:
     state: dict[str, Any] = {}
     if (directory := cluster.rocketmq.options.folder) is not None:
         state["backups"] = sorted(await trio.Path(directory, "backups").iterdir())
+    routes = cluster.rocketmq.machines.app(NAMESERVER).table
+    state["key queues"] = routes.key_queues.count("orders")
     for name, parts in list_running(cluster.rocketmq).items():
         store = parts.store
         own: dict[str, Any] = {"first offset": store.log.min_offset, "settings": parts.live.config}

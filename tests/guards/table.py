@@ -10,7 +10,11 @@ from functools import partial
 from broker_trio.broker.transactions.history import TransactionHistory
 from broker_trio.client.admin.pairs.plans import plan_degrade
 from broker_trio.model.group import SubscriptionGroupConfig
-from broker_trio.model.message import PROPERTY_LITE_TOPIC, PROPERTY_TIMER_DELAY_SEC
+from broker_trio.model.message import (
+    PROPERTY_LITE_TOPIC,
+    PROPERTY_SHARDING_KEY,
+    PROPERTY_TIMER_DELAY_SEC,
+)
 from broker_trio.model.names import TRANS_OP_HALF_TOPIC
 from broker_trio.model.topic import TopicConfig
 from tests.guards import ways
@@ -86,6 +90,18 @@ def playbook(subject: str, what: str, way: Way, grow: Step | None, **more: objec
 
 async def send_order(cluster: Running) -> str:
     return await cluster.send("orders", b"x", queue=1, broker=MASTER)
+
+
+async def send_keyed(cluster: Running) -> None:
+    await cluster.send("orders", b"x", queue=1, broker=MASTER, **{PROPERTY_SHARDING_KEY: "o-17"})
+
+
+async def send_keyed_audit(cluster: Running) -> None:
+    await cluster.send("audit", b"x", broker=MASTER, **{PROPERTY_SHARDING_KEY: "o-17"})
+
+
+async def drain_master(cluster: Running) -> None:
+    await cluster.admin.statistics.let_write(MASTER, writable=False, moves_keys=True)
 
 
 async def catch_up(cluster: Running) -> None:
@@ -211,6 +227,7 @@ async def send_draft(cluster: Running) -> None:
 # -- the table ------------------------------------------------------------------------------------
 
 CHATS = {"prepare": (add_chats,)}
+KEYED = {"prepare": (send_keyed,)}
 LETTERS = {"prepare": (add_letters,), "is_spared": does_one_letter_wait}
 TIMER = {"prepare": (partial(add_timer, message_id="FIRST"),), "is_spared": does_one_timer_wait}
 GIVEN_UP = {"prepare": (partial(add_given_up, message_id="FIRST"),), "is_spared": is_one_undecided}
@@ -234,6 +251,13 @@ GUARDED = [
     *command("topic change", "chats --attributes +lite.topic.expiration=60", send_chat, **CHATS),
     *command("topic create", "orders --queues 1", send_order),
     *command("topic create", "chats --lite --lite-expiration 1h", send_chat, **CHATS),
+    *command("topic change", "orders --queues 8", send_keyed, **KEYED),
+    *command("topic change", f"orders --perm r --broker {SINGLE}", send_keyed, **KEYED),
+    *command(
+        "topic create", f"audit --broker {SINGLE}", send_keyed_audit, prepare=(send_keyed_audit,)
+    ),
+    *command("cluster drain", SINGLE, send_keyed, **KEYED),
+    *command("cluster undrain", MASTER, send_keyed, prepare=(drain_master, send_keyed)),
     *command("group delete", "billing", send_order),
     *command("group change", "billing --disable", send_order),
     *command("group bar", "billing orders", send_order),
@@ -276,6 +300,7 @@ GUARDED = [
     console(
         "create-topic", send_chat, {"topic": "chats", "kind": "lite", "expiration": "1h"}, **CHATS
     ),
+    console("create-topic", send_keyed, {"topic": "orders", "queues": "8"}, **KEYED),
     console("reset-offset", move_back, {**ORDERS, "to": "last"}),
     console("reset-offset", send_chat, {"group": "bots", "topic": "chats", "to": "last"}, **CHATS),
     console("skip-message", move_back, {**ORDERS, "broker": MASTER, "queue": "1", "offset": "1"}),
@@ -294,6 +319,21 @@ GUARDED = [
     ),
     playbook(
         "topics.yml", "fewer queues", ways.declare_with_limit(name="orders", queues=1), send_order
+    ),
+    playbook(
+        "topics.yml", "more queues", ways.declare_with_limit(name="orders", queues=8), send_keyed,
+        **KEYED,
+    ),
+    playbook(
+        "topics.yml", "a further broker", ways.declare_with_limit(name="audit", queues=1),
+        send_keyed_audit, prepare=(send_keyed_audit,),
+    ),
+    playbook(
+        "decommission.yml", "the drain moves keys",
+        ways.declare(
+            "rmq_write_perm", broker_name=SINGLE, state="drained", move_keys=True, quiet_for=0
+        ),
+        send_keyed,
     ),
     playbook(
         "topics.yml", "lite topics expire sooner",

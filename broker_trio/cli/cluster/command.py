@@ -7,6 +7,7 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from broker_trio.cli.cluster.config import config
+from broker_trio.cli.cluster.drain import drain, undrain
 from broker_trio.cli.cluster.free import free
 from broker_trio.cli.cluster.holdings import holdings
 from broker_trio.cli.cluster.pending import pending
@@ -21,7 +22,6 @@ from broker_trio.cli.common.output import (
     print_table,
 )
 from broker_trio.cli.common.watch import Moved, Watch, WatchOptions, show, watch_command
-from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.statistics import Summary
 from broker_trio.model.parse.sizes import bytes_text
 from broker_trio.ops.connection.run import ClusterTarget, run
@@ -39,9 +39,11 @@ def cluster() -> None:
 
 
 cluster.add_command(config)
+cluster.add_command(drain)
 cluster.add_command(free)
 cluster.add_command(holdings)
 cluster.add_command(pending)
+cluster.add_command(undrain)
 
 
 @cluster.command("list")
@@ -194,38 +196,3 @@ def in_short(found: dict[str, str]) -> list[tuple[str, str]]:
         ("behind the log", behind),
     ]
     return [(name, str(value)) for name, value in rows if value is not None]
-
-
-@cluster.command()
-@click.argument("broker", type=BrokerName())
-@cluster_command
-def drain(*, broker: str, target: ClusterTarget, as_json: bool) -> None:
-    """Stop producers from writing to BROKER.
-
-    Removes its write permission at every nameserver; consumers keep reading.
-
-    The broker stays drained until `undrain`, or until it registers a change with the nameservers.
-    """
-    let_write(target, broker, writable=False, as_json=as_json)
-
-
-@cluster.command()
-@click.argument("broker", type=BrokerName())
-@cluster_command
-def undrain(*, broker: str, target: ClusterTarget, as_json: bool) -> None:
-    """Let producers write to BROKER again."""
-    let_write(target, broker, writable=True, as_json=as_json)
-
-
-def let_write(target: ClusterTarget, broker: str, *, writable: bool, as_json: bool) -> None:
-    """Drain a broker or end that; an unknown name is refused before anything is changed."""
-
-    async def work(cluster: Cluster) -> dict[str, int]:
-        await cluster.admin.brokers.masters(broker=broker)
-        return await cluster.admin.statistics.let_write(broker, writable=writable)
-
-    found = run(target, work, changes=True)
-    what = "accepts messages again" if writable else "accepts no new messages"
-    rows = [(f"{address}:", f"{count} topics changed") for address, count in found.items()]
-    tree = {"broker": broker, "writable": writable, "topics": found}
-    print_result(tree, f"{broker} {what}", *fact_lines(rows), as_json=as_json)

@@ -94,7 +94,7 @@ class Confirmation:
             text = f"{found}; {note}" if note and loss.messages else str(found)
             # No limit can bound the loss of queues that would accept messages which nobody reads.
             is_limited = not loss.unreadable or self.max_unread is not None
-            unread = loss.deletion.unread if is_limited else None
+            unread = loss.unread_at_risk if is_limited else None
             self.ask(text, {**about, "loss": loss}, unread=unread, is_counted=not loss.uncounted)
             if self.yes and not self.as_json:
                 click.echo(f"accepted: {found}", err=True)
@@ -209,7 +209,7 @@ def deleting_command(command: F) -> F:
         "--max-unread",
         type=click.IntRange(0),
         metavar="N",
-        help="Refuse, even with --yes, if more than N unread messages would be lost.",
+        help="Refuse, even with --yes, if more than N unread messages would be lost or overtaken.",
     )
     return cast("F", max_unread(confirmed_command(call)))
 

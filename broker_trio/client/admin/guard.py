@@ -1,6 +1,7 @@
-"""Refuses changes that would lose messages, unless the caller accepts the loss.
+"""Refuses changes that would lose messages or their order, unless the caller accepts the loss.
 
     fewer read queues, no read permission    ─┐                  ┌─ none, or accepted ─▶ the change
+    other write queues, a drain               │                  │
     a topic or a group deleted                ├─▶ count ─▶ Loss ─┤
     a group disabled, forbidden, moved ahead  ┘                  └─ else ─▶ LossRefused
 
@@ -40,6 +41,7 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
     - `unread`: by group, how many of the messages it has not consumed.
     - `unreadable`: queues that producers would send to, and that no consumer can read.
     - `pending`: by kind, the delayed messages, timers and transactions that are not delivered yet.
+    - `reordered`: by topic, unread messages that later ones of their key could overtake.
     - `uncounted`: brokers that did not respond, with the reason.
     - `deletion`: the topic's messages and the pending work, as every command counts a deletion.
     """
@@ -52,11 +54,23 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
     uncounted: dict[str, str] = {}
     pending: dict[str, int] = {}
     deletion: Deletion = Deletion()
+    reordered: dict[str, int] = {}
 
     @property
     def is_nothing(self) -> bool:
-        """Whether the change loses no message."""
-        return not any((self.messages, self.members, self.unreadable, self.uncounted, self.pending))
+        """Whether the change loses no message, and no order."""
+        lost = (self.messages, self.members, self.unreadable, self.uncounted, self.pending)
+        return not (any(lost) or self.reordered)
+
+    @property
+    def unread_at_risk(self) -> int:
+        """The figure that `--max-unread` limits: unread messages that are deleted or overtaken."""
+        return max(self.deletion.unread, sum(self.reordered.values()))
+
+    def with_reordered(self, other: "Loss") -> "Loss":
+        """Return this loss with the lost order of `other`, and the uncounted brokers of both."""
+        loss = msgspec.structs.replace(self, reordered=other.reordered)
+        return loss.with_uncounted(other.uncounted)
 
     def with_pending(self, other: "Loss") -> "Loss":
         """Return this loss with the pending work of `other`, and the uncounted brokers of both."""
@@ -75,6 +89,7 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
             or self.deletion.exceeds(confirmed.deletion)
             or self.unreadable > confirmed.unreadable
             or self.members > confirmed.members
+            or any(n > confirmed.reordered.get(topic, 0) for topic, n in self.reordered.items())
         )
 
     def text(self, held: str) -> str:
@@ -85,6 +100,11 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
             parts.append(
                 f"{self.unreadable} queues would be writable, but no consumer can read them"
             )
+        parts += [
+            f"ordering keys of topic {topic} would move, so later messages could overtake {count} "
+            "unread ones (pause its producers, and let its groups catch up)"
+            for topic, count in self.reordered.items()
+        ]
         return "; ".join([*parts, *describe_uncounted(self.uncounted)])
 
 

@@ -13,6 +13,8 @@ from typing import NamedTuple, final
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers
+from broker_trio.client.admin.guard import Loss, must_count, refuse
+from broker_trio.client.admin.loss.moved_keys import MovedKeys
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.client.routes.calls import Calls, number_of
@@ -128,25 +130,48 @@ class Statistics:
         body = "".join(f"{name}={value}\n" for name, value in changes.items()).encode()
         await self._calls.ask(address, RequestCode.UPDATE_BROKER_CONFIG, body=body)
 
-    async def let_write(self, broker_name: str, *, writable: bool) -> dict[str, int]:
+    async def let_write(
+        self,
+        broker_name: str,
+        *,
+        writable: bool,
+        moves_keys: bool = False,
+        accept_loss: bool | Loss = False,
+        dry_run: bool = False,
+    ) -> dict[str, int]:
         """Let producers write to a broker, or not, at every nameserver.
 
         It lasts until the broker registers a change. Returns the number of changed topics by
         nameserver. Raises `DoneInPart`.
+
+        The broker keeps its ordering keys, whose sends raise meanwhile. With `moves_keys` they go
+        to other brokers, until a call with `writable` and `moves_keys` brings them back. That
+        raises `LossRefused` while keys have unread messages, unless `accept_loss` allows it.
         """
+        if moves_keys and must_count(accept_loss):
+            moved = MovedKeys(self._calls, self._nameservers, self._brokers)
+            topics = await moved.list_drained_topics(broker_name, is_undone=writable)
+            loss = await moved.count(topics, waits=not dry_run)
+            refuse(loss, "", confirmed=accept_loss)
+        if dry_run:
+            return {}
 
         async def one(address: str) -> int:
             if writable:
                 response = await self._calls.ask(
                     address,
                     RequestCode.ADD_WRITE_PERM_OF_BROKER,
-                    AddWritePermOfBrokerRequestHeader(broker_name=broker_name),
+                    AddWritePermOfBrokerRequestHeader(
+                        broker_name=broker_name, moves_keys=moves_keys or None
+                    ),
                 )
                 return number_of(response, "addTopicCount", 0)
             response = await self._calls.ask(
                 address,
                 RequestCode.WIPE_WRITE_PERM_OF_BROKER,
-                WipeWritePermOfBrokerRequestHeader(broker_name=broker_name),
+                WipeWritePermOfBrokerRequestHeader(
+                    broker_name=broker_name, moves_keys=moves_keys or None
+                ),
             )
             return number_of(response, "wipeTopicCount", 0)
 

@@ -18,6 +18,7 @@ from broker_trio.client.admin.asking import Asked, ask_each, left_alone
 from broker_trio.client.admin.brokers import Brokers, headless
 from broker_trio.client.admin.guard import Loss, must_count, refuse
 from broker_trio.client.admin.loss.counting import QueueCounter, ask_groups_of
+from broker_trio.client.admin.loss.moved_keys import MovedKeys
 from broker_trio.client.admin.loss.pending import PendingCounts
 from broker_trio.client.admin.loss.placement import (
     TopicPlacement,
@@ -142,6 +143,7 @@ class Topics:
         offsets = Offsets(calls, nameservers, brokers)
         counter = QueueCounter(calls, nameservers, brokers, offsets)
         self._losses = TopicLosses(offsets, PendingCounts(calls), counter)
+        self._moved_keys = MovedKeys(calls, nameservers, brokers)
 
     # -- reading ----------------------------------------------------------------------------------
 
@@ -266,7 +268,12 @@ class Topics:
         left_out = {} if broker else before.problems
         return list(
             await order.make(
-                after, attributes, accept_loss=accept_loss, dry_run=False, left_out=left_out
+                after,
+                attributes,
+                accept_loss=accept_loss,
+                dry_run=False,
+                left_out=left_out,
+                everywhere=before,
             )
         )
 
@@ -311,7 +318,12 @@ class Topics:
         order = self._changer(topic, wanted, Asked(before.only(after).answers, problems))
         left_out = {} if broker else before.problems
         return await order.make(
-            after, attributes, accept_loss=accept_loss, dry_run=dry_run, left_out=left_out
+            after,
+            attributes,
+            accept_loss=accept_loss,
+            dry_run=dry_run,
+            left_out=left_out,
+            everywhere=before,
         )
 
     async def _is_reserved(self, broker: str, address: str) -> bool:
@@ -411,7 +423,9 @@ class Topics:
                 perm = after[name].perm & ~Perm.WRITE
                 after[name] = msgspec.structs.replace(after[name], perm=perm)
         order = self._changer(topic, masters(route), before)
-        return await order.make(after, attributes, accept_loss=accept_loss, dry_run=dry_run)
+        return await order.make(
+            after, attributes, accept_loss=accept_loss, dry_run=dry_run, everywhere=everywhere
+        )
 
     async def delete(
         self, topic: str, *, accept_loss: bool | Loss = False, dry_run: bool = False
@@ -463,7 +477,7 @@ class Topics:
     def _changer(
         self, topic: str, addresses: Mapping[str, str], before: Asked[str, TopicConfig]
     ) -> TopicChanger:
-        return TopicChanger(self._calls, self._losses, topic, addresses, before)
+        return TopicChanger(self._calls, self._losses, self._moved_keys, topic, addresses, before)
 
     async def _fetch_masters_and_configs(
         self, topic: str, cluster: str, broker: str

@@ -271,7 +271,7 @@ BROKERS = (
             "`broker-trio cluster info broker-a` shows the flush backlog and the disk usage.",
         ],
         remedy="For `busy`, stop other work on that disk, or switch over if the slave's disk is faster. For `disk_full`, free space as [DiskRefusing](DiskRefusing.md) describes.",
-        if_that_fails="If other brokers have its topics, drain it with `broker-trio cluster drain broker-a`, so that producers use those. Undo that later with `broker-trio cluster undrain broker-a`.",
+        if_that_fails="If other brokers have its topics, drain it with `broker-trio cluster drain broker-a --keep-keys`, so that producers use those. Undo that later with `broker-trio cluster undrain broker-a`.",
         checked_at="3m",
         fires=[{f'brokertrio_store_refused_total{{{BROKER},reason="busy"}}': "0+5x20"}],
         silent={f'brokertrio_store_refused_total{{{BROKER},reason="too_large"}}': "0+5x20"},
@@ -408,7 +408,7 @@ BROKERS = (
             "The panel *Responses by code* shows the response code, and the producer's exception has the broker's explanation.",
             DOCTOR,
         ],
-        remedy="If the producer is at fault, create its topic, grant its permission or raise its quota. If the broker is at fault and others have its topics, drain it with `broker-trio cluster drain broker-a`, and undo that after the repair with `broker-trio cluster undrain broker-a`.",
+        remedy="If the producer is at fault, create its topic, grant its permission or raise its quota. If the broker is at fault and others have its topics, drain it with `broker-trio cluster drain broker-a --keep-keys`, and undo that after the repair with `broker-trio cluster undrain broker-a`.",
         checked_at="6m",
         fires=[
             {

@@ -59,7 +59,7 @@ options:
     description: Minutes after its last send at which a lite topic is deleted, read or not; -1 for never. Needs I(lite).
     type: int
     default: -1
-  even_with_messages: {description: Make the change even if messages become unreadable., type: bool, default: false}
+  even_with_messages: {description: Make the change even if messages become unreadable or lose their order., type: bool, default: false}
   max_unread:
     description: Make the change only if it loses at most this many unread messages. Needs release 0.12.0 on the hosts.
     type: int
@@ -230,7 +230,7 @@ class Topic(Declared):
 
     def run_create(self, *options):
         hours = self.params["retention_hours"]
-        words = ["topic", "create", self.params["name"], *options]
+        words = ["topic", "create", self.params["name"], *options, *self.consent_options()]
         result = self.cli.ask(*words, *self.retention_options())
         if hours is None or not result.lacks_option:
             self.cli.checked(result, words)
@@ -239,6 +239,13 @@ class Topic(Declared):
             self.cli.must(*words, "--attributes", "+reserve.time=%d" % hours)
         else:
             self.cli.must(*words)
+
+    def consent_options(self):
+        """The options that accept moved ordering keys, when the topic is put on a further broker."""
+        limit = self.params["max_unread"]
+        if limit is not None:
+            return ["--yes", "--max-unread", str(limit)]
+        return ["--yes"] if self.params["even_with_messages"] else []
 
     def change(self, verb, *options):
         limit = self.params["max_unread"]

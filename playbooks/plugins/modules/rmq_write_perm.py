@@ -31,6 +31,13 @@ options:
     description: With I(state=drained), wait until the broker has got no message for this many seconds; 0 does not wait.
     type: int
     default: 5
+  move_keys:
+    description:
+      - Run the command once for all nameservers, even if each shows the wanted permission, so that the broker's ordering keys move too.
+      - That is refused while keys have unread messages.
+    type: bool
+    default: false
+  even_with_messages: {description: With I(move_keys) move them even if later messages may overtake unread ones., type: bool, default: false}
   timeout: {description: Seconds after which the module fails if the drained broker still gets messages., type: int, default: 90}
 """
 
@@ -109,6 +116,8 @@ def main():
             "state": {"type": "str", "choices": ["open", "drained"], "default": "open"},
             "quiet_for": {"type": "int", "default": 5},
             "timeout": {"type": "int", "default": 90},
+            "move_keys": {"type": "bool", "default": False},
+            "even_with_messages": {"type": "bool", "default": False},
         },
         supports_check_mode=True,
     )
@@ -132,10 +141,12 @@ def main():
         "before": before,
         "diff": {"before": before, "after": dict.fromkeys(before, want)},
     }
+    verb = "drain" if params["state"] == "drained" else "undrain"
+    if params["move_keys"]:
+        cli.change(params["even_with_messages"], "cluster", verb, name)
     if module.check_mode:
         module.exit_json(**result)
-    verb = "drain" if params["state"] == "drained" else "undrain"
-    for address in wrong:
+    for address in [] if params["move_keys"] else wrong:
         cli.must("cluster", verb, name, nameservers=[address])
     if params["state"] == "drained" and params["quiet_for"]:
         result["waited"] = quiet(cli, name, params["quiet_for"], params["timeout"])

@@ -66,11 +66,15 @@ def test_listing_names_the_silent_broker(cluster: Live, words: tuple[str, ...]) 
 
 def test_a_change_is_no_success_while_a_broker_has_not_taken_it(cluster: Live) -> None:
     """Exit code 1, who did, who did not; a loss that cannot be counted is asked about."""
-    for words in (("topic", "change", "orders", "--queues", "4"), ("group", "create", "billing")):
+    for words in (
+        ("topic", "change", "orders", "--read-queues", "16"),
+        ("group", "create", "billing"),
+    ):
         result = cluster.run(*words, code=1)
         assert "done on broker-a, and not on broker-b" in result.stderr
         assert "next: run the same command again" in result.stderr
-    for words in (("topic", "delete", "orders"), ("group", "delete", "billing")):
+    moves_keys = ("topic", "change", "orders", "--queues", "16")
+    for words in (("topic", "delete", "orders"), ("group", "delete", "billing"), moves_keys):
         assert "not counted: broker-b" in cluster.run(*words, code=3).stderr
 
 

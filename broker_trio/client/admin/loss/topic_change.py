@@ -10,7 +10,8 @@ more when they no longer accept messages. `accept_loss=True` leaves out both cou
 in its place, both counts may find as much as that loss, and no more.
 
 A shorter expiration of lite topics counts as a deletion of their parent, because any of them may
-have been idle for long enough.
+have been idle for long enough. A change of the write queues moves ordering keys, which
+moved_keys.py counts.
 """
 
 import shlex
@@ -29,10 +30,12 @@ from broker_trio.client.admin.guard import (
     refuse,
     unreadable_queues,
 )
+from broker_trio.client.admin.loss.moved_keys import MovedKeys
 from broker_trio.client.admin.loss.topic_loss import TopicLosses, list_all_queues
 from broker_trio.client.errors import ClientError
 from broker_trio.client.routes.calls import Calls
 from broker_trio.model.codes import RequestCode
+from broker_trio.model.key_queues import format_key_counts
 from broker_trio.model.names import TBW102
 from broker_trio.model.route import Perm
 from broker_trio.model.topic import TopicConfig
@@ -69,6 +72,12 @@ def _apply_attributes(present: TopicConfig, wanted: TopicConfig, asked: str) -> 
     return msgspec.structs.replace(wanted, attributes=attributes)
 
 
+def _plan_queues(configs: Configs) -> str | None:
+    """The key queues of a new topic, so that its first broker can announce the others."""
+    counts = {name: one.write_queue_nums for name, one in configs.items() if one.perm & Perm.WRITE}
+    return format_key_counts(counts) or None
+
+
 def _count_all(loss: Loss) -> int:
     return loss.messages + sum(loss.pending.values())
 
@@ -81,12 +90,14 @@ class TopicChanger:
         self,
         calls: Calls,
         losses: TopicLosses,
+        moved_keys: MovedKeys,
         topic: str,
         masters: Mapping[str, str],
         before: Asked[str, TopicConfig],
     ) -> None:
         self._calls = calls
         self._losses = losses
+        self._moved_keys = moved_keys
         self._topic = topic
         self._masters = masters
         self._before = before
@@ -99,11 +110,13 @@ class TopicChanger:
         accept_loss: bool | Loss,
         dry_run: bool,
         left_out: Mapping[str, ClientError] = {},
+        everywhere: Asked[str, TopicConfig],
     ) -> dict[str, TopicConfig]:
         """Write each broker's configuration. Raises `LossRefused`, `DoneInPart`.
 
         `dry_run`: nothing is changed; the result is the same. `left_out` has further brokers of the
         topic that cannot be changed now. They fail only a change whose loss must be counted.
+        `everywhere` has the topic on all its brokers, also on those that stay as they are.
         """
         had = self._before.answers
         pairs = {
@@ -112,7 +125,10 @@ class TopicChanger:
             if name in had
         }
         if must_count(accept_loss):
-            await self._check(pairs, accept_loss, {**left_out, **self._before.problems})
+            moved = Loss()
+            if await self._moved_keys.would_move(self._topic, everywhere, after):
+                moved = await self._moved_keys.count([self._topic], waits=not dry_run)
+            await self._check(pairs, moved, accept_loss, {**left_out, **self._before.problems})
         if dry_run:
             return Asked(dict(after), self._before.problems).some()
         closed = {name: ids for name, pair in pairs.items() if (ids := closed_queues(*pair))}
@@ -121,7 +137,8 @@ class TopicChanger:
             for name in closed
         }
         (await self._put(fewer_to_write)).done()
-        asked = await self._put(after, attributes)
+        is_new = not (everywhere.answers or everywhere.problems)
+        asked = await self._put(after, attributes, _plan_queues(after) if is_new else None)
         if must_count(accept_loss):
             await self._undo_if_messages_arrived(
                 {name: ids for name, ids in closed.items() if name in asked.answers}, accept_loss
@@ -165,10 +182,14 @@ class TopicChanger:
     async def _check(
         self,
         pairs: Mapping[str, tuple[TopicConfig, TopicConfig]],
+        moved: Loss,
         confirmed: bool | Loss,
         uncounted: Mapping[str, ClientError],
     ) -> None:
-        """Raise `LossRefused` if the change would lose stored messages, or hide future ones."""
+        """Raise `LossRefused` if the change would lose stored messages, or hide future ones.
+
+        `moved` is the order that it would lose.
+        """
         hidden = {name: ids for name, pair in pairs.items() if (ids := hidden_queues(*pair))}
         expiring = [name for name, pair in pairs.items() if expires_sooner(*pair)]
         loss = await self._losses.of(self._topic, self._masters, hidden)
@@ -185,10 +206,13 @@ class TopicChanger:
         if hidden or expiring:
             loss = loss.with_uncounted(uncounted)
         loss = msgspec.structs.replace(
-            loss, unreadable=sum(unreadable_queues(*pair) for pair in pairs.values())
+            loss.with_reordered(moved),
+            unreadable=sum(unreadable_queues(*pair) for pair in pairs.values()),
         )
         leaves = any(new.write_queue_nums < old.write_queue_nums for old, new in pairs.values())
-        instead = "lowering only the write queues loses nothing" if leaves else ""
+        instead = (
+            "lowering only the write queues loses nothing" if leaves and moved.is_nothing else ""
+        )
         refuse(loss, held, instead, confirmed=confirmed)
 
     async def _undo_if_messages_arrived(
@@ -205,7 +229,9 @@ class TopicChanger:
             (await self._put({name: self._before.answers[name] for name in closed})).done()
             refuse(loss, f"{max(arrived, 0)} messages arrived in topic {self._topic} just now")
 
-    async def _put(self, configs: Configs, attributes: str = "") -> Asked[str, TopicConfig]:
+    async def _put(
+        self, configs: Configs, attributes: str = "", planned: str | None = None
+    ) -> Asked[str, TopicConfig]:
         async def one(name: str) -> TopicConfig:
             config = configs[name]
             present = self._before.answers.get(name)
@@ -222,6 +248,7 @@ class TopicChanger:
                 topic_sys_flag=config.topic_sys_flag,
                 order=config.order,
                 attributes=changes or None,
+                planned_queues=planned,
             )
             await self._calls.ask(self._masters[name], RequestCode.UPDATE_AND_CREATE_TOPIC, header)
             return config

@@ -313,12 +313,12 @@ async def test_a_silent_broker_is_left_as_it_is_and_named(
     await cluster.admin.groups.put(SubscriptionGroupConfig("billing"))
     silence(cluster, monkeypatch, "broker-b")
     admin = cluster.admin
-    assert list(await admin.topics.change("orders", {"perm": 4}, dry_run=True)) == ["broker-a"]
+    assert list(await admin.topics.change("orders", {"order": True}, dry_run=True)) == ["broker-a"]
     changes = {"retry_max_times": 3}
     assert list(await admin.groups.change("billing", changes, dry_run=True)) == ["broker-a"]
     for order in (
-        admin.topics.change("orders", {"perm": 4}),
-        admin.topics.put(TopicConfig("orders", 2, 2)),
+        admin.topics.change("orders", {"order": True}),
+        admin.topics.put(TopicConfig("orders", 2, 1)),
         admin.groups.change("billing", changes),
         admin.groups.put(SubscriptionGroupConfig("billing")),
     ):

@@ -1,0 +1,72 @@
+"""`broker-trio cluster drain` and `undrain`: take a broker from producers, and give it back."""
+
+import click
+
+from broker_trio.cli.common.confirmation import Confirmation, deleting_command
+from broker_trio.cli.common.names import BrokerName
+from broker_trio.cli.common.output import fact_lines, print_result
+from broker_trio.client.admin.admin import Admin
+from broker_trio.client.admin.problems import NoSuchBroker
+from broker_trio.ops.actions.consent import Consent
+
+keep_keys_option = click.option(
+    "--keep-keys",
+    is_flag=True,
+    help="Move no ordering key. Sends with the keys of a drained broker fail.",
+)
+
+
+@click.command()
+@click.argument("broker", type=BrokerName())
+@keep_keys_option
+@deleting_command
+def drain(*, broker: str, keep_keys: bool, confirmation: Confirmation) -> None:
+    """Stop producers from writing to BROKER.
+
+    Removes its write permission at every nameserver; consumers keep reading. The broker stays
+    drained until `undrain`, or until it registers a change with the nameservers.
+
+    Its ordering keys go to the other brokers until `undrain`, which is refused while keys have
+    unread messages. With --yes this also frees the keys of a broker that is lost for good.
+    """
+    _let_write(confirmation, broker, writable=False, moves_keys=not keep_keys)
+
+
+@click.command()
+@click.argument("broker", type=BrokerName())
+@keep_keys_option
+@deleting_command
+def undrain(*, broker: str, keep_keys: bool, confirmation: Confirmation) -> None:
+    """Let producers write to BROKER again.
+
+    Its ordering keys come back, which is refused while keys have unread messages.
+    """
+    _let_write(confirmation, broker, writable=True, moves_keys=not keep_keys)
+
+
+def _let_write(
+    confirmation: Confirmation, broker: str, *, writable: bool, moves_keys: bool
+) -> None:
+    async def give(admin: Admin, consent: Consent) -> dict[str, int]:
+        await _require_known(admin, broker)
+        return await admin.statistics.let_write(
+            broker, writable=writable, moves_keys=moves_keys, **consent
+        )
+
+    found, loss = confirmation.carry_out(give, {"broker": broker})
+    what = "accepts messages again" if writable else "accepts no new messages"
+    rows = [(f"{address}:", f"{count} topics changed") for address, count in found.items()]
+    tree = confirmation.tree({"broker": broker, "writable": writable, "topics": found}, loss)
+    mark = "dry run: " if confirmation.dry_run else ""
+    print_result(tree, f"{mark}{broker} {what}", *fact_lines(rows), as_json=confirmation.as_json)
+
+
+async def _require_known(admin: Admin, broker: str) -> None:
+    """Raise `NoSuchBroker` unless the broker has a master, or is away and has key queues."""
+    try:
+        await admin.brokers.masters(broker=broker)
+    except NoSuchBroker:
+        for topic in await admin.topics.names():
+            if broker in ((await admin.topics.route(topic)).key_queues or {}):
+                return
+        raise
