@@ -31,10 +31,12 @@ from broker_trio.cli.sim import command
 from broker_trio.cli.sim.command import sim
 from broker_trio.cli.sim.many import run_once, sums
 from broker_trio.client.admin import dead_letters
+from broker_trio.client.admin.loss import moved_keys
 from broker_trio.client.errors import NotDurable
 from broker_trio.client.produce.delivery import Deliveries
 from broker_trio.client.produce.incomplete import IncompleteSends
 from broker_trio.model.codes import ResponseCode
+from broker_trio.namesrv.routes.key_queues import KeyQueueTable
 from broker_trio.sim.checkers.verdict import Violation, WrongFigure
 from broker_trio.sim.scenarios.mixed import group, model, run
 from broker_trio.sim.scenarios.mixed.draw import FEATURES, StepDrawer, draw_plan
@@ -305,6 +307,37 @@ def a_group_starts_with_its_first_member(patch):
     patch.setattr(GroupCreations, "find_start", lambda *_: None)
 
 
+KEYS_AT_TWO_BROKERS = """
+    broker-a is a single broker
+    add broker-b
+    a member joins billing: ordered pull, filter *
+    wait for all repairs, and check
+    the members of billing stop
+    send 6 tagged red, with one ordering key; handlers succeed
+    wait until all sends have ended
+    kill -9 of the master (broker-b), for 30 s
+    wait 3 s
+    send 6 tagged red, with one ordering key; handlers succeed
+"""
+KEYS_AND_NEW_QUEUES = """
+    broker-a is a single broker
+    a member joins billing: ordered pull, filter *
+    the members of billing stop
+    send 6 tagged red, with one ordering key; handlers succeed
+    wait until all sends have ended
+    add two queues
+    send 6 tagged red, with one ordering key; handlers succeed
+"""
+
+
+def nameservers_forget_an_absent_broker(patch):
+    patch.setattr(KeyQueueTable, "keep", lambda *_: None)
+
+
+def no_check_sees_a_key(patch):
+    patch.setattr(moved_keys, "PROPERTY_SHARDING_KEY", "no message has this")
+
+
 def a_slave_takes_no_settings(patch):
     patch.setattr(LiveSettings, "adopt", lambda *_: None)
 
@@ -432,6 +465,8 @@ def no_sender_waits(patch):
         (a_late_send_gets_apache_s_code, REPLACED_UNDER_SPRING, "I46"),
         (no_repeat_is_looked_up, LOSING_RESPONSES, "I62"),
         (no_repeat_is_looked_up, REPEATING_UNMARKED, "I62"),
+        (nameservers_forget_an_absent_broker, KEYS_AT_TWO_BROKERS, "I68"),
+        (no_check_sees_a_key, KEYS_AND_NEW_QUEUES, "I68"),
         (no_sender_waits, FLOODING, "I55"),
         (a_stop_refuses_no_pull, STOPPING, "I56"),
     ],

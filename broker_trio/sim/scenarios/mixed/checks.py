@@ -12,6 +12,7 @@ The invariants, with the constants that name them here, are:
     I53  CONFIRMED   an operator's change that has succeeded stays in effect
     I54  REPLICATED  a master and its slave agree while the slave is in sync
     I62  STORED_ONCE a broker does not store the repeat of a send again
+    I68              an ordering key does not move while it has unread messages (key_order.py)
 
 A wrong figure (I48) is only noted, so that the run goes on and delivery is judged to its end.
 """

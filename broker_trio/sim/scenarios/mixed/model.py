@@ -26,6 +26,7 @@ import trio
 
 from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.scenarios.mixed.group import ModelGroup, ModelMessage
+from broker_trio.sim.scenarios.mixed.key_order import KeyOrder
 from broker_trio.sim.scenarios.mixed.steps import (
     EVERY_TAG,
     ConsumerKind,
@@ -55,6 +56,7 @@ class DeliveryModel:
         self.messages: dict[str, ModelMessage] = {}
         self.groups: dict[str, ModelGroup] = {}
         self.violations: list[Violation] = []  # raised later: a client catches a handler's errors
+        self.key_order = KeyOrder(self.groups, self.violations)
         self.is_under_fault = False
         self.queues = 2  # of the topic, at each broker
         self.deliveries = 0

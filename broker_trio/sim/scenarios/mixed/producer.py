@@ -35,6 +35,7 @@ OTHER_TOPIC: Final = "other"
 OTHER_BYTES: Final = 8_000
 GAP_S: Final = 0.05
 SPRING_EVERY: Final = 3
+ORDERING_KEYS: Final = ("joe", "lea", "max")  # They are on both brokers, or move with more queues.
 DELAY_LEVEL: Final = 2
 DELAY_S: Final = {MessageForm.DELAYED: 4.9, MessageForm.TIMER: 7.0}  # a little less than they wait
 TRANSACTIONS: Final = (MessageForm.COMMITTED, MessageForm.ROLLED_BACK, MessageForm.CHECKED)
@@ -42,6 +43,10 @@ TRANSACTIONS: Final = (MessageForm.COMMITTED, MessageForm.ROLLED_BACK, MessageFo
 
 class FailedBlock(Exception):
     """Ends the block of a transaction, before or after its work is done."""
+
+
+def _choose_key(message: ModelMessage) -> str:
+    return ORDERING_KEYS[int(message.name.removeprefix("m")) % len(ORDERING_KEYS)]
 
 
 def _note_receipt(message: ModelMessage, receipt: Receipt, *, is_delayed: bool) -> None:
@@ -129,6 +134,11 @@ class MixedProducer:
         else:
             receipt = await self._send(message, form)
             _note_receipt(message, receipt, is_delayed=form in DELAY_S)
+            if message.lite_topic is not None:
+                self._model.key_order.note_receipt(message.lite_topic, message, receipt.broker_name)
+            elif form is MessageForm.KEYED:
+                queue = f"queue {receipt.queue_id} of {receipt.broker_name}"
+                self._model.key_order.note_receipt(_choose_key(message), message, queue)
 
     async def _send(self, message: ModelMessage, form: MessageForm) -> Receipt:
         due = datetime.fromtimestamp(read_true_clock_ms() / 1_000 + DELAY_S.get(form, 0) + 0.1, UTC)
@@ -137,7 +147,7 @@ class MixedProducer:
             message.name,
             tag=message.tag,
             lite_topic=message.lite_topic,
-            ordering_key="customer" if form is MessageForm.KEYED else None,
+            ordering_key=_choose_key(message) if form is MessageForm.KEYED else None,
             delay=DelayLevel(DELAY_LEVEL) if form is MessageForm.DELAYED else None,
             at=due if form is MessageForm.TIMER else None,
         )

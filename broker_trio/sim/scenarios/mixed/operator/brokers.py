@@ -14,12 +14,10 @@ from typing import Final, final
 import trio
 
 from broker_trio.client.admin.loss.holdings import AllHoldings
-from broker_trio.model.codes import RequestCode
 from broker_trio.sim.scenarios.mixed.members import PAUSE_S
 from broker_trio.sim.scenarios.mixed.operator.desk import OperatorDesk
 from broker_trio.sim.scenarios.mixed.operator.tables import TableOperator
 from broker_trio.sim.scenarios.mixed.steps import BROKERS, TOPIC, ConsumerKind
-from broker_trio.wire.headers.route import WipeWritePermOfBrokerRequestHeader
 
 DRAIN_POLLS: Final = 4
 DRAIN_POLL_S: Final = 3.0
@@ -55,13 +53,9 @@ class BrokerOperator:
             return
         for name in cluster.in_service:
             await self._desk.wait_for_broker(name)
-        await self._desk.insist(
-            partial(self._permit, RequestCode.WIPE_WRITE_PERM_OF_BROKER, broker)
-        )
+        await self._permit(broker, writable=False)
         if not await self._drains(broker):  # It still holds something, so it stays in service.
-            await self._desk.insist(
-                partial(self._permit, RequestCode.ADD_WRITE_PERM_OF_BROKER, broker)
-            )
+            await self._permit(broker, writable=True)
             return
         hosts = cluster.order_hosts(broker)
         names = [copy.name for copy in await cluster.read_host(hosts[0], TOPIC)]
@@ -83,11 +77,11 @@ class BrokerOperator:
         for host in reversed(hosts):
             await cluster.stop(host)
 
-    async def _permit(self, code: RequestCode, broker: str) -> None:
-        """Withdraw or restore a broker's write permission, at every nameserver."""
-        header = WipeWritePermOfBrokerRequestHeader(broker_name=broker)
-        for address in self._cluster.nameserver_addresses:
-            await self._desk.client.session.calls.ask(address, code, header)
+    async def _permit(self, broker: str, *, writable: bool) -> None:
+        """Drain a broker or end that, at every nameserver."""
+        let_write = self._desk.admin.statistics.let_write
+        change = partial(let_write, broker, writable=writable, moves_keys=True)
+        await self._desk.insist(partial(self._desk.move_keys, change))
 
     async def _drains(self, broker: str) -> bool:
         """Return whether the broker's holdings are empty at two polls in a row."""

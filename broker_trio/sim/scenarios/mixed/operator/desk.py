@@ -10,11 +10,12 @@ removed.
 
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
-from typing import Final, final
+from typing import Final, TypeVar, final
 
 import trio
 
 from broker_trio.client.admin.admin import Admin
+from broker_trio.client.admin.guard import Loss, LossRefused
 from broker_trio.client.connect import Client
 from broker_trio.client.errors import ClientError
 from broker_trio.model.codes import RequestCode
@@ -25,6 +26,7 @@ from broker_trio.sim.scenarios.mixed.members import MixedMembers
 from broker_trio.sim.scenarios.mixed.model import MOVING, DeliveryModel
 from broker_trio.sim.scenarios.mixed.producer import MixedProducer
 
+T = TypeVar("T")
 INSIST_S: Final = 150.0
 
 
@@ -70,6 +72,24 @@ class OperatorDesk:
             await self.faults.wait_for_repairs()
             await trio.sleep(1.0)
             deadline = deadline or trio.current_time() + INSIST_S
+
+    async def move_keys(self, change: Callable[..., Awaitable[T]]) -> T:
+        """Make a change, which gets `accept_loss`. If keys have unread messages, accept that count.
+
+        As the refusal advises, the producer pauses first. Raises `ClientError`.
+        """
+        try:
+            return await change(accept_loss=False)
+        except LossRefused as refusal:
+            if not refusal.loss.reordered or refusal.loss.uncounted:
+                raise
+        await self.producer.finish()
+        try:
+            return await change(accept_loss=False)
+        except LossRefused as refusal:
+            counted = Loss(reordered=refusal.loss.reordered)
+        self.model.key_order.accept_reordering()
+        return await change(accept_loss=counted)
 
     async def require_masters(self) -> None:
         """Raise `ClientError` unless all masters are registered, as a command needs them."""

@@ -83,8 +83,8 @@ class TableOperator:
             changes = {"read_queue_nums": queues, "write_queue_nums": queues}
             is_parent = topic == TOPIC and self._model.has_lite_topics
             attributes = "+message.type=LITE" if is_parent else ""
-            created = await self._desk.admin.topics.create(topic, changes, attributes=attributes)
-            self._desk.require_all(created)
+            create = partial(self._desk.admin.topics.create, topic, changes, attributes=attributes)
+            self._desk.require_all(await self._desk.move_keys(create))
 
     async def _publish_topics(self) -> None:
         await self._change(self._create_topics)
