@@ -109,6 +109,7 @@ class ConsumerForwarder:
         self._back_off_until = NEVER
         if self._leads:
             self._locks.inherit()
+        self._locks.has_switched_over = is_switchover and not self._leads
         self._locks.expect_switchover(expected=self._leads and is_switchover)
         self._has_work.set()
 

@@ -6,7 +6,7 @@ A lock ends when it is released or has not been renewed for 60 s. A client renew
 trusts its lock for 30 s, so two clients never both rely on one. The holders are saved and
 replicated before a grant is answered (lock_holders.py). After a restart or a failover each keeps
 its lock for `INHERITED_S`, unless it renews it. At a switchover the former master hands over its
-locks with their ages. Only a master that may write grants or renews such a lock.
+locks with their ages. Only the master grants or renews such a lock.
 
 Our client also locks queues without being orderly, to hand them over at a rebalance. Its client id
 then ends in `HANDOVER_SUFFIX`, and its lock also ends when it leaves the group. The other members
@@ -35,7 +35,7 @@ from broker_trio.wire.bodies.lock import (
 from broker_trio.wire.replication import HandedLock
 
 LOCK_S: Final = 60.0
-INHERITED_S: Final = 35.0  # a little longer than a client trusts a lock of the former master
+INHERITED_S: Final = 40.0  # A replaced master renews until its lease ends, and clients trust 30 s.
 EXPIRE_S: Final = 20.0  # between two scans for expired locks, which must not be inherited
 LOCKS_MAX: Final = 100_000  # of all groups together
 QUEUES_PER_REQUEST_MAX: Final = 10_000
@@ -53,6 +53,8 @@ class Lock(NamedTuple):
 
 class LockingRole(Protocol):
     """Says whether this broker may grant locks. See broker/role.py."""
+
+    leads: bool
 
     def is_master(self) -> bool: ...
 
@@ -86,6 +88,7 @@ class Locks:
         self._swept = float("-inf")
         self._sweep_at = SWEEP_MIN
         self.awaits_switchover = False
+        self.has_switched_over = False  # whether this replica has given up its role on purpose
         self.is_member = is_member
         self._holders = holders
         self._role = role
@@ -144,8 +147,7 @@ class Locks:
         body = decode_lock_request(command.body, command.serialize)
         _check(body)
         is_orderly = _is_orderly(body.client_id)
-        if is_orderly:
-            self._role.check_master()
+        needs_confirmation = is_orderly and not self._is_sure_master()
         now = self._clock.monotonic()
         refused = self.refused
         locked = [
@@ -159,7 +161,7 @@ class Locks:
                 f"{self.held} queues are locked, limit {self.locks_max} (LOCKS_MAX)",
             )
         group = body.consumer_group
-        if is_orderly and group in self._changed_groups:
+        if needs_confirmation or (is_orderly and group in self._changed_groups):
             self._grants += 1
             self._unconfirmed[group] = self._grants
         self._save_holders()
@@ -169,6 +171,19 @@ class Locks:
             return self._respond_when_confirmed(group, response)
         return response
 
+    def _is_sure_master(self) -> bool:
+        """Raise `Refused` on a slave. Return False on a master that may not write just now.
+
+        It may be paused for a switchover, or have been replaced. A confirmation tells them apart.
+        """
+        try:
+            self._role.check_master()
+        except Refused:
+            if not self._role.leads:
+                raise
+            return False
+        return True
+
     def _respond_when_confirmed(self, group: str, response: Response) -> Later:
         assert self._confirmer is not None
         grant = self._unconfirmed[group]
@@ -176,7 +191,12 @@ class Locks:
         confirmed = self._confirmer.respond_when_confirmed(response, is_start=True)
 
         async def later() -> Response | Parked:
-            result = await confirmed()
+            try:
+                result = await confirmed()
+            except Refused:
+                if not self.has_switched_over:
+                    raise
+                result = response  # The new master gets this lock with all the others.
             if self._unconfirmed.get(group) == grant:
                 del self._unconfirmed[group]
             return result

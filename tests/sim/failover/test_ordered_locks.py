@@ -71,3 +71,15 @@ async def test_a_slave_without_a_master_grants_no_lock_of_which_the_master_would
     await pair.end("a")
     await trio.sleep(15)
     assert await rival.lock() == ResponseCode.NO_PERMISSION
+
+
+@simulated(5)
+async def test_a_replaced_master_renews_no_lock_that_its_successor_will_give_away(world: World):
+    pair, holder, _ = await with_members(world)
+    await trio.sleep(10)
+    assert await holder.lock() is True
+    for other in ("b", *pair.nameserver_names):
+        world.network.cut("a", other)
+    await until(pair.parts("b").role.is_master)
+    await trio.sleep(INHERITED_S - TRUST_S)  # A renewal until then ends before the inherited lock.
+    assert await holder.lock() == ResponseCode.SERVICE_NOT_AVAILABLE
