@@ -109,7 +109,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: RetentionEatsUnread
-        expr: "(max by (cluster, node_id, topic, consumer_group) (rocketmq_consumer_lag_latency_milliseconds) > on (cluster, node_id) group_left () 0.8 * min by (cluster, node_id) (rocketmq_storage_message_reserve_time_milliseconds) and on (cluster, node_id) sum by (cluster, node_id) (increase(brokertrio_store_expired_files_total[6h])) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"RetentionEatsUnread\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
+        expr: "(max by (cluster, node_id, topic, consumer_group) (rocketmq_consumer_lag_latency_milliseconds) > on (cluster, node_id) group_left () 0.8 * min by (cluster, node_id) (rocketmq_storage_message_reserve_time_milliseconds) and on (cluster, node_id) sum by (cluster, node_id) (increase(brokertrio_store_expired_files_total[6h])) > 0 unless on (cluster, node_id) min by (cluster, node_id) (last_over_time(brokertrio_store_keeps_unread[135s])) == 1) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"RetentionEatsUnread\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 10m
         labels: {severity: page}
         annotations:
@@ -121,6 +121,21 @@ groups:
           panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-lag?viewPanel=212824{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
           runbook: broker-trio runbook RetentionEatsUnread
           runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}RetentionEatsUnread{{ end }}"
+          symptoms: broker-trio runbook Symptoms
+          symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
+      - alert: GroupHoldsLog
+        expr: "(max by (cluster, node_id, topic, consumer_group) (brokertrio_store_kept_expired) > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"GroupHoldsLog\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Group {{ $labels.consumer_group }} keeps the commit log of {{ $labels.node_id }} beyond its retention"
+          description: "Nothing newer expires, so the disk fills. If the group is abandoned, delete it: broker-trio group delete {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          next: "broker-trio group why {{ $labels.consumer_group | reReplaceAll \"'\" `'\"'\"'` | reReplaceAll `(?s)^.*[^\\w@%+=:,./-].*$` \"'$0'\" }}"
+          dashboard: bt-broker
+          panel: "Disk shortages"
+          panel_url: "{{ with $externalLabels.grafana }}{{ . }}/d/bt-broker?viewPanel=285060{{ with $labels.cluster }}&var-cluster={{ urlquery . }}{{ end }}{{ end }}"
+          runbook: broker-trio runbook GroupHoldsLog
+          runbook_url: "{{ with $externalLabels.runbooks }}{{ . }}GroupHoldsLog{{ end }}"
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: PopLeasesNearLimit

@@ -175,9 +175,29 @@ tests:
       - {series: "rocketmq_consumer_lag_latency_milliseconds{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"billing\"}", values: "9000000x100"}
       - {series: "rocketmq_storage_message_reserve_time_milliseconds{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "10000000x100"}
       - {series: "brokertrio_store_expired_files_total{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",cause=\"age\"}", values: "0x100"}
+      - {series: "rocketmq_consumer_lag_latency_milliseconds{cluster=\"c\",node_type=\"broker\",node_id=\"keeping\",instance=\"k1\",topic=\"orders\",consumer_group=\"billing\"}", values: "9000000x100"}
+      - {series: "rocketmq_storage_message_reserve_time_milliseconds{cluster=\"c\",node_type=\"broker\",node_id=\"keeping\",instance=\"k1\"}", values: "10000000x100"}
+      - {series: "brokertrio_store_expired_files_total{cluster=\"c\",node_type=\"broker\",node_id=\"keeping\",instance=\"k1\",cause=\"age\"}", values: "0+1x100"}
+      - {series: "brokertrio_store_keeps_unread{cluster=\"c\",node_type=\"broker\",node_id=\"keeping\",instance=\"k1\"}", values: "1x100"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"RetentionEatsUnread\",alertstate=\"firing\"})"
         eval_time: 15m
+        exp_samples: []
+  - name: "GroupHoldsLog fires"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_store_kept_expired{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"billing\"}", values: "1x100"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"GroupHoldsLog\",alertstate=\"firing\"})"
+        eval_time: 12m
+        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
+  - name: "GroupHoldsLog is silent"
+    interval: 15s
+    input_series:
+      - {series: "brokertrio_store_kept_expired{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",topic=\"orders\",consumer_group=\"billing\"}", values: "1x5 stale"}
+    promql_expr_test:
+      - expr: "count by (severity) (ALERTS{alertname=\"GroupHoldsLog\",alertstate=\"firing\"})"
+        eval_time: 12m
         exp_samples: []
   - name: "PopLeasesNearLimit fires"
     interval: 15s
