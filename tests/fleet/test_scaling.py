@@ -85,6 +85,19 @@ def test_drained_pair_is_given_back_to_producers(small: Small) -> None:
     assert set(small.holdings("broker-a")["writable"].values()) == {True}
 
 
+def test_decommission_moves_the_keys_of_unread_messages_only_if_told_to(small: Small) -> None:
+    small.program("group", "change", GROUP, "--ordered", "--yes")
+    refused = small.play("decommission", good=False, decommission_timeout=1, **DECOMMISSION)
+    assert "overtake" in refused.failures
+    assert set(small.holdings("broker-a")["writable"].values()) == {True}
+    accepted = small.play(
+        "decommission", good=False, decommission_timeout=1, decommission_reorder=True, **DECOMMISSION
+    )
+    assert "It stays drained" in accepted.failures
+    small.program("group", "change", GROUP, "--concurrent", "--yes")
+    small.play("decommission", pair="broker-a", decommission_give_back=True)
+
+
 def test_decommission_stops_an_empty_pair_and_keeps_its_files(small: Small) -> None:
     small.program("consume", KEPT, "--group", GROUP)
     _, play = small.rehearsed("decommission", **DECOMMISSION)

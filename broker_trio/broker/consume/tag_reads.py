@@ -144,7 +144,7 @@ class TagReads:
     def _plan_pull(
         self, queue: GroupQueue, view: TagView, reader: TagReader, offset: int
     ) -> SortedPull | None:
-        if self._is_only_looking(queue):
+        if self._is_only_looking(queue) and not view.tags.has_only(reader.tags):
             return None
         committed = self._offsets.query_chosen(*queue)
         passed_to = max(offset, 0) if committed == NONE else committed

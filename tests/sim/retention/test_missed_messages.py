@@ -63,7 +63,9 @@ async def test_tag_that_has_not_caught_up_keeps_its_messages_while_the_group_is_
     hanging = await Member(cluster, "hanging", filter=BOTH, handle_s=60, drain_s=0).joined()
     await hanging.stop()
     assert not await expire_all(cluster)
-    assert sorted(await run_member(cluster, "new", BOTH)) == shop.tagged("refunded")
+    assert set(await run_member(cluster, "new", BOTH)) == set(shop.tagged("refunded"))
+    await trio.sleep(15)  # An interrupted handler may have left a retry.
+    await run_member(cluster, "again", BOTH)
     assert await expire_all(cluster)
 
 

@@ -86,6 +86,9 @@ class Rig:
     async def find_waiter(self, end):
         return SLOW if await self.find_unread(end) else None
 
+    async def note_deleting(self, _end):
+        """No tag has missed a message."""
+
     async def ask_other_log(self):
         return self.other_log
 

@@ -93,7 +93,7 @@ argument_specs:
       broker_disk_full:
         type: str
         default: refuse
-        description: Whether age and a disk that is 85 % full delete unread messages and dead letters, or the broker keeps them and refuses sends on such a disk.
+        description: Whether age and a full disk delete unread messages and dead letters, or a disk that is 85 % full refuses sends.
       broker_delete_unread:
         type: bool
         default: false
