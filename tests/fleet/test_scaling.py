@@ -91,10 +91,14 @@ def test_decommission_moves_the_keys_of_unread_messages_only_if_told_to(small: S
     assert "overtake" in refused.failures
     assert set(small.holdings("broker-a")["writable"].values()) == {True}
     accepted = small.play(
-        "decommission", good=False, decommission_timeout=1, decommission_reorder=True, **DECOMMISSION
+        "decommission",
+        good=False,
+        decommission_timeout=1,
+        decommission_reorder=True,
+        **DECOMMISSION,
     )
     assert "It stays drained" in accepted.failures
-    small.program("group", "change", GROUP, "--concurrent", "--yes")
+    small.program("group", "change", GROUP, "--unordered", "--yes")
     small.play("decommission", pair="broker-a", decommission_give_back=True)
 
 

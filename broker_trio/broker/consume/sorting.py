@@ -124,10 +124,10 @@ class TagMatcher:
                 return Fate.WAITS
             is_missed = False
             for tag in self.find_tags(record):
-                if offset >= stops.get(tag, end):
-                    is_missed |= tag in wanted
-                elif offset >= states[tag].starts.get(queue_id, 0):
-                    return Fate.FILTERED  # That tag has had it.
+                stop = stops.get(tag, end)
+                if states[tag].has_had(queue_id, offset, stop):
+                    return Fate.FILTERED
+                is_missed |= tag in wanted and offset >= stop
             return Fate.DELIVERED if is_missed else Fate.FILTERED
 
         missed = self.sort(got, judge)

@@ -20,6 +20,7 @@ are saved and replicated with the group's offsets (table.py), so both are always
 
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Annotated, Final, NamedTuple, Protocol, final
 
@@ -30,6 +31,7 @@ from broker_trio.model.subscription import ALL, TAG, SubscriptionData
 SEPARATE_MAX: Final = 100  # A filter with more tags counts as one tag.
 UNSELECTED_MAX: Final = 128  # tags of one topic
 EXPRESSIONS_MAX: Final = 16  # SQL92 among those; each is tried on every missed message
+GIVEN_BACK_MAX: Final = 256  # single messages of a tag in one queue
 TOPIC_CHARS_MAX: Final = 200_000  # of a group's tags in one topic, as `TagState.weight` estimates
 
 Offset = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
@@ -65,6 +67,13 @@ def split_filter(subscription: SubscriptionData) -> list[Tag]:
     return [Tag(topic, TAG, name) for name in names]
 
 
+class GivenBack(NamedTuple):
+    """Between a tag's stop and `end`, it has missed only these messages, which were popped."""
+
+    end: Offset
+    offsets: tuple[Offset, ...]
+
+
 class TagState(msgspec.Struct, array_like=True, omit_defaults=True):
     """The offsets of one tag, by queue id. It is stored as an array: new fields go at the end."""
 
@@ -72,12 +81,35 @@ class TagState(msgspec.Struct, array_like=True, omit_defaults=True):
     is_selected: bool = False  # by a member, when the group last had members
     starts: dict[int, Offset] = {}  # 0 in other queues
     stops: dict[int, Offset] = {}  # In other queues the tag follows the group's offset.
+    given_back: dict[int, GivenBack] = {}
 
     @property
     def weight(self) -> int:
         """About how many characters it takes when it is saved."""
         offsets = len(self.starts) + len(self.stops)
+        offsets += sum(len(one.offsets) for one in self.given_back.values())
         return 30 + len(self.tag.topic) + len(self.tag.expression) + 20 * offsets
+
+    def has_had(self, queue_id: int, offset: int, stop: int) -> bool:
+        """Whether the tag has got a message that it selects, if it has come as far as `stop`."""
+        if offset < stop:
+            return offset >= self.starts.get(queue_id, 0)
+        given = self.given_back.get(queue_id)
+        return given is not None and offset < given.end and offset not in given.offsets
+
+    def give_back(self, queue_id: int, offset: int) -> bool:
+        """Let a stopped tag miss one earlier message. Return whether that is new."""
+        stop = self.stops[queue_id]
+        if offset >= stop and not self.has_had(queue_id, offset, stop):
+            return False
+        end, offsets = self.given_back.get(queue_id, (stop, ()))
+        *kept, last = sorted({offset, *(one for one in offsets if one >= stop)})
+        if len(kept) < GIVEN_BACK_MAX:
+            self.given_back[queue_id] = GivenBack(max(end, stop), (*kept, last))
+        else:  # From the last one on, all messages come again.
+            self.given_back[queue_id] = GivenBack(last, tuple(kept))
+        self.stops[queue_id] = min(stop, offset)
+        return True
 
 
 class SavedTags(msgspec.Struct, array_like=True, omit_defaults=True):
@@ -155,7 +187,7 @@ class TopicTags:
         if from_first and (everything is None or everything.starts):
             return TagState(tag, stops={number: one.start for number, one in queues.items() if one})
         if everything is not None:
-            return TagState(tag, starts=dict(everything.starts), stops=dict(everything.stops))
+            return msgspec.structs.replace(deepcopy(everything), tag=tag, is_selected=False)
         return TagState(tag, starts={number: one.stop for number, one in queues.items() if one})
 
     def make_room(self, weight: int, kept: Collection[Tag]) -> list[TagState] | None:
@@ -184,9 +216,14 @@ class TopicTags:
         """Stop the tags at this offset, unless they stopped earlier. Return whether any did now."""
         has_changed = False
         for tag in tags:
-            stops = self.states[tag].stops
-            if stops.get(queue_id, offset + 1) > offset:
-                stops[queue_id] = offset
+            state = self.states[tag]
+            if state.stops.get(queue_id, offset + 1) > offset:
+                state.stops[queue_id] = offset
+                has_changed = True
+            given = state.given_back.get(queue_id)
+            if given is not None and given.end > offset:  # The group has gone back.
+                earlier = tuple(one for one in given.offsets if one < offset)
+                state.given_back[queue_id] = GivenBack(offset, earlier)
                 has_changed = True
         return has_changed
 

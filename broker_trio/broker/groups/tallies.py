@@ -327,8 +327,7 @@ class GroupTallies:
         if self._has_offset(key, queue_id):
             tally = self._edit(key, queue_id)
             tally.filtered += 1
-            tally.has_filter = tally.has_gap = True
-            tally.unseen_summed += 1
+            tally.has_filter = True
 
     def note_end_of_pops(self, key: str, queue_id: int, offset: int) -> None:
         """Mark the counts after `offset` as uncertain, because the group changes from pop to pull.

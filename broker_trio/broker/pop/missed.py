@@ -8,7 +8,7 @@ A tag's stop may pass a message only when the message's reservation is confirmed
 in `QueueReservations.tag_offsets`, and journal.py saves it with `save_tag_offsets` afterwards.
 
 A reservation whose tag no member selects any more must not hold the queue or the log. It is *given
-back*: the tag is stopped before its message, which is then missed like any other.
+back*: its message is then missed like any other.
 """
 
 from collections.abc import Mapping
@@ -112,14 +112,11 @@ class PopTags:
 
     def stop_passed(self, queue: QueueReservations) -> None:
         """Stop the tags that this pop does not select, at the cursor."""
-        self._stop(queue, self.view.passed, queue.cursor)
+        for tag in self.view.passed.intersection(queue.tag_offsets):
+            queue.tag_offsets[tag] = min(queue.tag_offsets[tag], queue.cursor)
+        self._tags.stop_passed(self.view, queue.queue_id, queue.cursor)
         if self.view.tags.start_by(self.view.selected, queue.queue_id, queue.cursor):
             self._tags.save(queue.key)
-
-    def _stop(self, queue: QueueReservations, tags: frozenset[Tag], offset: int) -> None:
-        for tag in tags.intersection(queue.tag_offsets):
-            queue.tag_offsets[tag] = min(queue.tag_offsets[tag], offset)
-        self._tags.stop_passed(self.view._replace(passed=tags), queue.queue_id, offset)
 
     def require_confirmed(self) -> None:
         """Raise `Unfinished` while a crash might undo a stop, and keep what this pop passes."""
@@ -130,12 +127,11 @@ class PopTags:
         await self._confirmer.confirm_starts()
 
     def give_back(self, queue: QueueReservations, record: bytes) -> None:
-        """Let a reserved message be missed. The caller removes its reservation, unless this raises.
-
-        The tag's later messages come again with it, even those that were acknowledged.
-        """
-        tags = frozenset(self.sorter.matcher.find_tags(record))
-        self._stop(queue, tags, queue_offset_of(record))
+        """Let a reserved message be missed. Unless this raises, remove its reservation."""
+        for tag in self.sorter.matcher.find_tags(record):
+            queue.tag_offsets.pop(tag, None)
+            if self.view.tags.states[tag].give_back(queue.queue_id, queue_offset_of(record)):
+                self._tags.save_durably(queue.key)
         self.require_confirmed()
         self._tallies.note_given_back(queue.key, queue.queue_id)
 

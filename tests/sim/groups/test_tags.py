@@ -118,7 +118,7 @@ async def test_retry_waits_for_its_tag_over_a_rollback(cluster: SimCluster, mode
     await shop.send("placed")
     balance = await shop.read_balance()
     assert (balance.lag, balance.skipped) == (0, {})
-    assert balance.bounds()["done"].least <= QUEUES
+    assert balance.bounds()["done"].least <= QUEUES <= balance.bounds()["done"].most
     await old.stop()
     assert handled(old) == shop.tagged("placed")
     assert sorted(await run_member(cluster, "new", BOTH, **options)) == shop.tagged("refunded")

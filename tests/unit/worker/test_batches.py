@@ -189,7 +189,9 @@ async def test_an_overdue_batch_is_cancelled_and_comes_again_once(cluster, mode)
 
 async def test_a_retry_that_has_lost_its_handler_fails_alone(cluster, monkeypatch):
     """Both retries are an older version's, and come in one batch, as from Apache's broker."""
-    monkeypatch.setattr("broker_trio.broker.consume.group_tags.GroupTags.has_tags", lambda *_: False)
+    monkeypatch.setattr(
+        "broker_trio.broker.consume.group_tags.GroupTags.has_tags", lambda *_: False
+    )
     old, new, handled = Worker(), Worker(), []
 
     @old.handler("sales", group="g", batch_size=2, retry_delay=60)

@@ -76,6 +76,21 @@ async def test_reservation_of_a_dropped_tag_holds_neither_the_queue_nor_the_log(
         assert seen(await rig.pop(exp="blue")) == [(1, 1), (3, 1)]
 
 
+@pytest.mark.parametrize(("given_back_max", "again"), [(256, [0, 2]), (1, [0, 2, 3])])
+async def test_given_back_messages_bring_no_acknowledged_one_along(
+    autojump_clock, monkeypatch, given_back_max, again
+):
+    monkeypatch.setattr("broker_trio.broker.groups.tags.GIVEN_BACK_MAX", given_back_max)
+    async with opened() as rig:
+        rig.put(4, TAGS="blue")
+        popped = await rig.pop(exp="red || blue", invisible=1)
+        await rig.ack(popped[1], popped[3])
+        await trio.sleep(2)
+        assert await rig.pop(exp="red", poll=1) == []
+        assert rig.state.table.count == 0
+        assert seen(await rig.pop(exp="blue", poll=1)) == [(offset, 1) for offset in again]
+
+
 @pytest.mark.parametrize("tags", [("red", "noise", "blue", "red"), ("red", "blue", "noise", "red")])
 async def test_pop_stops_before_the_message_of_another_member(autojump_clock, tags):
     async with with_members(*tags) as rig:
