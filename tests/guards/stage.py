@@ -209,7 +209,11 @@ async def read_state(cluster: Running) -> dict[str, Any]:
                     for topic, config in parts.topics.table.items()
                     if not is_system_topic(topic)
                 },
-                "groups": parts.groups.table,
+                # It also notes by itself when a created group has started.
+                "groups": {
+                    group: replace(config, creation=config.creation and config.creation.log_offset)
+                    for group, config in parts.groups.table.items()
+                },
                 "barred": parts.groups.forbidden,
                 "offsets": {
                     key: offsets

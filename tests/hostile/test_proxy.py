@@ -244,11 +244,19 @@ async def test_reset_calls_count_until_their_work_has_ended(rig):
     ],
     ids=["empty", "interrupted", "large", "frame of 16 MiB"],
 )
-async def test_endless_header_block_closes_its_connection(rig, data, kind):
+async def test_endless_header_block_closes_its_connection(rig, data, kind, monkeypatch):
+    receive, decoded = connection.GrpcConnection.receive, []
+
+    def count(self, data):  # The bytes that follow an error are read too, and thrown away.
+        if self.error is None:
+            decoded.append(len(data))
+        receive(self, data)
+
+    monkeypatch.setattr(connection.GrpcConnection, "receive", count)
     rig.nursery.start_soon(pour, rig, HELLO + frames.HeadersFrame(1, b"").serialize() + data)
     await trio.sleep(10)
     assert (rig.app.stats.protocol_errors, rig.app.server.connections) == ({kind: 1}, {})
-    assert rig.app.stats.bytes_in < 150_000
+    assert 0 < sum(decoded) < 150_000
     assert await is_served(rig)
 
 

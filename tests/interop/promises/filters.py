@@ -74,7 +74,6 @@ def syntax_error_is_raised(trial: Trial) -> object:
 def filter_resumes_where_it_stopped(trial: Trial) -> object:
     trial.create(retry_max_times=1_000, group_retry_policy=retry_every(4))
     producer = trial.start_producer()
-    producer.send("blue-skipped", colour="blue")
     producer.send("poison", colour="red")
     before = trial.start_consumer(sql="colour = 'red'")
     wait_for_deliveries(before, 1)

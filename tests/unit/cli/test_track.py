@@ -93,19 +93,21 @@ def test_track_finds_the_namespace_that_a_java_trace_leaves_out(cluster: Live) -
 
 def test_consume_with_a_tag_leaves_the_other_tags_to_the_group(cluster: Live) -> None:
     def consume(*options: str) -> str:
-        return cluster.run("consume", "tagged", "--group", "paying", *options).stdout
+        return cluster.run("consume", "payments", "--group", "paying", *options).stdout
 
-    cluster.run("topic", "create", "tagged", "--queues", "1")
+    cluster.run("topic", "create", "payments", "--queues", "1")
     with blocking.connect(cluster.nameservers) as mq:
-        with mq.subscribe("tagged", group="paying", filter="new || paid"):
+        with mq.subscribe("payments", group="paying", filter="new || paid"):
             pass
         for tag in ("new", "paid", "noise", "new", "paid"):
-            mq.send("tagged", tag, tag=tag)
+            mq.send("payments", tag, tag=tag)
         assert consume("--no-commit", "--tag", "noise") == "noise\n"
         assert consume("--tag", "paid") == "paid\npaid\n"
         assert consume("--tag", "new", "--count", "1") == "new\n"
-        mq.send("tagged", "last", tag="paid")
-        with mq.subscribe("tagged", group="paying", filter="new || paid", ordered=True) as messages:
+        mq.send("payments", "last", tag="paid")
+        with mq.subscribe(
+            "payments", group="paying", filter="new || paid", ordered=True
+        ) as messages:
             for body in (b"new", b"last"):
                 with messages.handling(next(messages)) as message:
                     assert message.body == body
