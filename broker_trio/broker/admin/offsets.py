@@ -212,7 +212,16 @@ class OffsetAdmin:
             in_flight=balance.in_flight if is_popped else None,
             waiting=balance.retry_leases if is_popped else None,
             lag=balance.lag,
+            missed=self._count_missed(group, queue_id, balance, progress.pull_offset) or None,
         )
+
+    def _count_missed(self, group: str, queue_id: int, balance: Balance, passed_to: int) -> int:
+        tags = self._offsets.tags.find(group, balance.topic)
+        if tags is None or not balance.unselected_tags:
+            return 0
+        first = self._store.queues.min_offset(balance.topic, queue_id)
+        stop = min(tags.find_stops(queue_id).values(), default=passed_to)
+        return max(min(balance.filtered, passed_to - max(stop, first)), 0)
 
     def _with_undelivered(
         self, progress: OffsetWrapper, group: str, queue: MessageQueue

@@ -35,6 +35,7 @@ FILTER_CHARS_MAX: Final = 200
 
 Wanted = frozenset[int] | str | None
 """A filter: tag codes, an SQL92 expression, or None for all messages."""
+TagCode = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 CauseNumber = Annotated[int, msgspec.Meta(ge=0, lt=len(SKIP_CAUSES))]
 
 
@@ -51,7 +52,7 @@ class FilteredRange(NamedTuple):
 
     begin: Offset
     end: Offset
-    selector: tuple[int, ...] | str | None
+    selector: tuple[TagCode, ...] | str | None
 
 
 class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
@@ -315,7 +316,7 @@ class QueueTally(msgspec.Struct, array_like=True, omit_defaults=True):
 def _shorten(wanted: Wanted) -> tuple[int, ...] | str | None:
     """Return a filter as `FilteredRange` keeps it."""
     if isinstance(wanted, frozenset):
-        return tuple(sorted(wanted)) if len(wanted) <= FILTER_CODES_MAX else None
+        return tuple(sorted(wanted)) if 0 < len(wanted) <= FILTER_CODES_MAX else None
     return wanted if wanted is not None and len(wanted) <= FILTER_CHARS_MAX else None
 
 

@@ -256,7 +256,9 @@ class TopicTags:
 
     def clamp(self, queue_id: int, end: int) -> bool:
         """Lower the offsets beyond the end of a queue that was cut. Return whether there were."""
-        self.readers.pop(queue_id, None)
+        readers = self.readers.get(queue_id, {})
+        for number in [number for number, one in readers.items() if one.end > end]:
+            del readers[number]
         has_changed = False
         for state in self.states.values():
             for offsets in (state.starts, state.stops):

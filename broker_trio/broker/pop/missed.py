@@ -15,6 +15,7 @@ from collections.abc import Mapping
 from typing import Final, final
 
 from broker_trio.broker.confirming import ChangeConfirmer
+from broker_trio.broker.consume.filter_waits import ReadQueue
 from broker_trio.broker.consume.group_tags import GroupTags, TagView, has_retries
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.consume.sorting import MessageSorter, join_codes
@@ -115,6 +116,12 @@ class PopTags:
         for tag in self.view.passed.intersection(queue.tag_offsets):
             queue.tag_offsets[tag] = min(queue.tag_offsets[tag], queue.cursor)
         self._tags.stop_passed(self.view, queue.queue_id, queue.cursor)
+        if (wait := self.view.wait) is not None:  # Another member may have taken what waited.
+            wait.note_read(ReadQueue(queue.topic, queue.queue_id), queue.cursor)
+            if not queue.ready:
+                wait.note_read(
+                    ReadQueue(queue.topic, queue.queue_id, is_redelivery=True), CAUGHT_UP
+                )
         if self.view.tags.start_by(self.view.selected, queue.queue_id, queue.cursor):
             self._tags.save(queue.key)
 

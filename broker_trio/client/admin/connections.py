@@ -319,8 +319,10 @@ class Connections:
         if copy.topic == SCHEDULE_TOPIC:
             return track._replace(verdict="retrying", detail=f"{attempt} is not due yet")
         lag = await self._offsets.lag(group, copy.topic)
-        if judge(copy, lag, None, await self._broker_of(copy)).place > copy.queue_offset:
-            return track._replace(verdict="consumed", detail=f"at {attempt}")
+        names = await self._broker_of(copy)
+        if judge(copy, lag, None, names).place > copy.queue_offset:
+            consumed = track._replace(verdict="consumed", detail=f"at {attempt}")
+            return judge_passed(copy, _list_undelivered(copy, lag, names), consumed)
         return track._replace(verdict="retrying", detail=f"{attempt} is due")
 
 

@@ -35,7 +35,7 @@ TEXTS: Final[dict[type[Event], str]] = {
     PullFailed: "cannot read topic {queue.topic} at {queue.broker_name}, retrying: {cause}",
     OffsetMoved: (
         "continues " + QUEUE + " from offset {after}, not from {before}: messages were deleted, "
-        "or an operator reset the group's offset"
+        "an operator reset the group's offset, or a tag catches up with what it has missed"
     ),
     LockLost: "gave up " + QUEUE + ": {cause}",
     CommitFailed: "cannot commit its offset in " + QUEUE + ", retrying: {cause}",

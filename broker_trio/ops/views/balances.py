@@ -90,8 +90,8 @@ def list_notes(balance: Balance) -> list[str]:
         tags = ", ".join(map(repr, sorted(balance.unselected_tags)[:NAMED_TAGS_MAX]))
         more = " and others" if len(balance.unselected_tags) > NAMED_TAGS_MAX else ""
         notes.append(
-            f"no member selects {tags}{more} any more; one that does gets those of the filtered "
-            "out, until they expire"
+            f"no member selects {tags}{more} any more; such messages count as filtered out, and "
+            "still come if their tag is selected again before they expire"
         )
     return notes
 

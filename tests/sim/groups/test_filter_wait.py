@@ -41,6 +41,7 @@ async def test_deploy_that_adds_a_tag_keeps_the_order_without_any_setting(
     old, new = await join_both(cluster, *FILTERS[filters], **MODES[mode])
     await shop.send("placed", "noise", "refunded", "placed", "refunded", "noise")
     await trio.sleep(20)
+    assert (shop.wait_ratio is None) == (mode == "pop")
     await old.stop()
     await until(lambda: handled(old, new) == shop.tagged("placed", "refunded"), 30)
     assert all(body.startswith("placed") for body in old.bodies)

@@ -5,9 +5,11 @@ import trio
 from msgspec.structs import replace
 
 from broker_trio import Delivered, sql
+from broker_trio.client.admin.guard import LossRefused
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.names import pop_retry_topic_v2
+from broker_trio.model.pair import Epoch
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.views.balances import balance_text, balance_to_json
 from broker_trio.sim.cluster.cluster import SimCluster
@@ -119,6 +121,7 @@ async def test_retry_waits_for_its_tag_over_a_rollback(cluster: SimCluster, mode
     balance = await shop.read_balance()
     assert (balance.lag, balance.skipped) == (0, {})
     assert balance.bounds()["done"].least <= QUEUES <= balance.bounds()["done"].most
+    assert "consumed" not in [(await shop.track())[body] for body in shop.tagged("refunded")]
     await old.stop()
     assert handled(old) == shop.tagged("placed")
     assert sorted(await run_member(cluster, "new", BOTH, **options)) == shop.tagged("refunded")
@@ -170,6 +173,34 @@ async def test_late_commit_of_the_former_consumer_passes_no_missed_message(
         assert len((await mq.pull("g").pull(FIRST_QUEUE, 0, filter=BOTH)).messages) == 2
         await frozen.pull("g").commit(FIRST_QUEUE, late.next_offset)
     assert sorted(await run_member(cluster, "next", "refunded")) == shop.tagged("refunded")
+
+
+@simulated(19)
+async def test_new_epoch_does_not_send_a_member_back_that_catches_up(cluster: SimCluster) -> None:
+    shop = await roll_back(cluster)
+    new = await Member(cluster, "new", filter=BOTH, ordered=True, handle_s=1).joined()
+    await until(lambda: new.got)
+    shop.parts.offsets.enter(Epoch(7, "0" * 32), shop.parts.store.queues.max_offset)
+    await trio.sleep(40)
+    await new.stop()
+    assert sorted(new.bodies) == shop.tagged("refunded")
+
+
+@simulated(20)
+async def test_keys_stay_in_their_queues_while_a_tag_has_missed_messages(
+    cluster: SimCluster,
+) -> None:
+    await Shop(cluster).create()
+    await run_member(cluster, "first", BOTH, ordered=True)
+    for tag in ("refunded", "placed"):
+        await send(cluster, numbered(3), tag=tag, ordering_key="k")
+    await run_member(cluster, "old", "placed", ordered=True)
+    async with client(cluster, "operator") as mq:
+        more = {"read_queue_nums": 8, "write_queue_nums": 8}
+        with pytest.raises(LossRefused, match="could overtake 3 "):
+            await mq.admin.topics.change(TOPIC, more)
+        await run_member(cluster, "new", BOTH, ordered=True)
+        await mq.admin.topics.change(TOPIC, more)
 
 
 @simulated(17)

@@ -181,11 +181,11 @@ class MovedKeys:
             bounds = TopicOffset(max(low, 0), max(high, low, 0), 0)
             # Without any group, all messages wait for the first one.
             stored = bounds.max_offset - bounds.min_offset
-            unread = max((below(lag, queue, bounds) for lag in lags), default=stored)
+            unread = max((_count_unread(lag, queue, bounds) for lag in lags), default=stored)
             if is_all_keyed or await self._has_keys(queue, address, bounds, unread):
                 counted.unread[queue] = unread + (0 if queue_id else unclaimed)
             elif ordered:
-                counted.unread[queue] = max(below(lag, queue, bounds) for lag in ordered)
+                counted.unread[queue] = max(_count_unread(lag, queue, bounds) for lag in ordered)
             if queue in counted.unread and bounds.max_offset:
                 counted.ends[queue] = bounds.max_offset
 
@@ -205,6 +205,12 @@ class MovedKeys:
                 if PROPERTY_SHARDING_KEY in message.properties:
                     return True
         return False
+
+
+def _count_unread(lag: Lag, queue: MessageQueue, bounds: TopicOffset) -> int:
+    """The group's lag, and what a tag that is rolled back may get when it is deployed again."""
+    progress = lag.queues.get(queue)
+    return below(lag, queue, bounds) + (0 if progress is None else progress.missed or 0)
 
 
 def _report_absent(route: TopicRouteData, led: Collection[str]) -> dict[str, NoRoute]:
