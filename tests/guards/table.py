@@ -240,7 +240,8 @@ LOST_MASTER = {
         **SLAVE_FROZEN,
     },
 }
-SHORTER = "[store]\nretention_hours = 0\n"
+NO_RETENTION = 'retention_hours = 0\nwhen_disk_full = "delete"'
+SHORTER = f"[store]\n{NO_RETENTION}\n"
 TINY_DISK = 'disk_used_ratio_delete = 0.01\ndisk_used_ratio_force = 0.01\nwhen_disk_full = "delete"'
 ORDERS = {"group": "billing", "topic": "orders"}
 
@@ -349,7 +350,7 @@ GUARDED = [
         ways.declare("rmq_group", name="billing", enabled=False), send_order, prepare=(catch_up,),
     ),
     playbook(
-        "brokers.yml", "a shorter retention", ways.configure("retention_hours = 0"), add_segment,
+        "brokers.yml", "a shorter retention", ways.configure(NO_RETENTION), add_segment,
         **BOTH_REPLICAS,
     ),
     playbook(
