@@ -133,14 +133,22 @@ class PopTags:
     async def _confirm(self) -> None:
         await self._confirmer.confirm_starts()
 
-    def give_back(self, queue: QueueReservations, record: bytes) -> None:
-        """Let a reserved message be missed. Unless this raises, remove its reservation."""
-        for tag in self.sorter.matcher.find_tags(record):
+    def give_back(self, queue: QueueReservations, record: bytes) -> bool:
+        """Let a reserved message be missed, and return whether its reservation may now be removed.
+
+        It has to wait until its tags' stops are saved, or their latest messages would come again.
+        """
+        tags = self.sorter.matcher.find_tags(record)
+        saved = self.view.tags.find_stops(queue.queue_id)
+        if any(queue.tag_offsets.get(tag, 0) > saved[tag] for tag in tags):
+            return False
+        for tag in tags:
             queue.tag_offsets.pop(tag, None)
             if self.view.tags.states[tag].give_back(queue.queue_id, queue_offset_of(record)):
                 self._tags.save_durably(queue.key)
         self.require_confirmed()
         self._tallies.note_given_back(queue.key, queue.queue_id)
+        return True
 
     def find_stops(self, queue: QueueReservations) -> dict[Tag, int]:
         """Return how far the stopped tags have come, also where that is not saved yet."""

@@ -6,7 +6,6 @@ their parent.
 """
 
 from collections.abc import Iterable, Iterator
-from functools import partial
 from typing import Any, final
 
 import trio
@@ -18,6 +17,7 @@ from broker_trio.broker.consume.reading import ConsumerReader
 from broker_trio.broker.consume.sessions import Sessions
 from broker_trio.broker.counters import BrokerStats
 from broker_trio.broker.groups.peer_starts import PeerStarts
+from broker_trio.broker.groups.tags import Tag
 from broker_trio.broker.groups.topic_starts import TopicStarts
 from broker_trio.broker.pop.acking import AckRequests
 from broker_trio.broker.pop.choosing import QueueChooser
@@ -34,6 +34,7 @@ from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.metrics.collector import Sample, sample
 from broker_trio.model.lite import LITE_QUEUE_PREFIX
 from broker_trio.remoting.dispatch import Route, Session
+from broker_trio.wire.pop.handles import popped_topic
 
 
 @final
@@ -84,7 +85,15 @@ class BrokerPop:
         groups.on_resume.append(state.waiting.wake_all)
         sessions.on_unregister.append(state.waiting.consumer_unregistered)
         waits.on_recheck.append(state.waiting.wake)
-        state.journal.on_tag_offsets.append(partial(save_tag_offsets, tags.tags))
+        self._tags = tags.tags
+        state.journal.on_tag_offsets.append(self._save_tag_offsets)
+
+    def _save_tag_offsets(
+        self, queue: QueueReservations, confirmed: dict[Tag, int], cursor: int
+    ) -> None:
+        save_tag_offsets(self._tags, queue, confirmed, cursor)
+        if queue.ready:  # A pop may wait for this, to give a reservation back.
+            self.state.waiting.wake(queue.group, popped_topic(queue.group, queue.topic))
 
     def routes(self) -> tuple[Route[Any], ...]:
         return (*self.pops.routes(), *self.acks.routes(), *self._proxies.routes())

@@ -402,10 +402,11 @@ class PopTaker:
             attempt = _number_next_attempt(batch.wish, queue, reservation)
             self._redeliver(batch, PopDelivery(queue, reservation.offset, attempt, record))
             self._table.events["redelivered"] += 1
-        elif fate is Fate.FILTERED:
-            tags.give_back(queue, record)
+        elif fate is Fate.FILTERED and tags.give_back(queue, record):
             self._table.remove(queue, reservation.offset)
-        return fate is not Fate.WAITS
+        else:
+            return False
+        return True
 
     def _drop_lost(
         self, queue: QueueReservations, reservation: Reservation, cause: SkipCause

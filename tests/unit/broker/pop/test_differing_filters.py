@@ -76,6 +76,17 @@ async def test_reservation_of_a_dropped_tag_holds_neither_the_queue_nor_the_log(
         assert seen(await rig.pop(exp="blue")) == [(1, 1), (3, 1)]
 
 
+async def test_message_that_is_given_back_at_once_repeats_none_that_caught_up(autojump_clock):
+    async with with_missed_blue() as rig:
+        first, second = await rig.pop(exp="blue")
+        await rig.ack(first)
+        await rig.change(second, 0)
+        await trio.sleep(0.01)
+        assert await rig.pop(exp="red", poll=1) == []
+        assert rig.state.table.count == 0
+        assert seen(await rig.pop(exp="blue", poll=1)) == [(3, 1)]
+
+
 @pytest.mark.parametrize(("given_back_max", "again"), [(256, [0, 2]), (1, [0, 2, 3])])
 async def test_given_back_messages_bring_no_acknowledged_one_along(
     autojump_clock, monkeypatch, given_back_max, again
