@@ -87,6 +87,16 @@ async def test_message_that_is_given_back_at_once_repeats_none_that_caught_up(au
         assert seen(await rig.pop(exp="blue", poll=1)) == [(3, 1)]
 
 
+async def test_tag_that_is_dropped_just_after_it_caught_up_misses_nothing(autojump_clock):
+    async with with_missed_blue() as rig:
+        await rig.ack(*await rig.pop(exp="red || blue"))
+        for tag in ("blue", "red"):
+            rig.put(TAGS=tag)
+        assert seen(await rig.pop(exp="red")) == [(5, 1)]
+        await trio.sleep(1)
+        assert seen(await rig.pop(exp="blue")) == [(4, 1)]
+
+
 @pytest.mark.parametrize(("given_back_max", "again"), [(256, [0, 2]), (1, [0, 2, 3])])
 async def test_given_back_messages_bring_no_acknowledged_one_along(
     autojump_clock, monkeypatch, given_back_max, again

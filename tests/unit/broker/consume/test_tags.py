@@ -1,10 +1,11 @@
-"""Each tag of a group behaves as a group does. test_deploys.py tries that with random deploys."""
+"""Each tag of a group behaves as a group does. tests/sim/groups tries that with random deploys."""
 
 import pytest
 import trio
 from msgspec.structs import replace
 
 from broker_trio import Delivered, sql
+from broker_trio.broker.tables.saving import ChangeSaver
 from broker_trio.client.admin.guard import LossRefused
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.model.codes import RequestCode
@@ -201,6 +202,29 @@ async def test_keys_stay_in_their_queues_while_a_tag_has_missed_messages(
             await mq.admin.topics.change(TOPIC, more)
         await run_member(cluster, "new", BOTH, ordered=True)
         await mq.admin.topics.change(TOPIC, more)
+
+
+@pytest.mark.parametrize("mode", ["pull", "pop"])
+@simulated(21)
+async def test_no_read_passes_a_tag_before_its_stop_is_durable(
+    cluster: SimCluster, mode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shop = await Shop(cluster).create()
+    await run_member(cluster, "first", BOTH, **MODES[mode])
+    await shop.send("refunded", "placed")
+    save, is_saving = ChangeSaver.save, trio.Event()
+
+    async def save_late(self, log_end):
+        await is_saving.wait()
+        await save(self, log_end)
+
+    monkeypatch.setattr(ChangeSaver, "save", save_late)
+    old = await Member(cluster, "old", filter="placed", **MODES[mode]).joined()
+    await trio.sleep(1)
+    assert old.bodies == []
+    is_saving.set()
+    await until(lambda: handled(old) == shop.tagged("placed"))
+    await old.stop()
 
 
 @simulated(17)
