@@ -227,6 +227,20 @@ async def test_no_read_passes_a_tag_before_its_stop_is_durable(
     await old.stop()
 
 
+@simulated(22)
+async def test_tag_rejoins_only_behind_all_that_a_former_consumer_may_commit(
+    cluster: SimCluster,
+) -> None:
+    shop = await roll_back(cluster)
+    await shop.send("refunded", "placed")
+    tags = shop.parts.offsets.tags.find("g", TOPIC)
+    async with client(cluster, "new") as mq:
+        for offset, stops in ((0, [0]), (4, [5]), (5, [5]), (7, [])):
+            await mq.pull("g").commit(FIRST_QUEUE, offset or 5)
+            await mq.pull("g").pull(FIRST_QUEUE, offset, filter=BOTH)
+            assert list(tags.find_stops(0).values()) == stops
+
+
 @simulated(17)
 async def test_repeated_commit_of_catching_up_repeats_no_other_tag(cluster: SimCluster) -> None:
     """Java's lite pull consumer commits the offset behind its last message again and again."""
