@@ -31,7 +31,7 @@ from broker_trio.wire.pop.handles import popped_topic
 TURN_S: Final = 60  # three of the clients' rebalances
 COMPARED_MAX: Final = 16  # variants of a group; beyond that each gets a turn
 RECHECK_S: Final = 0.5  # A message that has stopped a reader is not read again any sooner.
-ABANDONED_S: Final = 45.0  # A queue no longer waits if its reader has not come back for so long.
+ABANDONED_S: Final = 45.0  # A queue's wait ends after this time without a read of it.
 
 
 class ReadQueue(NamedTuple):
@@ -131,8 +131,9 @@ class FilterWaits:
         # Members that pop, or that assign their queues themselves, take no queue from the others.
         sharing = [one for one in online.variants.values() if one.key.topics and not one.pops]
         _note_time(wait, sharing, wait_s, now)
-        is_waiting = wait_s > 0 and wait.over_since is None
-        tags = frozenset[Tag]().union(*(one.tags for one in online.variants.values() if is_waiting))
+        tags: frozenset[Tag] = frozenset()
+        if wait_s > 0 and wait.over_since is None:
+            tags = tags.union(*(one.tags for one in online.variants.values()))
         if tags != wait.tags:
             wait.tags = tags
             self._tags.revise(name)

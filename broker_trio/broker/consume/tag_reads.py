@@ -95,7 +95,7 @@ class TagReads:
         view = self._tags.view(queue.group, queue.topic, own, from_first=from_first)
         if not view.has_retries:
             own = view.tags.share(own)
-            self._tags.note_member_read(queue.group, variant, queue[1:], own)
+            self._tags.note_member_read(queue.group, variant, (queue.topic, queue.queue_id), own)
         offset = header.queue_offset
         if reader is None or reader.tags != own or not reader.begin <= offset <= reader.end:
             reader = TagReader(session, filter_hash, own, offset, offset)

@@ -108,7 +108,8 @@ class OffsetTable:
                 tallies = self._list_unknown_tallies(key)
             saved_tags = None
             if tallies:
-                saved_tags, tallies[0].tags = tallies[0].tags, None
+                saved_tags = tallies[0].tags
+                tallies[0].tags = None  # From here on, the tag table has the only copy.
             self.tags.put(key, None if saved_tags is None else TopicTags(saved_tags))
             self.tallies[key] = {tally.queue_id: tally for tally in tallies}
             self._printed_tallies.changed.add(key)

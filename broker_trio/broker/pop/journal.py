@@ -191,8 +191,9 @@ class ReservationJournal:
                 if not queue.is_dropped:
                     self._commit(queue, lowest)
             for queue, (offsets, cursor) in record.tag_offsets.items():
-                for save in () if queue.is_dropped else self.on_tag_offsets:
-                    save(queue, offsets, cursor)
+                if not queue.is_dropped:
+                    for save in self.on_tag_offsets:
+                        save(queue, offsets, cursor)
 
     def _commit(self, queue: QueueReservations, offset: int) -> None:
         with suppress(Refused):  # that table is full, and counts it; the records still hold

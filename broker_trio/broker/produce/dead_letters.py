@@ -31,7 +31,7 @@ class DeadLetterWriter:
         self._stats = stats
 
     def append(
-        self, group: str, stored_topic: str, record: bytes, cause: str, attempts: int = 0
+        self, group: str, stored_topic: str, record: bytes, cause: str, attempts: int
     ) -> None:
         """Append the copy of a record that had this many `attempts`. Raises `Refused`.
 

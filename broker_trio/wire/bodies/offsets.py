@@ -43,7 +43,7 @@ class OffsetWrapper(msgspec.Struct, frozen=True, rename="camel"):
     in_flight: int | None = None  # ours, as the next: popped messages without an ack; else None
     waiting: int | None = None  # popped messages that wait for a retry
     lag: int | None = None  # ours, since 0.9.0: the messages that the group has still to consume
-    missed: int | None = None  # ours: at most so many wait for tags that no member selects
+    missed: int | None = None  # ours: an upper bound of the messages of unselected tags
     undelivered: list[UndeliveredRange] | None = None  # ours, since 0.13.0, if one topic is named
 
     @property
