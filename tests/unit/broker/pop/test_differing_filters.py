@@ -63,6 +63,16 @@ async def test_stop_passes_a_missed_message_only_when_its_reservation_is_logged(
         assert (list(tags.find_stops(0).values()), rig.committed()) == ([2], 1)
 
 
+async def test_record_of_a_queue_that_was_dropped_since_moves_no_stop(autojump_clock):
+    async with with_missed_blue() as rig:
+        tags = rig.parts.offsets.tags.find("G", "T")
+        assert seen(await rig.pop(1, exp="red || blue")) == [(1, 1)]
+        rig.state.journal.write()
+        rig.state.table.drop(rig.state.table.find("T@G", 0))
+        await trio.sleep(1)
+        assert list(tags.find_stops(0).values()) == [0]
+
+
 async def test_reservation_of_a_dropped_tag_holds_neither_the_queue_nor_the_log(autojump_clock):
     async with with_missed_blue() as rig:
         assert seen(await rig.pop(exp="blue", invisible=1, order=True)) == [(1, 1), (3, 1)]
