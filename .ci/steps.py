@@ -123,7 +123,7 @@ def prepare_simulations(first_seed: str, mixed_seeds: int) -> Command:
 
     Each seed of `mixed` draws other features, so it gets more of them.
     """
-    sim = shlex.join([*RUN, "broker-trio", "sim"])
+    sim = shlex.join([*RUN, "python", "-m", "tests.simulator"])
     of_all = f"{sim} all --seed {first_seed} --seeds {SEEDS_OF_ALL}"
     next_seed = int(first_seed) + SEEDS_OF_ALL
     of_mixed = f"{sim} mixed --seed {next_seed} --seeds {mixed_seeds - SEEDS_OF_ALL}"

@@ -94,7 +94,7 @@ class Group:
     def inputs(self) -> tuple[str, ...]:
         """The paths in which a change voids a pass of this group."""
         if self.kind in (Kind.FIXED_SEEDS, Kind.FRESH_SEEDS):
-            return PRODUCT
+            return (*PRODUCT, "tests/simulator")
         if self._is_within("tests/fleet/"):
             return (*PRODUCT, "tests", *DEPLOYMENT)
         if self._is_within("tests/interop/", "tests/sim/", "tests/fuzz/", "tests/hostile/"):

@@ -9,9 +9,9 @@ from functools import wraps
 from inspect import signature
 from typing import Any
 
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
+from tests.simulator.cluster.cluster import SimCluster
 
 
 def simulated(

@@ -11,7 +11,7 @@ from broker_trio.ops.security.certificates import Authority
 from broker_trio.remoting.tls.network import TlsNetwork
 from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.tls import openssl
-from broker_trio.sim import tls as sim_tls
+from tests.simulator import tls as sim_tls
 
 LONG_AGO = datetime(2001, 2, 3, 12, tzinfo=UTC)
 

@@ -89,7 +89,6 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
     "bench": ("broker_trio.cli.bench.command:bench", "Measure capacity, sends and consumption."),
     "ledger": ("broker_trio.cli.ledger.command:ledger", "Prove that nothing acknowledged is lost."),
     "drill": ("broker_trio.cli.drill:drill", "Inject a fault and measure the recovery."),
-    "sim": ("broker_trio.cli.sim.command:sim", "Replay a simulated cluster run from its seed."),
     "lab": ("broker_trio.cli.lab.command:lab", "Boot local test hosts and inject faults."),
     "init": ("broker_trio.cli.init:init", "Write a secured inventory for the playbooks."),
     "bundle": ("broker_trio.cli.bundle:bundle", "Build the wheelhouse that hosts install from."),
@@ -114,7 +113,7 @@ SECTIONS: Final = {
     ),
     "Run a server": ("nameserver", "broker", "proxy", "console", "canary", "worker"),
     "Install": ("init", "secure", "bundle", "migrate", "completion"),
-    "Measure and rehearse": ("bench", "ledger", "drill", "lab", "sim"),
+    "Measure and rehearse": ("bench", "ledger", "drill", "lab"),
 }  # fmt: skip
 """The commands that `--help` lists, by heading."""
 HIDDEN: Final = frozenset(

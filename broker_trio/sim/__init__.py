@@ -1,22 +1,8 @@
-"""Simulates whole clusters in virtual time, breaks them on purpose, and checks their guarantees.
+"""Simulates machines with their disks, networks and clocks, in virtual time.
 
-Developers run the simulator with `broker-trio sim` and from tests. A *scenario* is an async
-function that starts servers and clients, injects faults, and raises if a guarantee is broken.
+The fixtures of `broker_trio.testing` run real servers on them, and so do the scenarios in
+tests/simulator. Equal seeds give equal runs.
 
-simulate.py runs a scenario in a `World` of machines (world.py) with simulated disks, networks and
-clocks. cluster/ starts the real servers there, with clients; scenarios/ breaks them; checkers/
-judge what the clients saw. Equal seeds give equal runs.
-
-A name such as I1 or I19 is an invariant of docs/internals/promises-proved.md. T1, T2, … and
-"failover rule 9" refer to docs/internals/failover-rules.md. A *planted bug* is one that a test puts
-into a broker, to prove that the checkers would find it: a scenario calls its argument `plant` with
-each broker, and the default, `sound`, puts none.
-
-The *history* is the clients' record of a run, and a *checker* tests one invariant on it after the
-run has ended. A *node* is a simulated machine. network.py defines a cut link, media.py a disk's
-platter, and promises.py a cell of the table of guarantees.
-
-A pair's modes A and B replicate asynchronously, C and D synchronously; B and D also fsync before
-they acknowledge (SYNC_FLUSH). cluster/pair_watch.py says how an epoch record is proposed and
-established.
+A *node* is a simulated machine, and a `World` (world.py) has all nodes of a run. network.py defines
+a cut link, media.py a disk's platter, and promises.py a cell of the table of guarantees.
 """

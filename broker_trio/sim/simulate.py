@@ -1,7 +1,6 @@
 """Runs a scenario that depends on nothing but its seed, in virtual time.
 
-`broker-trio sim` and the tests call `simulate`. A scenario starts machines in a simulated `World`,
-injects faults, and raises if something is wrong:
+A scenario starts machines in a simulated `World`, injects faults, and raises if something is wrong:
 
     result = simulate(4711, scenario)        async def scenario(world: World) -> T
     result.value, result.trace               equal for equal seeds, in any process

@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from broker_trio.sim.scenarios.catalogue import SCENARIOS
+from tests.simulator.scenarios.catalogue import SCENARIOS
 
 DOCS = Path(__file__).parents[2] / "docs"
 PROOF = DOCS / "internals/promises-proved.md"

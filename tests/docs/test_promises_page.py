@@ -5,10 +5,10 @@ import re
 import pytest
 import trio
 
-from broker_trio.sim.cluster.pair import MODES, mode_of
-from broker_trio.sim.scenarios.catalogue import SCENARIOS
 from broker_trio.sim.world import World
 from tests.docs.promise_tables import DOCS, PROOF, named, table_of, tables
+from tests.simulator.cluster.pair import MODES, mode_of
+from tests.simulator.scenarios.catalogue import SCENARIOS
 
 PAGE = DOCS / "operating/promises.md"
 IN_EVERY_MODE = "A change of the wall clock loses and refuses nothing"

@@ -10,7 +10,6 @@ import pytest
 from broker_trio.access.table import AccountTable
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.remoting.dispatch import Dispatcher, Request, Response
-from broker_trio.sim.scenarios.access.secured import ADMIN, APP, acl_command, user_command
 from broker_trio.wire.access import rows
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.frames.serialize import decode_header, encode
@@ -18,6 +17,7 @@ from broker_trio.wire.sends.burst import FRAME_MAX, read_burst
 from tests.fuzz.mutate import hunt, mutate
 from tests.seeds import short_and_long
 from tests.simulated import simulated
+from tests.simulator.scenarios.access.secured import ADMIN, APP, acl_command, user_command
 from tests.unit.access.rig import AS_ADMIN, AS_APP, RawConnection, pull, send, started
 
 

@@ -18,16 +18,16 @@ from broker_trio.model.pair import Fitness, MemberStatus
 from broker_trio.namesrv.pairs.probing import ReplicaProbes
 from broker_trio.namesrv.pairs.sightings import REPLICAS_MAX, Sightings
 from broker_trio.sim.clock import SimClock
-from broker_trio.sim.cluster.cluster import sound
-from broker_trio.sim.cluster.pair import LEARNER
-from broker_trio.sim.cluster.pair_operator import RISK
-from broker_trio.sim.scenarios.catalogue import silence
-from broker_trio.sim.scenarios.failover import three
-from broker_trio.sim.scenarios.failover.run import MASTER, NAMESERVERS, SLAVE, Play, perform
 from broker_trio.sim.simulate import simulate
 from broker_trio.wire.bodies import pair as bodies
 from tests.fuzz.mutate import forge, survives
 from tests.seeds import short_and_long
+from tests.simulator.cluster.cluster import sound
+from tests.simulator.cluster.pair import LEARNER
+from tests.simulator.cluster.pair_operator import RISK
+from tests.simulator.scenarios.catalogue import silence
+from tests.simulator.scenarios.failover import three
+from tests.simulator.scenarios.failover.run import MASTER, NAMESERVERS, SLAVE, Play, perform
 
 ACTION = bodies.PairAction(broker_name="p", verb="replace", follower="c" * 32, is_cut_off=True)
 NAMING = bodies.Naming(

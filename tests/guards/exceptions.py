@@ -51,7 +51,7 @@ LOSES_NOTHING = {
         """bench capacity, bench consume, bench e2e, bench produce, backup check, backup drill,
         backup step, backup.yml, capacity.yml, restore_drill.yml""",
     ),
-    **_each("it touches no cluster", "sim, init, bundle, record-run"),
+    **_each("it touches no cluster", "init, bundle, record-run"),
     **_each(
         "it installs or restarts programs, and leaves stores and their settings alone",
         """hosts.yml, nameservers.yml, proxies.yml, consoles.yml, canaries.yml, monitoring.yml,

@@ -24,11 +24,11 @@ from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.names import is_system_group, is_system_topic
 from broker_trio.model.topic import TopicConfig
 from broker_trio.namesrv.config import NameserverConfig, WitnessSection
-from broker_trio.sim.cluster.pair import is_in_sync
 from broker_trio.testing.options import NotRunning
 from broker_trio.testing.rocketmq import RocketMQ
 from broker_trio.testing.threaded import ThreadedRocketMQ, open_threaded
 from tests.ports import take_port
+from tests.simulator.cluster.pair import is_in_sync
 from tests.unit.cli.live import Live
 from tests.unit.cli.small_segments import SEGMENT, SmallSegments
 from tests.unit.client.admin.cluster import Running

@@ -14,9 +14,9 @@ from hyperframe import frame as frames
 from broker_trio.proxy.grpc import connection
 from broker_trio.proxy.grpc.call import framed
 from broker_trio.proxy.grpc.schema import pb
-from broker_trio.sim.scenarios.proxy import requests
-from broker_trio.sim.scenarios.proxy.channel import PEER_LEFT, CallBroken, GrpcChannel
 from tests.fuzz.mutate import mutate
+from tests.simulator.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy.channel import PEER_LEFT, CallBroken, GrpcChannel
 from tests.unit.proxy.rig import OK, attempts, handle_of, ids, rig
 
 __all__ = ["rig"]

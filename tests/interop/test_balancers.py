@@ -16,8 +16,6 @@ import httpx
 import pytest
 import trio
 
-from broker_trio.sim.scenarios.proxy import requests
-from broker_trio.sim.scenarios.proxy.channel import GrpcChannel, signed_by
 from tests.interop.balancers import CONFIGS, PAGE, Balancer, run_balancer
 from tests.interop.clusters import ServerProcess, listens
 from tests.interop.driver import ClientError
@@ -26,6 +24,8 @@ from tests.interop.grpc.conftest import driver_of, secure_files, secured_site, s
 from tests.interop.grpc.receiving import attempts, bodies, pushed, take, wait_for_acks
 from tests.interop.grpc.site import SECRET, SHOP, proxy_process
 from tests.ports import take_port
+from tests.simulator.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy.channel import GrpcChannel, signed_by
 from tests.speed import measure_slowness
 from tests.waiting import wait_for
 

@@ -4,7 +4,7 @@ WRITTEN = """
 import hashlib, sys
 from broker_trio import native
 from broker_trio.sim.file import SimFile
-from broker_trio.sim.scenarios.catalogue import run
+from tests.simulator.scenarios.catalogue import run
 from broker_trio.sim.stream import SimStream
 
 digest = hashlib.sha256()

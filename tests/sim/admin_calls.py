@@ -7,8 +7,8 @@ from broker_trio.client.connect import Client
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.diagnosis.causes import Diagnosis, GroupCause
 from broker_trio.ops.diagnosis.diagnose import diagnose
-from broker_trio.sim.cluster.cluster import SimCluster
 from tests.sim.clients import TOPIC, Member, client, wall_clock
+from tests.simulator.cluster.cluster import SimCluster
 
 TARGET = ClusterTarget(("ns0:9876",), 3.0)
 

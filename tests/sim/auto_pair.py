@@ -12,7 +12,6 @@ from broker_trio.metrics.collector import Identity, MetricsCollector
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.message import MessageExt
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import Node, World
 from broker_trio.wire.bodies.pair import PairAction
 from broker_trio.wire.frames.command import Command, Serialize
@@ -20,6 +19,7 @@ from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
 from broker_trio.wire.records.record import decode_record
 from tests.sim.servers import TOPIC, PairServers
+from tests.simulator.cluster.cluster import SYNC
 
 
 class AutoPair(PairServers):

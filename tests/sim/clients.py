@@ -13,8 +13,8 @@ from broker_trio.client.events import Event
 from broker_trio.model.route import MessageQueue
 from broker_trio.remoting.bridge import through
 from broker_trio.sim.clock import START_MS, SimClock
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import Node
+from tests.simulator.cluster.cluster import SimCluster
 from tests.waiting import until
 
 TOPIC = "t"

@@ -11,10 +11,10 @@ from broker_trio.client.connect import connect
 from broker_trio.client.errors import ClientError
 from broker_trio.namesrv.config import NameserverConfig, WitnessSection
 from broker_trio.remoting.bridge import through
-from broker_trio.sim.cluster.cluster import SMALL, SimCluster
 from broker_trio.sim.world import Node, World
 from broker_trio.store.config import StoreConfig
 from tests.sim.replication.replication_rig import assert_identical, wait_for
+from tests.simulator.cluster.cluster import SMALL, SimCluster
 
 TOPIC = "TopicTest"
 FOLLOW, SERVE = ClassicSection(follow="a:10911"), ClassicSection(serve=True)

@@ -1,7 +1,7 @@
 """Starts a cluster with one broker."""
 
-from broker_trio.sim.cluster.cluster import SYNC, SimCluster
 from tests.sim.admin_calls import create
+from tests.simulator.cluster.cluster import SYNC, SimCluster
 
 
 async def start_single(world, store=SYNC):

@@ -18,7 +18,6 @@ OWN_WORDS = {
 EXCEPTIONS = {
     "broker_trio/client/admin/loss/placement.py": "`name` is quoted once for all commands",
     "broker_trio/cli/doctor/runbook.py": "the name of a runbook",
-    "broker_trio/sim/": "the name of a scenario",
 }
 
 

@@ -14,8 +14,6 @@ import pytest
 import readme
 import steps
 
-from broker_trio.sim.scenarios.mixed.draw import draw_plan
-from broker_trio.sim.scenarios.mixed.steps import BrokerMode
 from tests.groups import (
     BY_NAME,
     FAILURE,
@@ -31,6 +29,8 @@ from tests.groups import (
     group_of,
 )
 from tests.selection import COLLECTED, FAST_MARKS, marks_of
+from tests.simulator.scenarios.mixed.draw import draw_plan
+from tests.simulator.scenarios.mixed.steps import BrokerMode
 
 ROOT = Path(__file__).parents[2]
 

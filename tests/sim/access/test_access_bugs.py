@@ -4,10 +4,10 @@ import pytest
 
 from broker_trio.access.table import AccountTable
 from broker_trio.broker.consume import query
-from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.scenarios.access import rotation
-from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.wire.access.rights import READ, on_topic
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.scenarios.access import rotation
+from tests.simulator.scenarios.catalogue import run
 
 
 def drops_the_old_ca_too_early(patch):

@@ -8,8 +8,6 @@ from broker_trio.model.access.policy import PolicyEntry
 from broker_trio.model.access.secret import Secret
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.sim.cluster.cluster import SYNC
-from broker_trio.sim.scenarios.access.secured import ADMIN, SecuredCluster, signer_of
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
 from broker_trio.wire.sends.forwarded import CHALLENGE, PROOF, encode_send, proof_of
@@ -17,6 +15,8 @@ from tests.sim.auto_pair import AutoPair, send_of
 from tests.sim.failover.group_members import QUEUE, Member, started
 from tests.sim.servers import TOPIC
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SYNC
+from tests.simulator.scenarios.access.secured import ADMIN, SecuredCluster, signer_of
 
 ON_TOPIC = PolicyEntry(f"Topic:{TOPIC}", ("Pub", "Sub"))
 READER = Account(

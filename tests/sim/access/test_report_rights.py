@@ -4,13 +4,13 @@ import trio
 
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.pair import Fitness, MemberStatus
-from broker_trio.sim.cluster.cluster import SYNC
-from broker_trio.sim.scenarios.access.secured import ADMIN, SecuredCluster, signer_of
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command, Serialize
 from tests.sim.auto_pair import AutoPair
 from tests.sim.failover.group_members import started
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SYNC
+from tests.simulator.scenarios.access.secured import ADMIN, SecuredCluster, signer_of
 
 
 @simulated(1)

@@ -12,8 +12,6 @@ from broker_trio.broker.address.keeper import HostAddress, keep_address
 from broker_trio.broker.app import BrokerApp
 from broker_trio.model.tls import TlsSection
 from broker_trio.namesrv.app import NameserverApp
-from broker_trio.sim import tls
-from broker_trio.sim.cluster.cluster import SYNC, SimCluster
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import Node, World
 from tests.seeds import drawn
@@ -21,6 +19,8 @@ from tests.sim.auto_pair import AutoPair, OldRoute
 from tests.sim.replication.replication_rig import wait_for
 from tests.sim.servers import ClassicServers
 from tests.simulated import simulated
+from tests.simulator import tls
+from tests.simulator.cluster.cluster import SYNC, SimCluster
 
 pytestmark = pytest.mark.medium
 

@@ -19,8 +19,6 @@ from broker_trio.model.apache_promotion import loss, safety_checks
 from broker_trio.model.errors import Refused
 from broker_trio.model.pair import Risk
 from broker_trio.model.topic import TopicConfig
-from broker_trio.sim.cluster.cluster import SMALL, SYNC
-from broker_trio.sim.cluster.pair_closing import bytes_of
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import Node, World
 from broker_trio.store.config import StoreConfig
@@ -29,6 +27,8 @@ from broker_trio.wire import classic_ha as wire
 from tests.sim.apache.classic_pair import started
 from tests.sim.servers import FOLLOW, TOPIC, ClassicServers
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SMALL, SYNC
+from tests.simulator.cluster.pair_closing import bytes_of
 
 pytestmark = pytest.mark.medium
 

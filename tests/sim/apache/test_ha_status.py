@@ -6,13 +6,13 @@ import trio
 from broker_trio.broker.config import ClassicSection
 from broker_trio.model.codes import RequestCode
 from broker_trio.remoting.dispatch import Request
-from broker_trio.sim.cluster.cluster import SMALL
 from broker_trio.sim.world import World
 from broker_trio.wire.bodies.stats import HARuntimeInfo, decode_ha_status
 from broker_trio.wire.frames.command import Command, Serialize
 from tests.sim.apache import classic_pair
 from tests.sim.servers import ClassicServers, started
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SMALL
 
 pytestmark = pytest.mark.medium
 

@@ -10,7 +10,6 @@ import random
 import pytest
 import trio
 
-from broker_trio.sim.checkers.stored import SentJournal
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store.config import TINY
 from broker_trio.store.index.file import HEADER, HEADER_BYTES, ITEM, ITEM_BYTES, SLOT, IndexHeader
@@ -26,6 +25,7 @@ from tests.sim.store.store_workload import (
     running,
     sending,
 )
+from tests.simulator.checkers.stored import SentJournal
 
 
 def kept_by_apache(disk: SimDisk) -> list[tuple[IndexHeader, bytes]]:

@@ -16,7 +16,6 @@ from broker_trio.ops.backup.bucket import lineages, shipping, turns, uploading
 from broker_trio.ops.backup.manifest import BackupDamaged
 from broker_trio.ops.errors import Failure, SafetyRefusal
 from broker_trio.sim.clock import SimClock
-from broker_trio.sim.cluster.pair_closing import bytes_of
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.simulate import simulate
 from broker_trio.wire.pop.bodies import RequestMode
@@ -26,6 +25,7 @@ from tests.sim.backup.shipping_rig import KEEP_DAYS, ShippingHost, Site
 from tests.sim.clients import TOPIC, client
 from tests.sim.retention.expiring_pair import STORE, drop_segments, start_pair
 from tests.simulated import simulated
+from tests.simulator.cluster.pair_closing import bytes_of
 from tests.unit.broker.fakes import running
 from tests.waiting import until
 

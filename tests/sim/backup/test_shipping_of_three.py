@@ -3,12 +3,12 @@
 import pytest
 
 from broker_trio.ops.backup.cluster_state import LeftToMembers
-from broker_trio.sim.cluster.pair import LEARNER
-from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE
-from broker_trio.sim.scenarios.failover.three import members_are
 from broker_trio.sim.time import until
 from tests.sim.backup.shipping_rig import Site
 from tests.sim.failover.three_replicas import play
+from tests.simulator.cluster.pair import LEARNER
+from tests.simulator.scenarios.failover.run import MASTER, SLAVE
+from tests.simulator.scenarios.failover.three import members_are
 
 pytestmark = pytest.mark.medium
 

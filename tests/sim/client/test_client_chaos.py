@@ -5,11 +5,11 @@ import trio
 
 from broker_trio.client.errors import ClientError
 from broker_trio.runtime.seams import Entropy
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
 from tests.seeds import drawn
 from tests.sim.clients import TOPIC, Member, assert_in_order, client, committed, numbered, send
+from tests.simulator.cluster.cluster import SimCluster
 from tests.waiting import until
 
 

@@ -24,10 +24,10 @@ from broker_trio.client.consumer_events import (
 )
 from broker_trio.client.errors import NoRoute
 from broker_trio.model.codes import RequestCode
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.wire.headers.offset import ResetOffsetRequestHeader
 from tests.sim.clients import TOPIC, Member, assert_in_order, client, committed, numbered, send
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
 from tests.unit.client.cancelling import cancelled_at
 from tests.waiting import until
 

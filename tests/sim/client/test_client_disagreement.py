@@ -10,12 +10,12 @@ from broker_trio.client.consumer_events import SubscriptionsDiffer
 from broker_trio.model.access.policy import PolicyEntry
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.route import MessageQueue
-from broker_trio.sim.cluster.cluster import SimCluster
-from broker_trio.sim.scenarios.access.secured import acl_command, user_command
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
 from tests.sim.clients import TOPIC, Member, client, numbered, send
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
+from tests.simulator.scenarios.access.secured import acl_command, user_command
 from tests.unit.access.rig import AS_ADMIN, AS_APP, RawConnection, started
 from tests.waiting import until
 

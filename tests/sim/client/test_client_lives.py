@@ -9,11 +9,11 @@ from broker_trio.client.consume.queues.delivered import Delivered
 from broker_trio.client.consume.queues.process_queue import Limits
 from broker_trio.client.consumer_events import TopicMissing
 from broker_trio.client.errors import ClientClosed, InvalidArgument
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import World
 from broker_trio.worker import Worker
 from tests.sim.clients import TOPIC, Member, client, committed, numbered, send
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
 from tests.waiting import until
 
 MASTER = "b0"

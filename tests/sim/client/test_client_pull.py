@@ -8,12 +8,12 @@ import trio
 
 from broker_trio.client.errors import InvalidArgument, InvalidName, NoAnswer, NoRoute, Unreachable
 from broker_trio.model.route import MessageQueue
-from broker_trio.sim.cluster.cluster import SimCluster
-from broker_trio.sim.cluster.pair import MODES, NAME, Pair
-from broker_trio.sim.cluster.pair_operator import Operator
 from broker_trio.sim.world import World
 from tests.sim.clients import TOPIC, client, numbered, send
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
+from tests.simulator.cluster.pair import MODES, NAME, Pair
+from tests.simulator.cluster.pair_operator import Operator
 from tests.unit.client.cancelling import cancelled_at
 from tests.waiting import until
 

@@ -5,10 +5,10 @@ import trio
 
 from broker_trio import InvalidArgument, Json, NoReply, TopicConfig
 from broker_trio.client.consume.received import Received
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import World
 from tests.sim.clients import TOPIC, client, send
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
 
 
 @simulated(1)

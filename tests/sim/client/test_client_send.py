@@ -26,12 +26,12 @@ from broker_trio.client.produce.message import Message
 from broker_trio.client.produce.receipt import Receipt
 from broker_trio.remoting.bridge import through
 from broker_trio.sim.clock import SimClock
-from broker_trio.sim.cluster.cluster import SYNC, SimCluster
-from broker_trio.sim.cluster.history import FinalMessage
-from broker_trio.sim.cluster.reading import drain
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
 from tests.seeds import drawn
+from tests.simulator.cluster.cluster import SYNC, SimCluster
+from tests.simulator.cluster.history import FinalMessage
+from tests.simulator.cluster.reading import drain
 from tests.unit.client.cancelling import beat, cancelled_at
 
 pytestmark = pytest.mark.medium

@@ -8,10 +8,10 @@ from broker_trio import BrokerRefused, MessageQueue, sql
 from broker_trio.broker.consume import sql_filters
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import World
 from tests.sim.clients import TOPIC, client
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
 
 
 @simulated(1)

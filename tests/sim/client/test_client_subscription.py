@@ -10,7 +10,6 @@ from broker_trio.client.errors import ClientClosed, ClientError, Unreachable
 from broker_trio.client.events import Event
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.route import MessageQueue
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import World
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.offsets import ConsumerStatus, encode_reset_offset
@@ -18,6 +17,7 @@ from broker_trio.wire.bodies.running import RunningInfo
 from broker_trio.wire.frames.command import Command, Serialize
 from tests.sim.clients import TOPIC, Member, client, committed, numbered, send
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

@@ -9,10 +9,10 @@ from broker_trio import TopicConfig
 from broker_trio.client import trace_writer
 from broker_trio.client.events import TracesDropped
 from broker_trio.model.names import TRACE_TOPIC
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import World
 from tests.sim.clients import TOPIC, client
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
 
 
 def written(cluster: SimCluster) -> int:

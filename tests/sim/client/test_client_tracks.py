@@ -5,9 +5,9 @@ import trio
 
 from broker_trio.client.connect import Client
 from broker_trio.client.produce.receipt import Receipt
-from broker_trio.sim.cluster.cluster import SimCluster
 from tests.sim.clients import TOPIC, Member, client, send
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

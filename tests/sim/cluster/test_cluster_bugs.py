@@ -17,11 +17,11 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.model.names import SCHEDULE_TOPIC
 from broker_trio.namesrv.app import NameserverApp
-from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.cluster.cluster import Plant, sound
-from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.wire.records.batch import decode_batch, encode_batch
 from broker_trio.wire.records.record import dispatch_tags_code
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.cluster.cluster import Plant, sound
+from tests.simulator.scenarios.catalogue import run
 
 SEEDS_MAX = 40
 

@@ -4,24 +4,24 @@ from dataclasses import replace
 
 import pytest
 
-from broker_trio.sim.checkers.acknowledged import AcknowledgedIsReadable, RefusedIsNotStored
-from broker_trio.sim.checkers.consumers import (
+from broker_trio.sim.clock import START_MS
+from tests.simulator.checkers.acknowledged import AcknowledgedIsReadable, RefusedIsNotStored
+from tests.simulator.checkers.consumers import (
     EverythingIsDelivered,
     HeldPullsAnswered,
     NeverEarly,
     OffsetsInsideQueue,
 )
-from broker_trio.sim.checkers.contents import (
+from tests.simulator.checkers.contents import (
     BatchesAreWhole,
     InProducersOrder,
     OneOffsetOneMessage,
     OnlyWhatWasSent,
     StoredOnce,
 )
-from broker_trio.sim.checkers.retries import RetriesComeBack
-from broker_trio.sim.checkers.verdict import Checker, Violation, judge
-from broker_trio.sim.clock import START_MS
-from broker_trio.sim.cluster.history import (
+from tests.simulator.checkers.retries import RetriesComeBack
+from tests.simulator.checkers.verdict import Checker, Violation, judge
+from tests.simulator.cluster.history import (
     AttemptOutcome,
     BrokerLife,
     FinalMessage,

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from broker_trio.sim.scenarios.catalogue import SCENARIOS, run
+from tests.simulator.scenarios.catalogue import SCENARIOS, run
 
 pytestmark = pytest.mark.medium
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.medium
 SEED = 3
 TRACES = f"""
 import json, sys
-from broker_trio.sim.scenarios.catalogue import run
+from tests.simulator.scenarios.catalogue import run
 print(json.dumps({{name: run(name, {SEED}).trace for name in sys.argv[1:]}}))
 """
 

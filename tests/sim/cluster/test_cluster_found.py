@@ -6,15 +6,15 @@ import pytest
 import trio
 
 from broker_trio.sim.clock import SimClock
-from broker_trio.sim.cluster.cluster import SMALL, SimCluster
 from broker_trio.sim.device import SimDevice
 from broker_trio.sim.disk import SimDisk
-from broker_trio.sim.scenarios.catalogue import run, silence
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
 from broker_trio.store.store import Draft, Store
 from broker_trio.store.user import NoBroker
 from tests.sim.store.store_workload import HOST
+from tests.simulator.cluster.cluster import SMALL, SimCluster
+from tests.simulator.scenarios.catalogue import run, silence
 
 DRAFT = Draft("t", 0, b"x" * 100, b"", 0, 0, 0, HOST, 0)
 

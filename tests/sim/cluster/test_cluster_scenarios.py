@@ -7,7 +7,7 @@ is another run then.
 
 import pytest
 
-from broker_trio.sim.scenarios.catalogue import SCENARIOS, run
+from tests.simulator.scenarios.catalogue import SCENARIOS, run
 
 SEEDS = {
     "send_and_pull": 4,

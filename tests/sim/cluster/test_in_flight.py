@@ -9,16 +9,16 @@ import trio
 from broker_trio.namesrv.pairs.probing import ReplicaProbes
 from broker_trio.proxy.grpc.connection import GrpcConnection
 from broker_trio.remoting.stats import RemotingStats
-from broker_trio.sim.checkers.in_flight import (
+from tests.simulated import simulated
+from tests.simulator.checkers.in_flight import (
     KEPT,
     check_nothing_in_flight,
     find_lowered,
     list_counters,
 )
-from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.cluster.cluster import SimCluster
-from broker_trio.sim.scenarios.catalogue import run
-from tests.simulated import simulated
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.cluster.cluster import SimCluster
+from tests.simulator.scenarios.catalogue import run
 
 
 def find_counter(cluster, node, name):
@@ -36,7 +36,7 @@ def find_counter(cluster, node, name):
 )
 @simulated(1)
 async def test_counter_that_stays_is_named(cluster: SimCluster, monkeypatch, node, name, value):
-    monkeypatch.setattr("broker_trio.sim.checkers.in_flight.DRAIN_S", 1)
+    monkeypatch.setattr("tests.simulator.checkers.in_flight.DRAIN_S", 1)
     await check_nothing_in_flight(cluster.world.nodes.values())
     counter = find_counter(cluster, node, name)
     setattr(counter.owner, counter.attribute, value)
@@ -61,7 +61,7 @@ async def test_work_that_ends_in_time_is_waited_for(cluster: SimCluster):
 
 @simulated(1)
 async def test_object_in_a_dict_counts_until_it_is_dropped(cluster: SimCluster, monkeypatch):
-    monkeypatch.setattr("broker_trio.sim.checkers.in_flight.DRAIN_S", 1)
+    monkeypatch.setattr("tests.simulator.checkers.in_flight.DRAIN_S", 1)
     held = {"connection": RemotingStats()}
     held["connection"].parked = 1
     node = Mock(alive=True, server=held)
@@ -91,7 +91,7 @@ def test_nameserver_that_never_counts_a_probe_as_ended_is_caught(monkeypatch, sc
         self._under_way += 1
 
     monkeypatch.setattr(ReplicaProbes, "_probe", forget_to_count)
-    monkeypatch.setattr("broker_trio.sim.checkers.in_flight.DRAIN_S", 1)
+    monkeypatch.setattr("tests.simulator.checkers.in_flight.DRAIN_S", 1)
     with pytest.raises(Violation, match=r"I60: .*ReplicaProbes\._under_way of ns0"):
         run(scenario, 1)
 
@@ -103,6 +103,6 @@ def test_proxy_that_never_counts_a_call_as_ended_is_caught(monkeypatch):
         self._stats.open_calls[call.method] += 1
 
     monkeypatch.setattr(GrpcConnection, "_release", release_but_the_count)
-    monkeypatch.setattr("broker_trio.sim.checkers.in_flight.DRAIN_S", 1)
+    monkeypatch.setattr("tests.simulator.checkers.in_flight.DRAIN_S", 1)
     with pytest.raises(Violation, match=r"I60: .*ProxyStats\.open_calls"):
         run("proxy", 1)

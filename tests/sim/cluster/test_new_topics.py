@@ -7,13 +7,13 @@ from msgspec.structs import replace
 from broker_trio.broker.announcer import HOLD_S
 from broker_trio.broker.registrar import INTERVAL_S
 from broker_trio.model.codes import RequestCode
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
 from tests.hostile import asks
 from tests.hostile.servers import STORE, Peer, Target, attacked
 from tests.sim.clients import client
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
 
 
 def send(topic: str) -> Command:

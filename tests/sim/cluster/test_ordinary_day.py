@@ -10,7 +10,6 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from broker_trio.sim.cluster.pair import is_in_sync
 from tests.sim.admin_calls import create
 from tests.sim.apache.apache_store import put
 from tests.sim.clients import TOPIC, client, send
@@ -25,6 +24,7 @@ from tests.sim.failover.losing_ends import (
 )
 from tests.sim.retention.expiring_pair import drop_segments, expire_all, start_pair
 from tests.simulated import simulated
+from tests.simulator.cluster.pair import is_in_sync
 from tests.waiting import until
 
 ACTIONS = {

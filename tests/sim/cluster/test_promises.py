@@ -15,13 +15,13 @@ import trio
 from broker_trio.broker.app import BrokerApp
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.promises import BETWEEN, BOTH, FAULTS, NAMESERVERS, SLAVE, Cells, Reached
-from broker_trio.sim.scenarios.catalogue import run
-from broker_trio.sim.scenarios.pair.promises import ROWS
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import Node, World
 from tests.docs.promise_tables import PROOF, named, table_of
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.scenarios.catalogue import run
+from tests.simulator.scenarios.pair.promises import ROWS
 
 SEEDS = 40  # ten of each mode; most are there within eight
 CELL_BY_CELL = "pair_promises"

@@ -3,8 +3,8 @@
 import inspect
 from functools import wraps
 
-from broker_trio.sim.scenarios.damage.rig import open_rig
 from broker_trio.sim.simulate import simulate
+from tests.simulator.scenarios.damage.rig import open_rig
 
 DAY_S = 86_400
 

@@ -5,14 +5,14 @@ from functools import partial
 import msgspec
 import pytest
 
-from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.cluster.damage import DamageKind, FileDamage
-from broker_trio.sim.scenarios.catalogue import silence
-from broker_trio.sim.scenarios.damage import files
-from broker_trio.sim.scenarios.damage.pair import damage_pair
-from broker_trio.sim.scenarios.damage.single import damage_single
 from broker_trio.sim.simulate import simulate
 from tests.sim.damage.damage_steps import on_rig
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.cluster.damage import DamageKind, FileDamage
+from tests.simulator.scenarios.catalogue import silence
+from tests.simulator.scenarios.damage import files
+from tests.simulator.scenarios.damage.pair import damage_pair
+from tests.simulator.scenarios.damage.single import damage_single
 
 pytestmark = pytest.mark.slow
 

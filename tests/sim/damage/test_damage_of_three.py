@@ -5,11 +5,11 @@ from itertools import permutations
 import pytest
 import trio
 
-from broker_trio.sim.cluster.damage import SCRUB_S, DamageKind
-from broker_trio.sim.scenarios.damage.hosts import BROKER
-from broker_trio.sim.scenarios.mixed.steps import GROUPS
 from broker_trio.sim.time import until
 from tests.sim.damage.damage_steps import on_rig
+from tests.simulator.cluster.damage import SCRUB_S, DamageKind
+from tests.simulator.scenarios.damage.hosts import BROKER
+from tests.simulator.scenarios.mixed.steps import GROUPS
 
 pytestmark = pytest.mark.medium
 

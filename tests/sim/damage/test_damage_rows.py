@@ -7,10 +7,10 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from broker_trio.sim.cluster.damage import DamageKind
 from broker_trio.store.integrity import scrubber
 from tests.sim.damage.damage_steps import DAY_S, on_rig
 from tests.sim.damage.repair_rig import forget_checksums
+from tests.simulator.cluster.damage import DamageKind
 
 pytestmark = pytest.mark.slow
 

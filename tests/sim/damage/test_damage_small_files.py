@@ -6,11 +6,11 @@ import trio
 
 from broker_trio.broker.integrity.inspection import check_small_files
 from broker_trio.broker.pair.state_file import COPY_PATH, STATE_PATH
-from broker_trio.sim.cluster.damage import SCRUB_S, DamageKind
-from broker_trio.sim.scenarios.mixed.steps import GROUPS, TOPIC
 from broker_trio.sim.time import until
 from broker_trio.store.recovery.watermarks import load_watermarks, save_watermarks
 from tests.sim.damage.damage_steps import on_rig
+from tests.simulator.cluster.damage import SCRUB_S, DamageKind
+from tests.simulator.scenarios.mixed.steps import GROUPS, TOPIC
 
 pytestmark = pytest.mark.slow
 

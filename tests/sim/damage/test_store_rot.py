@@ -10,11 +10,11 @@ import msgspec
 import pytest
 import trio
 
-from broker_trio.sim.checkers.stored import SentJournal, SentMessage
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store.store import Store
 from broker_trio.wire.records.record import decode_record
 from tests.sim.store.store_workload import SYNC, live, sending
+from tests.simulator.checkers.stored import SentJournal, SentMessage
 
 SEEDS = range(20)
 ROLLS_SELDOM = msgspec.structs.replace(SYNC, commit_log_segment_bytes=16 << 10)

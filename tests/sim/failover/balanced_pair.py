@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from broker_trio.broker.config import BrokerConfig, HttpSection
 from broker_trio.model.settings.balancer import BalancerSection
-from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import Node, World
 from tests.sim.auto_pair import AutoPair, OldRoute, send_of
+from tests.simulator.cluster.cluster import SYNC
 
 ADDRESS = "balancer:10911"
 

@@ -5,12 +5,12 @@ import json
 import trio
 
 from broker_trio.model.codes import LanguageCode, RequestCode
-from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import ONEWAY, Command
 from broker_trio.wire.frames.serialize import encode
 from tests.sim.auto_pair import AutoPair, OldRoute
 from tests.sim.servers import TOPIC
+from tests.simulator.cluster.cluster import SYNC
 
 QUEUE = {"consumerGroup": "g", "topic": TOPIC, "queueId": 0}
 

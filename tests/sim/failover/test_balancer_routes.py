@@ -5,13 +5,13 @@ import trio
 
 from broker_trio.broker.address.balancer import CHECK_VALID_S, REACHED_VALID_S
 from broker_trio.ops.doctor.pairs import JAVA
-from broker_trio.sim import tls
-from broker_trio.sim.scenarios.access.secured import ADMIN, FIRST_CA, SecuredCluster, signer_of
 from broker_trio.sim.world import World
 from tests.sim.auto_pair import send_of
 from tests.sim.failover.balanced_pair import ADDRESS, header_of
 from tests.sim.failover.relayed_pair import NOTICED_S, RelayedPair, relayed_pair
 from tests.simulated import simulated
+from tests.simulator import tls
+from tests.simulator.scenarios.access.secured import ADMIN, FIRST_CA, SecuredCluster, signer_of
 
 
 @pytest.mark.medium

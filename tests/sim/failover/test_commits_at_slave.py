@@ -7,12 +7,12 @@ import trio
 
 from broker_trio.client.consume.group_calls import GroupCalls, readable
 from broker_trio.client.errors import BrokerRefused
-from broker_trio.sim.cluster.cluster import SYNC
 from tests.sim.admin_calls import create
 from tests.sim.clients import TOPIC, client, numbered, send
 from tests.sim.failover.losing_ends import switch_over
 from tests.sim.servers import started
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SYNC
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

@@ -13,7 +13,6 @@ from broker_trio.client.consume.group_calls import GroupCalls, readable
 from broker_trio.client.consume.tag_filter import EVERYTHING
 from broker_trio.client.errors import BrokerRefused, Unreachable
 from broker_trio.model.group import SubscriptionGroupConfig
-from broker_trio.sim.cluster.cluster import SYNC
 from tests.sim.admin_calls import create
 from tests.sim.auto_pair import auto_pair
 from tests.sim.clients import TOPIC, client, committed, numbered, send
@@ -22,6 +21,7 @@ from tests.sim.failover.printed import CollectedBodies
 from tests.sim.servers import started
 from tests.sim.single_broker import start_single
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SYNC
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

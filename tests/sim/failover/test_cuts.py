@@ -4,9 +4,10 @@ from itertools import permutations, product
 
 import pytest
 
-from broker_trio.sim.scenarios.catalogue import silence
-from broker_trio.sim.scenarios.failover import cuts
-from broker_trio.sim.scenarios.failover.cut_cases import (
+from broker_trio.sim.simulate import simulate
+from tests.simulator.scenarios.catalogue import silence
+from tests.simulator.scenarios.failover import cuts
+from tests.simulator.scenarios.failover.cut_cases import (
     CASES,
     VARIATIONS,
     Case,
@@ -16,8 +17,7 @@ from broker_trio.sim.scenarios.failover.cut_cases import (
     list_all_cuts,
     list_simple_cuts,
 )
-from broker_trio.sim.scenarios.failover.run import MASTER, NAMESERVERS, SLAVE
-from broker_trio.sim.simulate import simulate
+from tests.simulator.scenarios.failover.run import MASTER, NAMESERVERS, SLAVE
 
 
 def into(host, sources):

@@ -3,9 +3,9 @@
 import pytest
 from structlog.testing import capture_logs
 
-from broker_trio.sim.cluster.cluster import sound
-from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE, Play, perform
 from broker_trio.sim.simulate import simulate
+from tests.simulator.cluster.cluster import sound
+from tests.simulator.scenarios.failover.run import MASTER, SLAVE, Play, perform
 
 
 def list_failovers(run, name):

@@ -12,9 +12,9 @@ from broker_trio.broker.failover.autopilot import Autopilot
 from broker_trio.broker.pair.replica import PairReplica
 from broker_trio.model.pair import MemberStatus
 from broker_trio.namesrv.routes.table import RouteTable
-from broker_trio.sim.checkers.verdict import Violation
 from broker_trio.sim.network import SimListener
-from broker_trio.sim.scenarios.catalogue import run
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.scenarios.catalogue import run
 
 
 def takes_over_without_a_majority(patch: pytest.MonkeyPatch) -> None:

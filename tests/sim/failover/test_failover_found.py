@@ -4,9 +4,11 @@ import pytest
 import trio
 
 from broker_trio.broker.failover.survey import Survey, Surveyed
-from broker_trio.sim.cluster.cluster import sound
-from broker_trio.sim.scenarios.catalogue import silence
-from broker_trio.sim.scenarios.failover.run import (
+from broker_trio.sim.simulate import simulate
+from broker_trio.sim.time import until
+from tests.simulator.cluster.cluster import sound
+from tests.simulator.scenarios.catalogue import silence
+from tests.simulator.scenarios.failover.run import (
     MASTER,
     NAMESERVERS,
     SLAVE,
@@ -14,8 +16,6 @@ from broker_trio.sim.scenarios.failover.run import (
     Unattended,
     perform,
 )
-from broker_trio.sim.simulate import simulate
-from broker_trio.sim.time import until
 
 
 async def handover_waits_for_no_flusher(run: Unattended) -> None:

@@ -10,7 +10,6 @@ from broker_trio.broker.forwarding import held
 from broker_trio.broker.forwarding.draining import DRAIN_S_MAX, QUIET_S
 from broker_trio.client.errors import ClientError
 from broker_trio.model.codes import RequestCode, ResponseCode
-from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import ONEWAY, Command
 from broker_trio.wire.sends import forwarded
@@ -18,6 +17,7 @@ from tests.sim.auto_pair import OldRoute, auto_pair, send_of
 from tests.sim.clients import client
 from tests.sim.servers import TOPIC
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SYNC
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

@@ -15,7 +15,6 @@ from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.message import OUR_ORIGIN_STORED
 from broker_trio.model.names import TOOL_GROUP
 from broker_trio.model.route import MessageQueue
-from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.sim.simulate import simulate
 from broker_trio.wire.pop.headers import AckMessageRequestHeader, DeadLetterRequestHeader
 from tests.sim.admin_calls import create, why
@@ -35,6 +34,7 @@ from tests.sim.retention.expiring_pair import rebuild_slave_after_retention, sta
 from tests.sim.servers import started
 from tests.sim.single_broker import start_single
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SMALL, SYNC
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

@@ -6,10 +6,10 @@ import trio
 from broker_trio.client.admin.pairs.plans import plan_recovery
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.model.pair import PairState
-from broker_trio.sim.cluster.pair import MODES, NAME, Pair
-from broker_trio.sim.cluster.pair_operator import RISK, Operator
-from broker_trio.sim.cluster.producer import SimProducer
 from broker_trio.sim.simulate import simulate
+from tests.simulator.cluster.pair import MODES, NAME, Pair
+from tests.simulator.cluster.pair_operator import RISK, Operator
+from tests.simulator.cluster.producer import SimProducer
 
 pytestmark = pytest.mark.slow
 LOST_NAMESERVERS = ("ns0", "ns1")

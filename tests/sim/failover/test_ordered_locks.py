@@ -6,11 +6,11 @@ import trio
 from broker_trio.broker.tables.queue_locks import EXPIRE_S, INHERITED_S, LOCK_S
 from broker_trio.client.consume.queues.locks import TRUST_S
 from broker_trio.model.codes import ResponseCode
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.sim.world import World
 from tests.sim.auto_pair import OldRoute
 from tests.sim.failover.group_members import ManualPair, Member, with_members
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

@@ -12,9 +12,6 @@ from broker_trio.metrics.collector import sample
 from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.model.pair import FloatingStatus
 from broker_trio.ops.doctor.pairs import floating_of
-from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.cluster.cluster import SMALL
-from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import ONEWAY, Command
 from broker_trio.wire.frames.serialize import encode
@@ -23,6 +20,9 @@ from tests.sim.clients import client
 from tests.sim.failover.group_members import QUEUE, ManualPair, started, with_members
 from tests.sim.servers import TOPIC
 from tests.simulated import simulated
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.cluster.cluster import SMALL
+from tests.simulator.scenarios.catalogue import run
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

@@ -10,16 +10,16 @@ from broker_trio.client.errors import NotDurable
 from broker_trio.client.produce.message import DelayLevel
 from broker_trio.model.names import TIMER_TOPIC
 from broker_trio.proxy.status import StatusCode
-from broker_trio.sim.cluster.cluster import sound
-from broker_trio.sim.scenarios.features.timers import stored_messages
-from broker_trio.sim.scenarios.mixed.cluster import MixedCluster
-from broker_trio.sim.scenarios.mixed.steps import BROKERS, TOPIC, BrokerMode
-from broker_trio.sim.scenarios.proxy import requests
-from broker_trio.sim.scenarios.proxy.channel import CallBroken
-from broker_trio.sim.scenarios.proxy.proxies import PROXIES, SimCaller, SimProxies
 from tests.sim.admin_calls import create
 from tests.sim.clients import client
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import sound
+from tests.simulator.scenarios.features.timers import stored_messages
+from tests.simulator.scenarios.mixed.cluster import MixedCluster
+from tests.simulator.scenarios.mixed.steps import BROKERS, TOPIC, BrokerMode
+from tests.simulator.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy.channel import CallBroken
+from tests.simulator.scenarios.proxy.proxies import PROXIES, SimCaller, SimProxies
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

@@ -8,13 +8,13 @@ from broker_trio.client.produce.message import DelayLevel
 from broker_trio.model.codes import ResponseCode
 from broker_trio.proxy.status import StatusCode, refusal_of
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.sim.cluster.pair import BROKERS, MODES, Pair
-from broker_trio.sim.cluster.pair_operator import HOST as OPERATOR
-from broker_trio.sim.cluster.pair_operator import Operator
 from tests.sim.admin_calls import create
 from tests.sim.auto_pair import OldRoute, auto_pair, send_of
 from tests.sim.clients import TOPIC, Member, client
 from tests.simulated import simulated
+from tests.simulator.cluster.pair import BROKERS, MODES, Pair
+from tests.simulator.cluster.pair_operator import HOST as OPERATOR
+from tests.simulator.cluster.pair_operator import Operator
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

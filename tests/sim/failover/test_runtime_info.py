@@ -2,11 +2,11 @@
 
 import trio
 
-from broker_trio.sim.cluster.cluster import SYNC
 from tests.sim.clients import client
 from tests.sim.failover.losing_ends import switch_over
 from tests.sim.servers import started
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SYNC
 
 
 async def read_active_flags(pair):

@@ -8,17 +8,17 @@ from broker_trio.broker.failover.slave_watch import SlaveWatch
 from broker_trio.client.admin.pairs.plans import plan_force, plan_switchover
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.model.pair import PairState
-from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.cluster.pair import LEARNER
-from broker_trio.sim.cluster.pair_operator import RISK
-from broker_trio.sim.scenarios.catalogue import silence
-from broker_trio.sim.scenarios.failover import cuts, three
-from broker_trio.sim.scenarios.failover.cut_cases import Direction, ReplicaOutage, Variation
-from broker_trio.sim.scenarios.failover.faults import no_send_fails
-from broker_trio.sim.scenarios.failover.run import MASTER, NAMESERVERS, SLAVE
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.time import until
 from tests.sim.failover.three_replicas import play
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.cluster.pair import LEARNER
+from tests.simulator.cluster.pair_operator import RISK
+from tests.simulator.scenarios.catalogue import silence
+from tests.simulator.scenarios.failover import cuts, three
+from tests.simulator.scenarios.failover.cut_cases import Direction, ReplicaOutage, Variation
+from tests.simulator.scenarios.failover.faults import no_send_fails
+from tests.simulator.scenarios.failover.run import MASTER, NAMESERVERS, SLAVE
 
 pytestmark = pytest.mark.slow
 

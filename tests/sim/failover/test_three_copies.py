@@ -4,11 +4,11 @@ import pytest
 import trio
 
 from broker_trio.model.group import SubscriptionGroupConfig
-from broker_trio.sim.cluster.pair import LEARNER
-from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE
-from broker_trio.sim.scenarios.failover.three import members_are
 from broker_trio.wire.retention import HoldCause
 from tests.sim.failover.three_replicas import play
+from tests.simulator.cluster.pair import LEARNER
+from tests.simulator.scenarios.failover.run import MASTER, SLAVE
+from tests.simulator.scenarios.failover.three import members_are
 
 pytestmark = pytest.mark.slow
 

@@ -9,12 +9,12 @@ from broker_trio.broker.metrics.pair_samples import pair_samples
 from broker_trio.cli.pair.status import _row, failover_lines
 from broker_trio.console.pages.cluster import _card
 from broker_trio.metrics.collector import sample
-from broker_trio.sim.cluster.pair import LEARNER
-from broker_trio.sim.scenarios.damage.hosts import BROKER
-from broker_trio.sim.scenarios.failover.run import MASTER, SLAVE
-from broker_trio.sim.scenarios.failover.three import members_are
 from tests.sim.damage.damage_steps import on_rig
 from tests.sim.failover.three_replicas import play
+from tests.simulator.cluster.pair import LEARNER
+from tests.simulator.scenarios.damage.hosts import BROKER
+from tests.simulator.scenarios.failover.run import MASTER, SLAVE
+from tests.simulator.scenarios.failover.three import members_are
 
 pytestmark = pytest.mark.medium
 

@@ -1,9 +1,9 @@
 """Runs a test's script on three simulated replicas."""
 
-from broker_trio.sim.cluster.cluster import sound
-from broker_trio.sim.scenarios.catalogue import silence
-from broker_trio.sim.scenarios.failover.run import Play, perform
 from broker_trio.sim.simulate import simulate
+from tests.simulator.cluster.cluster import sound
+from tests.simulator.scenarios.catalogue import silence
+from tests.simulator.scenarios.failover.run import Play, perform
 
 
 def play(script):

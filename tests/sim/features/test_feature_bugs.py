@@ -15,9 +15,9 @@ from broker_trio.client.consume.queues.delivered import Outcome, Verdict
 from broker_trio.client.replies import Requester
 from broker_trio.client.trace_writer import TraceWriter
 from broker_trio.model.sql import terms
-from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.store.log.reader import StoreReader
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.scenarios.catalogue import run
 
 pytestmark = pytest.mark.medium
 

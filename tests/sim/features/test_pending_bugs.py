@@ -9,11 +9,11 @@ from broker_trio.access.control import AccessControl
 from broker_trio.broker.pending.delayed import DelayedWork
 from broker_trio.broker.timers.service import TimerService
 from broker_trio.broker.transactions.history import TransactionHistory
-from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.store.cancellations import Cancellations
 from broker_trio.store.replica import NO_BOUND
 from broker_trio.store.retention import Retention
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.scenarios.catalogue import run
 
 pytestmark = pytest.mark.medium
 

@@ -8,8 +8,8 @@ from broker_trio.broker.pop.follower import ReservationFollower
 from broker_trio.broker.pop.journal import ReservationJournal
 from broker_trio.broker.pop.table import ReservationTable
 from broker_trio.broker.pop.taking import PopTaker
-from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.scenarios.catalogue import run
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.scenarios.catalogue import run
 
 pytestmark = pytest.mark.slow
 SEEDS = 6
@@ -81,13 +81,13 @@ def an_ordered_pop_is_answered_before_its_record(patch):
     patch.setattr(ReservationJournal, "write", lambda _: None)
     patch.setattr("broker_trio.broker.pop.journal.RECORD_S", 2.0)
     patch.setattr("broker_trio.broker.pop.journal.POLL_S", 2.0)
-    patch.setattr("broker_trio.sim.checkers.popped.DURABLE_S", 3.0)
+    patch.setattr("tests.simulator.checkers.popped.DURABLE_S", 3.0)
     patch.setattr(ReservationJournal, "_is_snapshot_due", lambda _: False)
 
 
 def reservations_never_expire(patch):
     patch.setattr(ReservationTable, "_arm", lambda *_: None)
-    patch.setattr("broker_trio.sim.checkers.popped.LATE_S", 1e9)
+    patch.setattr("tests.simulator.checkers.popped.LATE_S", 1e9)
 
 
 def a_slave_does_not_follow(patch):

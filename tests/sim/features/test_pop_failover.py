@@ -6,13 +6,13 @@ import pytest
 import trio
 
 from broker_trio.sim.clock import SimClock
-from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.world import World
 from tests.sim.auto_pair import auto_pair
 from tests.sim.clients import client
 from tests.sim.features.poppers import popping
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SMALL, SYNC
 from tests.unit.broker.pop.rig import opened, seen
 from tests.waiting import until
 

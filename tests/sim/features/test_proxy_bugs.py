@@ -12,14 +12,14 @@ from broker_trio.proxy.calls.telemetry import TelemetryCalls
 from broker_trio.proxy.cluster.doubts import SendDoubts
 from broker_trio.proxy.cluster.masters import BrokerMasters, MasterAway
 from broker_trio.proxy.status import StatusCode
-from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.cluster.pair import MODES, Pair
-from broker_trio.sim.scenarios.catalogue import run
-from broker_trio.sim.scenarios.features.run import client_on
-from broker_trio.sim.scenarios.proxy import requests
-from broker_trio.sim.scenarios.proxy.proxies import SimCaller, SimProxies
 from broker_trio.sim.time import until
 from tests.simulated import simulated
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.cluster.pair import MODES, Pair
+from tests.simulator.scenarios.catalogue import run
+from tests.simulator.scenarios.features.run import client_on
+from tests.simulator.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy.proxies import SimCaller, SimProxies
 
 pytestmark = pytest.mark.slow
 

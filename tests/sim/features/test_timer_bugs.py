@@ -5,9 +5,9 @@ import pytest
 from broker_trio.broker.timers import intake, tracker
 from broker_trio.broker.timers.progress import DoneBefore, TimerProgress
 from broker_trio.broker.timers.tracker import TimerTracker
-from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.store.replica import NO_BOUND
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.scenarios.catalogue import run
 
 
 def times_are_rounded_down(patch):

@@ -7,8 +7,8 @@ from broker_trio.broker.transactions.checks import TransactionChecks
 from broker_trio.broker.transactions.records import GIVEN_UP, HALVES
 from broker_trio.broker.transactions.table import ClosedOffsets, OpenTransactions
 from broker_trio.broker.transactions.writer import TransactionWriter
-from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.scenarios.catalogue import run
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.scenarios.catalogue import run
 
 
 def trusts_op_records_alone(patch):

@@ -3,10 +3,10 @@
 from msgspec.structs import replace
 
 from broker_trio.ops.views.overview import group_rows
-from broker_trio.sim.cluster.cluster import SMALL, SimCluster
 from broker_trio.wire.balance import Balance
 from tests.sim.admin_calls import asking
 from tests.sim.clients import TOPIC, client
+from tests.simulator.cluster.cluster import SMALL, SimCluster
 
 EXPIRING = replace(SMALL, retention_hours=0, delete_when_hours=tuple(range(24)))
 

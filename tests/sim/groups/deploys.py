@@ -23,13 +23,13 @@ from broker_trio.model.errors import ClientError
 from broker_trio.model.group import FILTER_WAIT
 from broker_trio.model.names import dlq_topic
 from broker_trio.model.route import MessageQueue
-from broker_trio.sim.cluster.cluster import SYNC, SimCluster
-from broker_trio.sim.cluster.pair import MODES as PAIR_MODES
-from broker_trio.sim.cluster.pair import NAME
-from broker_trio.sim.cluster.pair import Pair as SimPair
 from broker_trio.sim.world import Node, World
 from tests.sim.clients import TOPIC, Member, client
 from tests.sim.groups.shop import MODES
+from tests.simulator.cluster.cluster import SYNC, SimCluster
+from tests.simulator.cluster.pair import MODES as PAIR_MODES
+from tests.simulator.cluster.pair import NAME
+from tests.simulator.cluster.pair import Pair as SimPair
 from tests.waiting import until
 
 QUEUES = 2

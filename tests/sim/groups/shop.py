@@ -7,9 +7,9 @@ from broker_trio.broker.metrics.client_samples import client_samples
 from broker_trio.model.group import FILTER_WAIT
 from broker_trio.model.names import dlq_topic
 from broker_trio.model.route import MessageQueue
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.wire.balance import Balance
 from tests.sim.clients import TOPIC, Member, client
+from tests.simulator.cluster.cluster import SimCluster
 
 QUEUES = 4
 BOTH = "placed || refunded"

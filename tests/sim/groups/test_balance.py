@@ -5,13 +5,13 @@ import trio
 
 from broker_trio import sql
 from broker_trio.broker.metrics.group_samples import group_samples
-from broker_trio.sim.cluster.cluster import SYNC, SimCluster
-from broker_trio.sim.cluster.pair import MODES, Pair
-from broker_trio.sim.cluster.pair_operator import Operator
 from broker_trio.sim.world import World
 from tests.sim.clients import TOPIC, Member, client, numbered, send
 from tests.sim.groups.balances import EXPIRING, balance, exact
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SYNC, SimCluster
+from tests.simulator.cluster.pair import MODES, Pair
+from tests.simulator.cluster.pair_operator import Operator
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

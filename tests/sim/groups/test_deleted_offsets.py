@@ -5,12 +5,12 @@ import trio
 
 from broker_trio.broker.groups import deleted_keys
 from broker_trio.model.codes import RequestCode
-from broker_trio.sim.cluster.cluster import SimCluster
 from tests.sim.admin_calls import create
 from tests.sim.auto_pair import AutoPair
 from tests.sim.clients import TOPIC
 from tests.sim.pair.changing_pair import DELETE, RefusingPair, ask, commit, offset_of, start_pair
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

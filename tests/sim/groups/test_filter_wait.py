@@ -10,13 +10,13 @@ from broker_trio.client.connect import Client
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.route import MessageQueue
 from broker_trio.model.subscription import build_subscription
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.heartbeat import CONSUME_ACTIVELY, ConsumerData, HeartbeatData
 from tests.sim.admin_calls import why
 from tests.sim.clients import TOPIC, Member, client
 from tests.sim.groups.shop import FILTERS, MODES, QUEUES, Shop, handled, join_both
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
 from tests.waiting import until
 
 WAIT_S = 120

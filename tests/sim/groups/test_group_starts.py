@@ -7,13 +7,13 @@ from broker_trio.broker.config import PullSection
 from broker_trio.model.codes import RequestCode
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.wire.bodies.heartbeat import ConsumerData, HeartbeatData
 from broker_trio.wire.pop.headers import FROM_LAST
 from tests.sim.admin_calls import create
 from tests.sim.clients import Member, client, committed, numbered, send
 from tests.sim.features.poppers import RemotePopper
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

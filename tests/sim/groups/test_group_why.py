@@ -20,13 +20,13 @@ from broker_trio.ops.actions.offsets import apply_reset, plan_reset
 from broker_trio.ops.diagnosis.diagnose import diagnose, diagnose_worst
 from broker_trio.ops.doctor.groups import group_findings
 from broker_trio.ops.views.balances import balance_text
-from broker_trio.sim.cluster.cluster import SMALL, SimCluster
-from broker_trio.sim.cluster.pair import MODES, Pair
 from broker_trio.sim.world import World
 from broker_trio.testing import RocketMQ
 from tests.sim.admin_calls import TARGET, asking, create, only, reading, why, words
 from tests.sim.clients import TOPIC, Member, client, numbered, send
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SMALL, SimCluster
+from tests.simulator.cluster.pair import MODES, Pair
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

@@ -7,10 +7,10 @@ from broker_trio.client.admin.offsets import AtTime
 from broker_trio.ops.actions.offsets import plan_reset
 from broker_trio.ops.doctor.cluster_facts import BrokerSeen, ClusterSeen
 from broker_trio.ops.doctor.judge import judge
-from broker_trio.sim.cluster.cluster import SimCluster
 from tests.sim.admin_calls import asking, create, reading
 from tests.sim.clients import TOPIC, client, send, wall_clock
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
 
 HOUR_MS = 3_600_000
 

@@ -16,7 +16,6 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.diagnosis.diagnose import diagnose
 from broker_trio.ops.views.balances import balance_text
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.bodies.heartbeat import ConsumerData, HeartbeatData
 from tests.sim.admin_calls import TARGET, asking, create, only, reading, why
@@ -24,6 +23,7 @@ from tests.sim.clients import TOPIC, client, numbered, send
 from tests.sim.damage.damage_steps import DAY_S, on_rig
 from tests.sim.groups.balances import EXPIRING, balance, exact
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

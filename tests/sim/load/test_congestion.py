@@ -13,12 +13,12 @@ from broker_trio.model.codes import LanguageCode, RequestCode, ResponseCode
 from broker_trio.model.topic import TopicConfig
 from broker_trio.remoting.connection import END_S_MAX
 from broker_trio.remoting.limits import RemotingLimits
-from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.wire.frames.command import ONEWAY, Command
 from broker_trio.wire.frames.serialize import encode
 from tests.sim.auto_pair import OldRoute, auto_pair, send_of
 from tests.sim.servers import TOPIC, started
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SMALL, SYNC
 
 pytestmark = pytest.mark.medium
 

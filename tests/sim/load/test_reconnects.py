@@ -7,12 +7,12 @@ from structlog.testing import capture_logs
 
 from broker_trio.broker.config import QuotasSection
 from broker_trio.model.codes import LanguageCode
-from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.wire.frames.command import ONEWAY
 from broker_trio.wire.frames.serialize import encode
 from tests.sim.auto_pair import OldRoute, auto_pair, send_of
 from tests.sim.servers import TOPIC, started
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SYNC
 
 pytestmark = pytest.mark.medium
 

@@ -1,20 +1,20 @@
-"""Reads the steps that `broker-trio sim mixed` prints, so that a test can paste them."""
+"""Reads the steps that `python -m tests.simulator mixed` prints, so that a test can paste them."""
 
 import re
 from functools import partial
 from string import Formatter
 from typing import get_type_hints
 
-from broker_trio.sim.scenarios.catalogue import silence
-from broker_trio.sim.scenarios.mixed.run import run_plan
-from broker_trio.sim.scenarios.mixed.steps import (
+from broker_trio.sim.simulate import simulate
+from tests.simulator.scenarios.catalogue import silence
+from tests.simulator.scenarios.mixed.run import run_plan
+from tests.simulator.scenarios.mixed.steps import (
     AT_ONCE,
     BrokerMode,
     MixedPlan,
     MixedStep,
     StepVerb,
 )
-from broker_trio.sim.simulate import simulate
 
 TYPES = get_type_hints(MixedStep)
 

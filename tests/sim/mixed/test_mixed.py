@@ -27,9 +27,6 @@ from broker_trio.broker.produce.repeats import Repeats
 from broker_trio.broker.tables import live_settings
 from broker_trio.broker.tables.groups import BrokerGroups
 from broker_trio.broker.tables.live_settings import LiveSettings
-from broker_trio.cli.sim import command
-from broker_trio.cli.sim.command import sim
-from broker_trio.cli.sim.many import run_once, sums
 from broker_trio.client.admin import dead_letters
 from broker_trio.client.admin.loss import moved_keys
 from broker_trio.client.errors import NotDurable
@@ -37,12 +34,16 @@ from broker_trio.client.produce.delivery import Deliveries
 from broker_trio.client.produce.incomplete import IncompleteSends
 from broker_trio.model.codes import ResponseCode
 from broker_trio.namesrv.routes.key_queues import KeyQueueTable
-from broker_trio.sim.checkers.verdict import Violation, WrongFigure
-from broker_trio.sim.scenarios.mixed import group, model, run
-from broker_trio.sim.scenarios.mixed.draw import FEATURES, StepDrawer, draw_plan
-from broker_trio.sim.scenarios.mixed.group import AFTERMATH_S, SECURE_S
-from broker_trio.sim.scenarios.mixed.shrink import shrink_plan
-from broker_trio.sim.scenarios.mixed.steps import (
+from tests.sim.mixed.mixed_steps import read_plan, take_steps
+from tests.simulator import command
+from tests.simulator.checkers.verdict import Violation, WrongFigure
+from tests.simulator.command import sim
+from tests.simulator.many import run_once, sums
+from tests.simulator.scenarios.mixed import group, model, run
+from tests.simulator.scenarios.mixed.draw import FEATURES, StepDrawer, draw_plan
+from tests.simulator.scenarios.mixed.group import AFTERMATH_S, SECURE_S
+from tests.simulator.scenarios.mixed.shrink import shrink_plan
+from tests.simulator.scenarios.mixed.steps import (
     DAMAGES,
     BrokerMode,
     ConsumerKind,
@@ -50,7 +51,6 @@ from broker_trio.sim.scenarios.mixed.steps import (
     MessageForm,
     StepVerb,
 )
-from tests.sim.mixed.mixed_steps import read_plan, take_steps
 
 PLANS = [draw_plan(seed) for seed in range(100)]
 
@@ -93,7 +93,7 @@ def test_printed_steps_can_be_pasted_into_a_test():
 def test_the_model_imports_nothing_of_the_product(module):
     tree = ast.parse(Path(module.__file__).read_text())
     modules = {node.module for node in ast.walk(tree) if isinstance(node, ast.ImportFrom)}
-    assert {"sim"} == {name.split(".")[1] for name in modules if name.startswith("broker_trio")}
+    assert not [name for name in modules if name.startswith("broker_trio")]
 
 
 async def test_a_fault_excuses_only_recent_messages_and_only_until_all_is_calm(autojump_clock):

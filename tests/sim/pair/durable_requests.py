@@ -22,14 +22,6 @@ from broker_trio.model.hosts import decode_message_id
 from broker_trio.model.message import SysFlag
 from broker_trio.model.pair import NO_EPOCH, Epoch, EpochRecord
 from broker_trio.model.topic import TopicConfig
-from broker_trio.sim.scenarios.access.secured import (
-    ADMIN,
-    APP,
-    SecuredCluster,
-    acl_command,
-    signer_of,
-    user_command,
-)
 from broker_trio.wire.bodies import pair as pair_bodies
 from broker_trio.wire.bodies.coding.codec import encode_body
 from broker_trio.wire.frames.command import Command, Serialize
@@ -40,6 +32,14 @@ from broker_trio.wire.pop.headers import PopMessageResponseHeader
 from broker_trio.wire.records.batch import BatchItem, encode_batch
 from broker_trio.wire.records.properties import format_properties
 from tests.hostile import asks
+from tests.simulator.scenarios.access.secured import (
+    ADMIN,
+    APP,
+    SecuredCluster,
+    acl_command,
+    signer_of,
+    user_command,
+)
 
 MASTER = "a:10911"
 TOPIC, PARENT = "t", "parent"

@@ -6,14 +6,14 @@ from msgspec.structs import replace
 
 from broker_trio.model.codes import CHANGE_WARNINGS, RequestCode, ResponseCode
 from broker_trio.remoting.client import RemotingClient, Unreachable
-from broker_trio.sim.cluster.cluster import SYNC
-from broker_trio.sim.scenarios.access.secured import SecuredCluster
 from tests.docs.compatibility import all_routes
 from tests.sim.clients import client
 from tests.sim.pair.changing_pair import RefusingPair
 from tests.sim.pair.durable_requests import DURABLE, NOT_PROMISED, SAVED_LOCALLY, prepare_cluster
 from tests.sim.servers import SimServers
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SYNC
+from tests.simulator.scenarios.access.secured import SecuredCluster
 from tests.waiting import until
 
 HELD_S = 8.0  # longer than a master waits for its disk or its slave

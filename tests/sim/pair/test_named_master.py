@@ -4,9 +4,9 @@ import trio
 
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.sim.cluster.direct_sender import RoutedSender
-from broker_trio.sim.cluster.pair import MODES, Pair
 from tests.simulated import simulated
+from tests.simulator.cluster.direct_sender import RoutedSender
+from tests.simulator.cluster.pair import MODES, Pair
 
 
 @simulated(1)

@@ -11,11 +11,11 @@ from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.ops.drill.catalogue import find
 from broker_trio.ops.drill.run import preconditions
 from broker_trio.ops.drill.run.preconditions import DrillOptions, before
-from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import World
 from tests.sim.clients import client
 from tests.sim.servers import started
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SYNC
 
 pytestmark = pytest.mark.medium
 

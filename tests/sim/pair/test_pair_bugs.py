@@ -30,14 +30,14 @@ from broker_trio.model.errors import RemoteProtocolError, StoreCorrupt
 from broker_trio.namesrv.pairs import epoch_service
 from broker_trio.namesrv.pairs.epoch_table import EpochTable, Known
 from broker_trio.remoting.client import Unreachable
-from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.scenarios.catalogue import run
-from broker_trio.sim.scenarios.pair.rules import SCRIPTS
 from broker_trio.store.replica import ReplicaLog
 from broker_trio.store.store import Store
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command, Serialize
 from tests.sim.pair.epoch_bug import skips_the_epoch_fsync
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.scenarios.catalogue import run
+from tests.simulator.scenarios.pair.rules import SCRIPTS
 from tests.unit.broker.pair.bugs import epochs_without_a_master, ignores_the_floor
 
 Patch = Callable[[pytest.MonkeyPatch], None]

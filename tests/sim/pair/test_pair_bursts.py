@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 
 from broker_trio.broker.pair.acks import AckOutcome, Acks
-from broker_trio.sim.cluster.history import AttemptOutcome as Ended
-from broker_trio.sim.cluster.pair import MODES, Mode, Pair
-from broker_trio.sim.cluster.producer import SimProducer
-from broker_trio.sim.scenarios.catalogue import silence
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
+from tests.simulator.cluster.history import AttemptOutcome as Ended
+from tests.simulator.cluster.pair import MODES, Mode, Pair
+from tests.simulator.cluster.producer import SimProducer
+from tests.simulator.scenarios.catalogue import silence
 
 pytestmark = pytest.mark.slow  # a second each
 BURST = 16

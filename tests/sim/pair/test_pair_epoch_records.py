@@ -10,16 +10,16 @@ import trio
 from broker_trio.broker.pair.acks import AckOutcome
 from broker_trio.model.pair import MemberStatus
 from broker_trio.model.topic import TopicConfig
-from broker_trio.sim.checkers.stored import check_all
-from broker_trio.sim.cluster.cluster import SMALL
-from broker_trio.sim.cluster.pair import BROKERS, MODES, Pair
-from broker_trio.sim.cluster.pair_operator import Operator
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
 from tests.seeds import drawn
 from tests.sim.replication.replication_rig import Senders, assert_identical, sending, wait_for
 from tests.sim.store.store_workload import SYNC, Workload
 from tests.simulated import simulated
+from tests.simulator.checkers.stored import check_all
+from tests.simulator.cluster.cluster import SMALL
+from tests.simulator.cluster.pair import BROKERS, MODES, Pair
+from tests.simulator.cluster.pair_operator import Operator
 
 pytestmark = pytest.mark.medium
 

@@ -20,14 +20,14 @@ from broker_trio.model.pair import (
 )
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.sim.cluster.pair import MODES, NAME, Pair
-from broker_trio.sim.cluster.pair_operator import Operator
-from broker_trio.sim.cluster.producer import SimProducer
 from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command, Serialize
 from tests.simulated import simulated
+from tests.simulator.cluster.pair import MODES, NAME, Pair
+from tests.simulator.cluster.pair_operator import Operator
+from tests.simulator.cluster.producer import SimProducer
 
 A, B, NEW = "a" * 32, "b" * 32, "c" * 32
 FIRST = Epoch(2, A)

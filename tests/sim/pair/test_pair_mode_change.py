@@ -5,11 +5,11 @@ import trio
 from msgspec.structs import replace
 
 from broker_trio.client.admin.pairs.verdict import verdict
-from broker_trio.sim.cluster.pair import BROKERS, MODES, Pair
-from broker_trio.sim.cluster.pair_operator import Operator
-from broker_trio.sim.cluster.producer import SimProducer
 from broker_trio.wire.integrity import DamageFinding
 from tests.simulated import simulated
+from tests.simulator.cluster.pair import BROKERS, MODES, Pair
+from tests.simulator.cluster.pair_operator import Operator
+from tests.simulator.cluster.producer import SimProducer
 
 pytestmark = [pytest.mark.slow, pytest.mark.parametrize("takeover", ["manual", "auto"])]
 

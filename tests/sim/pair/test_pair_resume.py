@@ -4,9 +4,9 @@ import pytest
 import trio
 
 from broker_trio.model.pair import PairState
-from broker_trio.sim.cluster.pair import MODES, Pair
-from broker_trio.sim.cluster.pair_operator import Operator
 from broker_trio.sim.simulate import simulate
+from tests.simulator.cluster.pair import MODES, Pair
+from tests.simulator.cluster.pair_operator import Operator
 
 
 @pytest.mark.parametrize("seed", range(4))

@@ -5,11 +5,11 @@ import pytest
 import trio
 
 from broker_trio.broker.config import BrokerConfig, ReplicationSection, check
-from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.sim.world import World
 from tests.sim.replication.replication_rig import bytes_of
 from tests.sim.servers import started
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SMALL, SYNC
 
 pytestmark = pytest.mark.medium
 

@@ -11,10 +11,10 @@ from broker_trio.client.admin.pairs.plans import plan_promote, plan_switchover
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.model.route import Perm
 from broker_trio.ops.doctor.pairs import state_of
-from broker_trio.sim.cluster.pair import MODES, NAME, Pair
-from broker_trio.sim.cluster.pair_operator import HOST, Operator
-from broker_trio.sim.cluster.producer import SimProducer
 from broker_trio.sim.simulate import simulate
+from tests.simulator.cluster.pair import MODES, NAME, Pair
+from tests.simulator.cluster.pair_operator import HOST, Operator
+from tests.simulator.cluster.producer import SimProducer
 
 pytestmark = pytest.mark.slow
 

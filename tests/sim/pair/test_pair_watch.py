@@ -3,11 +3,11 @@
 import pytest
 import trio
 
-from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.cluster.pair import MODES, Pair
-from broker_trio.sim.cluster.producer import SimProducer
 from broker_trio.sim.world import World
 from tests.simulated import simulated
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.cluster.pair import MODES, Pair
+from tests.simulator.cluster.producer import SimProducer
 
 pytestmark = pytest.mark.medium
 

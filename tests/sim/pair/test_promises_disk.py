@@ -30,9 +30,6 @@ from broker_trio.model.codes import RequestCode
 from broker_trio.model.pair import DurableState, Epoch
 from broker_trio.namesrv.pairs.epoch_service import FILE as EPOCH_TABLE_PATH
 from broker_trio.namesrv.pairs.epoch_table import Known
-from broker_trio.sim.checkers.verdict import Violation
-from broker_trio.sim.cluster.pair import NAME
-from broker_trio.sim.scenarios.catalogue import run
 from broker_trio.sim.stream import SimStream
 from broker_trio.sim.world import Node, World
 from broker_trio.store import snapshot
@@ -41,6 +38,9 @@ from broker_trio.wire.frames.command import RESPONSE, Command
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.replication import Ack, Attach, Attached, Chunk, ReplicationFrames
 from tests.sim.pair.epoch_bug import skips_the_epoch_fsync
+from tests.simulator.checkers.verdict import Violation
+from tests.simulator.cluster.pair import NAME
+from tests.simulator.scenarios.catalogue import run
 
 REPLICATION_PORT = f":{BROKER_PORT + 1}"
 ASKED = {RequestCode.PAIR_CONFIRM: bodies.ConfirmRequest, RequestCode.PAIR_RECORD: bodies.Telling}

@@ -6,12 +6,12 @@ import trio
 from broker_trio.model.codes import RequestCode
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.sim.cluster.cluster import SMALL, SYNC
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
 from broker_trio.wire.frames.command import Command
 from tests.sim.servers import PairServers, started
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SMALL, SYNC
 
 pytestmark = pytest.mark.medium
 

@@ -34,13 +34,13 @@ from broker_trio.model.errors import Refused
 from broker_trio.model.pair import NO_EPOCH, Epoch, EpochStart, epochs_before, with_epoch
 from broker_trio.model.tls import TlsSection
 from broker_trio.remoting.tls.network import TlsNetwork
-from broker_trio.sim.checkers.stored import SentJournal
-from broker_trio.sim.cluster.pair_closing import bytes_of
 from broker_trio.sim.world import Node, World
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.store import Store
 from broker_trio.store.user import NoBroker
 from tests.sim.store.store_workload import HOST, SYNC, Workload
+from tests.simulator.checkers.stored import SentJournal
+from tests.simulator.cluster.pair_closing import bytes_of
 from tests.unit.broker.fakes import make_offsets
 from tests.unit.broker.pair.no_clients import NoClients
 from tests.waiting import until

@@ -18,9 +18,7 @@ from broker_trio.broker.pair.state_file import load_state, save_state
 from broker_trio.model.pair import DurableState, Epoch, EpochRecord
 from broker_trio.namesrv.config import WitnessSection
 from broker_trio.namesrv.pairs.epoch_service import EpochService
-from broker_trio.sim.checkers.stored import SentJournal, check_all
 from broker_trio.sim.clock import SimClock
-from broker_trio.sim.cluster.pair_closing import bytes_of
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.disk_faults import Dead
 from broker_trio.sim.simulate import simulate
@@ -28,6 +26,8 @@ from broker_trio.store.config import TINY
 from broker_trio.store.replica import DIVERGENT_DIRECTORY, NO_BOUND
 from broker_trio.store.store import Store
 from tests.sim.store.store_workload import SYNC, Use, Workload, live
+from tests.simulator.checkers.stored import SentJournal, check_all
+from tests.simulator.cluster.pair_closing import bytes_of
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

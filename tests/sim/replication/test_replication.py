@@ -8,7 +8,6 @@ import trio
 
 from broker_trio.broker.pair.acks import AckOutcome
 from broker_trio.broker.pair.stream.followers import Followers
-from broker_trio.sim.checkers.stored import check_all
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
 from broker_trio.store.config import StoreConfig
@@ -16,6 +15,7 @@ from tests.seeds import drawn
 from tests.sim.replication.replication_rig import IDS, assert_identical, pair, sending
 from tests.sim.store.store_workload import ASYNC, SYNC
 from tests.simulated import simulated
+from tests.simulator.checkers.stored import check_all
 
 
 @pytest.mark.medium

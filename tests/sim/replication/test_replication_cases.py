@@ -13,12 +13,12 @@ from broker_trio.broker.produce.admission import SendTarget
 from broker_trio.model.errors import Refused
 from broker_trio.model.group import SubscriptionGroupConfig
 from broker_trio.model.topic import TopicConfig
-from broker_trio.sim.checkers.stored import check_all
-from broker_trio.sim.cluster.pair_closing import bytes_of
 from broker_trio.sim.world import World
 from tests.sim.replication.replication_rig import IDS, Rig, assert_identical, burst, pair, sending
 from tests.sim.store.store_workload import ASYNC, SYNC, Workload, draft, files
 from tests.simulated import simulated
+from tests.simulator.checkers.stored import check_all
+from tests.simulator.cluster.pair_closing import bytes_of
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

@@ -3,11 +3,11 @@
 import msgspec
 import trio
 
-from broker_trio.sim.cluster.cluster import SMALL
-from broker_trio.sim.cluster.pair import is_in_sync
 from tests.sim.admin_calls import create
 from tests.sim.apache.apache_store import put
 from tests.sim.auto_pair import auto_pair
+from tests.simulator.cluster.cluster import SMALL
+from tests.simulator.cluster.pair import is_in_sync
 from tests.waiting import until
 
 STORE = msgspec.structs.replace(SMALL, flush_disk_type="SYNC_FLUSH")

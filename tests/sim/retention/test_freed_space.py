@@ -8,10 +8,6 @@ import trio
 
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.names import SCHEDULE_TOPIC
-from broker_trio.sim.cluster.damage import DamageKind
-from broker_trio.sim.scenarios.damage.hosts import BROKER
-from broker_trio.sim.scenarios.damage.written import parse_base
-from broker_trio.sim.scenarios.mixed.producer import OTHER_TOPIC
 from broker_trio.sim.time import until
 from broker_trio.store.retention import Freeing
 from broker_trio.wire.bodies.coding.codec import encode_body
@@ -29,6 +25,10 @@ from tests.sim.damage.repair_rig import (
     verify,
 )
 from tests.sim.store.store_workload import arm, dies, reboot, running
+from tests.simulator.cluster.damage import DamageKind
+from tests.simulator.scenarios.damage.hosts import BROKER
+from tests.simulator.scenarios.damage.written import parse_base
+from tests.simulator.scenarios.mixed.producer import OTHER_TOPIC
 
 OLDEST_PATH, _ = locate(0)
 COUNT = 300

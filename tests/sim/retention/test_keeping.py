@@ -12,8 +12,6 @@ from broker_trio.ops.doctor.cluster_facts import BrokerSeen
 from broker_trio.ops.doctor.overdue import overdue_findings
 from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.sim.cluster.cluster import SYNC, SimCluster
-from broker_trio.sim.cluster.damage import LOG_FILES
 from broker_trio.wire.bodies.heartbeat import ConsumerData, HeartbeatData
 from tests.sim.admin_calls import asking, create
 from tests.sim.apache.apache_store import put
@@ -21,6 +19,8 @@ from tests.sim.auto_pair import auto_pair
 from tests.sim.clients import Member, client, numbered, send
 from tests.sim.features.poppers import RemotePopper
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SYNC, SimCluster
+from tests.simulator.cluster.damage import LOG_FILES
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium

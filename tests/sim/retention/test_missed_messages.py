@@ -6,13 +6,13 @@ import trio.lowlevel
 from msgspec.structs import replace
 
 from broker_trio.broker.store_user import BrokerStoreUser
-from broker_trio.sim.cluster.cluster import SYNC, SimCluster
-from broker_trio.sim.cluster.damage import LOG_FILES
 from broker_trio.store.user import NoBroker
 from tests.sim.apache.apache_store import put
 from tests.sim.clients import Member
 from tests.sim.groups.shop import BOTH, FILTERS, MODES, roll_back, run_member
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SYNC, SimCluster
+from tests.simulator.cluster.damage import LOG_FILES
 
 pytestmark = pytest.mark.medium
 STORE = replace(

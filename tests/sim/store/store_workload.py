@@ -12,7 +12,6 @@ import trio
 
 from broker_trio.model.hashes import tags_code
 from broker_trio.runtime.seams import Disk
-from broker_trio.sim.checkers.stored import SentJournal
 from broker_trio.sim.clock import SimClock
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.disk_faults import Dead
@@ -22,6 +21,7 @@ from broker_trio.store.log.appender import Appender
 from broker_trio.store.store import Draft, Recovered, Store
 from broker_trio.store.user import NoBroker
 from broker_trio.wire.records.batch import encode_batch
+from tests.simulator.checkers.stored import SentJournal
 
 HOST = b"\x7f\x00\x00\x01\x00\x00\x2a\x9f"
 # Everything happens within a run of a second: flushes, checkpoints, rolls of every kind of file.

@@ -9,7 +9,6 @@ import trio
 from trio.testing import MockClock
 
 from broker_trio.model.errors import Refused
-from broker_trio.sim.cluster.pair_closing import bytes_of
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.disk_faults import Dead
 from broker_trio.store.lite.file import LITE_INDEX_PATH
@@ -17,6 +16,7 @@ from broker_trio.store.lite.table import LiteLimits
 from broker_trio.store.store import Store
 from tests.sim.store.lite_workload import LiteWorkload, read_all, running_lite
 from tests.sim.store.store_workload import ASYNC, SYNC, arm
+from tests.simulator.cluster.pair_closing import bytes_of
 
 pytestmark = pytest.mark.slow
 

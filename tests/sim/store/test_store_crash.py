@@ -14,7 +14,6 @@ import pytest
 
 from broker_trio.model.errors import StoreCorrupt
 from broker_trio.runtime.seams import Disk, File
-from broker_trio.sim.checkers.stored import SentJournal, check_all
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.simulate import simulate
 from broker_trio.store.config import StoreConfig
@@ -33,6 +32,7 @@ from tests.sim.store.store_workload import (
     running,
     sending,
 )
+from tests.simulator.checkers.stored import SentJournal, check_all
 
 pytestmark = pytest.mark.medium
 

@@ -13,15 +13,6 @@ import trio
 
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.sim.checkers.stored import (
-    SentJournal,
-    check_acknowledged,
-    check_all,
-    check_bounds,
-    check_dense,
-    check_sent,
-    records_of,
-)
 from broker_trio.sim.device import CAPACITY_BYTES
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store.store import Store
@@ -35,6 +26,15 @@ from tests.sim.store.store_workload import (
     reboot,
     running,
     sending,
+)
+from tests.simulator.checkers.stored import (
+    SentJournal,
+    check_acknowledged,
+    check_all,
+    check_bounds,
+    check_dense,
+    check_sent,
+    records_of,
 )
 from tests.waiting import until
 

@@ -12,15 +12,6 @@ import trio
 
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused, StoreFailed
-from broker_trio.sim.checkers.stored import (
-    SentJournal,
-    check_acknowledged,
-    check_all,
-    check_bounds,
-    check_dense,
-    check_sent,
-    records_of,
-)
 from broker_trio.sim.disk import SimDisk
 from broker_trio.sim.disk_faults import Dead
 from broker_trio.store.entry import Entry
@@ -38,6 +29,15 @@ from tests.sim.store.store_workload import (
     reboot,
     running,
     sending,
+)
+from tests.simulator.checkers.stored import (
+    SentJournal,
+    check_acknowledged,
+    check_all,
+    check_bounds,
+    check_dense,
+    check_sent,
+    records_of,
 )
 
 

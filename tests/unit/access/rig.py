@@ -6,11 +6,11 @@ import trio
 from broker_trio.model.access.account import Account
 from broker_trio.model.access.policy import read_entry
 from broker_trio.model.access.secret import Secret
-from broker_trio.sim.cluster.cluster import SimCluster
-from broker_trio.sim.scenarios.access.secured import ADMIN, APP, SecuredCluster, signer_of
 from broker_trio.wire.frames.command import RESPONSE, Command, Serialize
 from broker_trio.wire.frames.frame import FrameBuffer
 from broker_trio.wire.frames.serialize import encode
+from tests.simulator.cluster.cluster import SimCluster
+from tests.simulator.scenarios.access.secured import ADMIN, APP, SecuredCluster, signer_of
 
 AS_ADMIN, AS_APP = signer_of(ADMIN), signer_of(APP)
 WRONG = signer_of(Account("app", Secret("not its secret")))

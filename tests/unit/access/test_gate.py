@@ -21,8 +21,14 @@ from broker_trio.model.access.secret import Secret
 from broker_trio.model.hosts import encode_host
 from broker_trio.model.tls import TlsSection
 from broker_trio.sim.clock import ManualClock
-from broker_trio.sim.cluster.pair import MODES, Pair
-from broker_trio.sim.scenarios.access.secured import (
+from broker_trio.wire.access.reports import AccessReport
+from broker_trio.wire.access.signing import Signer, SigningKey
+from broker_trio.wire.bodies.coding.codec import decode_body
+from broker_trio.wire.frames.command import Command, Serialize
+from broker_trio.wire.records.record import decode_record, encode_record
+from tests.simulated import simulated
+from tests.simulator.cluster.pair import MODES, Pair
+from tests.simulator.scenarios.access.secured import (
     APP,
     CLUSTER_SECRET,
     SecuredCluster,
@@ -30,12 +36,6 @@ from broker_trio.sim.scenarios.access.secured import (
     signer_of,
     user_command,
 )
-from broker_trio.wire.access.reports import AccessReport
-from broker_trio.wire.access.signing import Signer, SigningKey
-from broker_trio.wire.bodies.coding.codec import decode_body
-from broker_trio.wire.frames.command import Command, Serialize
-from broker_trio.wire.records.record import decode_record, encode_record
-from tests.simulated import simulated
 from tests.unit.access.rig import (
     AS_ADMIN,
     AS_APP,

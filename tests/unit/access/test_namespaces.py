@@ -4,10 +4,10 @@ import pytest
 from msgspec.structs import replace
 
 from broker_trio.model.access.policy import read_entry
-from broker_trio.sim.scenarios.access.secured import signer_of
 from broker_trio.wire.records.record import decode_record
 from tests.hostile import asks
 from tests.simulated import simulated
+from tests.simulator.scenarios.access.secured import signer_of
 from tests.unit.access.half_messages import HALF, commit
 from tests.unit.access.rig import AS_ADMIN, RawConnection, account, pull, send, started
 

@@ -12,10 +12,10 @@ from broker_trio.model.access.account import Account
 from broker_trio.model.access.policy import Need, deciding, read_entry
 from broker_trio.model.names import TRACE_TOPIC
 from broker_trio.remoting.client import RemotingClient
-from broker_trio.sim.scenarios.access.secured import signer_of
 from broker_trio.wire.access import rights
 from broker_trio.wire.frames.command import Command
 from tests.simulated import simulated
+from tests.simulator.scenarios.access.secured import signer_of
 from tests.unit.access.rig import (
     AS_ADMIN,
     AS_APP,

@@ -13,17 +13,17 @@ from broker_trio.model.access.config import AuthSection
 from broker_trio.model.access.policy import read_entry
 from broker_trio.model.errors import ConfigError
 from broker_trio.runtime.host import read_file
-from broker_trio.sim.cluster.cluster import SimCluster
-from broker_trio.sim.cluster.pair import MODES, Pair
-from broker_trio.sim.scenarios.access.secured import (
+from broker_trio.sim.time import until
+from broker_trio.wire.frames.command import Command
+from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
+from tests.simulator.cluster.pair import MODES, Pair
+from tests.simulator.scenarios.access.secured import (
     SecuredCluster,
     acl_command,
     signer_of,
     user_command,
 )
-from broker_trio.sim.time import until
-from broker_trio.wire.frames.command import Command
-from tests.simulated import simulated
 from tests.unit.access.rig import AS_ADMIN, AS_APP, account, send, started
 
 SHOP = account("shop")

@@ -6,9 +6,9 @@ import pytest
 import trio
 
 from broker_trio.proxy.config import GrpcLimits, ProxyConfig
-from broker_trio.sim.scenarios.proxy import requests
-from broker_trio.sim.scenarios.proxy.channel import GrpcChannel
 from broker_trio.testing import options
+from tests.simulator.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy.channel import GrpcChannel
 
 OK, EMPTY = 20000, 40401
 

@@ -10,7 +10,7 @@ from h2.connection import H2Connection
 from structlog.testing import capture_logs
 
 from broker_trio.proxy.grpc.schema import SERVICE
-from broker_trio.sim.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy import requests
 from tests.unit.proxy.rig import ids
 
 pytestmark = pytest.mark.rocketmq(proxies=1)

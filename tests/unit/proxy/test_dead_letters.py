@@ -2,7 +2,7 @@
 
 import pytest
 
-from broker_trio.sim.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy import requests
 from tests.unit.proxy.rig import OK, attempts, handle_of, ids
 
 pytestmark = pytest.mark.rocketmq(proxies=1)

@@ -6,10 +6,10 @@ import pytest
 import trio
 
 from broker_trio.proxy.cluster import send_window
-from broker_trio.sim.scenarios.proxy import requests
-from broker_trio.sim.scenarios.proxy.channel import CallBroken
 from broker_trio.store.config import StoreConfig
 from broker_trio.testing import options
+from tests.simulator.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy.channel import CallBroken
 from tests.unit.proxy.rig import EMPTY, OK, ids
 
 pytestmark = pytest.mark.rocketmq(proxies=1)

@@ -7,7 +7,7 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.diagnosis.causes import Diagnosis
 from broker_trio.ops.diagnosis.diagnose import diagnose
-from broker_trio.sim.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy import requests
 from tests.unit.proxy.rig import OK
 
 pytestmark = pytest.mark.rocketmq(proxies=1)

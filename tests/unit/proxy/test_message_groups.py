@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from broker_trio.sim.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy import requests
 from tests.unit.proxy.rig import OK, ids
 
 pytestmark = [pytest.mark.rocketmq(brokers=2, proxies=1), pytest.mark.medium]

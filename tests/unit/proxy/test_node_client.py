@@ -12,7 +12,7 @@ from broker_trio.proxy.config import GrpcLimits
 from broker_trio.proxy.grpc.connection import GrpcConnection
 from broker_trio.proxy.grpc.schema import pb
 from broker_trio.proxy.stats import ProxyStats
-from broker_trio.sim.scenarios.proxy.channel import GrpcChannel
+from tests.simulator.scenarios.proxy.channel import GrpcChannel
 
 HEADERS = [(":method", "POST"), (":scheme", "http"), (":authority", "a"), (":path", "/Telemetry")]
 HEADERS += [("content-type", "application/grpc")]

@@ -21,8 +21,8 @@ from broker_trio.proxy.config import ProxyConfig, ProxyHttp
 from broker_trio.runtime.clock import RealClock
 from broker_trio.runtime.network import RealNetwork
 from broker_trio.runtime.tls.self_signed import make_pem
-from broker_trio.sim.scenarios.proxy import requests
-from broker_trio.sim.scenarios.proxy.channel import GrpcChannel
+from tests.simulator.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy.channel import GrpcChannel
 from tests.tls_files import RealFiles, hide_cryptography
 from tests.unit.cli.commands import invoke
 from tests.unit.proxy.rig import Caller

@@ -7,7 +7,7 @@ from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
 from broker_trio.proxy.cluster import doubts
 from broker_trio.proxy.status import StatusCode
-from broker_trio.sim.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy import requests
 
 pytestmark = pytest.mark.rocketmq(proxies=1)
 

@@ -6,8 +6,6 @@ import pytest
 import trio
 
 from broker_trio.model.errors import Refused, RemoteProtocolError
-from broker_trio.sim.checkers.stored import SentJournal, check_all
-from broker_trio.sim.cluster.pair_closing import bytes_of
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store.config import TINY
 from broker_trio.store.replica import NO_BOUND, Splitter
@@ -22,6 +20,8 @@ from tests.sim.store.store_workload import (
     reboot,
     running,
 )
+from tests.simulator.checkers.stored import SentJournal, check_all
+from tests.simulator.cluster.pair_closing import bytes_of
 
 SEGMENT = TINY.commit_log_segment_bytes
 

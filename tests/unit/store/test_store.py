@@ -9,7 +9,6 @@ import pytest
 import trio
 
 from broker_trio.model.errors import Refused, StoreCorrupt, StoreFailed
-from broker_trio.sim.checkers.stored import SentJournal, check_acknowledged, check_all
 from broker_trio.sim.disk import SimDisk
 from broker_trio.store.config import TINY
 from broker_trio.store.entry import Appended, Entry
@@ -32,6 +31,7 @@ from tests.sim.store.store_workload import (
     running,
     sending,
 )
+from tests.simulator.checkers.stored import SentJournal, check_acknowledged, check_all
 from tests.waiting import until
 
 FIRST = "commitlog/" + "0" * 20

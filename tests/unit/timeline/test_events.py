@@ -12,12 +12,12 @@ from broker_trio.console.charts import place_marks
 from broker_trio.model.codes import RequestCode
 from broker_trio.ops.views.events import TimelineRow, merge_timelines, read_timelines
 from broker_trio.remoting.dispatch import Response, Route
-from broker_trio.sim.scenarios.access.secured import user_command
 from broker_trio.wire import cbor
 from broker_trio.wire.access.rights import UPDATE, named
 from broker_trio.wire.events import ServerEvent
 from broker_trio.wire.frames.command import Command
 from tests.simulated import simulated
+from tests.simulator.scenarios.access.secured import user_command
 from tests.unit.access.rig import AS_ADMIN, AS_APP, started
 from tests.unit.console.recorded_history import record
 from tests.unit.console.served import ADMIN, SHOP, command_at

@@ -6,10 +6,10 @@ import trio
 
 from broker_trio.broker.consume import sql_filters
 from broker_trio.broker.groups import tags
-from broker_trio.sim.scenarios.access.secured import signer_of
 from tests.bench import churn
 from tests.hostile import asks
 from tests.simulated import simulated
+from tests.simulator.scenarios.access.secured import signer_of
 from tests.unit.access.rig import AS_ADMIN, RawConnection, account, started
 
 SHOP = account("shop", "* Pub Sub")

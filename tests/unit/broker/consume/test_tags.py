@@ -13,7 +13,6 @@ from broker_trio.model.names import pop_retry_topic_v2
 from broker_trio.model.pair import Epoch
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.views.balances import balance_text, balance_to_json
-from broker_trio.sim.cluster.cluster import SimCluster
 from broker_trio.wire.headers.pull import PullMessageRequestHeader
 from broker_trio.worker import Worker
 from tests.sim.admin_calls import create
@@ -30,6 +29,7 @@ from tests.sim.groups.shop import (
     run_member,
 )
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SimCluster
 from tests.waiting import until
 
 FIRST_QUEUE = MessageQueue(TOPIC, "b0", 0)

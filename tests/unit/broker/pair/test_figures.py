@@ -8,10 +8,10 @@ from broker_trio.broker.metrics.samples import broker_samples
 from broker_trio.broker.pair.machine import EpochRequest
 from broker_trio.broker.pair.stream.slave import FollowedMaster
 from broker_trio.runtime.seams import Usage
-from broker_trio.sim.cluster.cluster import SMALL
 from broker_trio.sim.world import World
 from tests.sim.servers import PairServers, started
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SMALL
 
 pytestmark = pytest.mark.medium
 

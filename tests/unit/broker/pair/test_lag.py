@@ -3,12 +3,12 @@
 import trio
 
 from broker_trio.broker.pair.stream.limits import Streaming
-from broker_trio.sim.cluster.cluster import SMALL
 from broker_trio.sim.world import World
 from tests.sim.replication.replication_rig import Rig, burst
 from tests.sim.servers import started
 from tests.sim.store.store_workload import ASYNC
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SMALL
 
 SLOW = Streaming(chunk_bytes=700, catch_up_bytes_per_s=20_000, caught_up_bytes=2_000)
 

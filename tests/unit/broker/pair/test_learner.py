@@ -7,11 +7,11 @@ import trio
 from broker_trio.broker.config import BrokerConfig, ReplicationSection, check
 from broker_trio.broker.pair.machine import EpochRequest
 from broker_trio.model.errors import Refused
-from broker_trio.sim.cluster.cluster import SYNC
 from broker_trio.sim.world import World
 from tests.sim.replication.replication_rig import wait_for
 from tests.sim.servers import PairServers, started
 from tests.simulated import simulated
+from tests.simulator.cluster.cluster import SYNC
 
 
 async def until(servers: PairServers, **wanted: str) -> None:

@@ -6,9 +6,9 @@ import trio
 
 from broker_trio.model.access.account import CLUSTER_USER
 from broker_trio.proxy.calls.access import CallAccess
-from broker_trio.sim.scenarios.proxy import requests
-from broker_trio.sim.scenarios.proxy.channel import CallBroken, signed_by
 from broker_trio.testing.options import read_cluster_secret
+from tests.simulator.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy.channel import CallBroken, signed_by
 from tests.unit.proxy.rig import OK, handle_of, ids
 
 SECRET = "a-secret-of-some-length"

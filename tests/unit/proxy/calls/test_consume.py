@@ -11,7 +11,7 @@ from broker_trio.model.message import OUR_DLQ_CAUSE
 from broker_trio.proxy.calls import delivery
 from broker_trio.proxy.cluster.masters import BrokerMasters
 from broker_trio.proxy.grpc.schema import pb
-from broker_trio.sim.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy import requests
 from tests.unit.proxy.rig import OK, attempts, handle_of, ids
 
 pytestmark = pytest.mark.rocketmq(proxies=1)

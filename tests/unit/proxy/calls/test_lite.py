@@ -6,7 +6,7 @@ import trio
 
 from broker_trio.proxy.cluster import lite_sets
 from broker_trio.proxy.grpc.schema import pb
-from broker_trio.sim.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy import requests
 from tests.unit.proxy.rig import OK, attempts, handle_of, ids
 
 pytestmark = pytest.mark.rocketmq(proxies=1)

@@ -10,8 +10,8 @@ from broker_trio.model.hashes import jump_hash
 from broker_trio.proxy.calls.messages import to_broker
 from broker_trio.proxy.grpc.schema import pb
 from broker_trio.proxy.status import StatusCode
-from broker_trio.sim.scenarios.proxy import requests
-from broker_trio.sim.scenarios.proxy.channel import CallBroken
+from tests.simulator.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy.channel import CallBroken
 from tests.unit.proxy.rig import OK, ids
 
 pytestmark = pytest.mark.rocketmq(proxies=1)

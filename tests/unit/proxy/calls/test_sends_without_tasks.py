@@ -6,7 +6,7 @@ import trio
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.proxy.calls import produce
 from broker_trio.proxy.cluster import send_window
-from broker_trio.sim.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy import requests
 from tests.unit.proxy.rig import OK
 
 pytestmark = pytest.mark.rocketmq(proxies=1)

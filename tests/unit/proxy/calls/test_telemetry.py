@@ -3,8 +3,8 @@
 import pytest
 import trio
 
-from broker_trio.sim.scenarios.proxy import requests
-from broker_trio.sim.scenarios.proxy.channel import CallBroken
+from tests.simulator.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy.channel import CallBroken
 
 pytestmark = pytest.mark.rocketmq(proxies=1)
 

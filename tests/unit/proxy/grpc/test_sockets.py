@@ -7,8 +7,8 @@ from h2.settings import SettingCodes
 from hyperframe.frame import PingFrame
 
 from broker_trio.proxy.grpc import turns
-from broker_trio.sim.scenarios.proxy import requests
-from broker_trio.sim.scenarios.proxy.channel import GrpcChannel
+from tests.simulator.scenarios.proxy import requests
+from tests.simulator.scenarios.proxy.channel import GrpcChannel
 
 pytestmark = pytest.mark.rocketmq(proxies=1)
 

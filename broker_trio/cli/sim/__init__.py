@@ -1,1 +1,0 @@
-"""`broker-trio sim`: `command.py` replays one simulated run, `many.py` runs many in parallel."""
