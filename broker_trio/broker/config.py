@@ -35,7 +35,6 @@ from broker_trio.model.settings.convert import (
     PeerAddress,
 )
 from broker_trio.model.settings.live import RATIO_KEYS
-from broker_trio.model.settings.since import Since011, Since06, Since07, Since08, Since09
 from broker_trio.model.settings.units import (
     ByteRate,
     Bytes,
@@ -65,8 +64,8 @@ class TopicsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     groups_max: int = 50_000  # consumer groups on this broker
     queues_per_topic_max: int = 4_096  # queues of one topic on this broker
     # the shortest expiration time of a lite topic; the default is Apache's
-    lite_expiration_minutes_min: Since09[Minutes] = 15
-    reserved: Since011[bool] = False  # accept a new topic only if it has a retention of its own
+    lite_expiration_minutes_min: Minutes = 15
+    reserved: bool = False  # accept a new topic only if it has a retention of its own
 
 
 class TransactionsSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -94,10 +93,10 @@ class QuotasSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     to each name that is not listed, and 0 means no limit.
     """
 
-    account_messages_per_s: Since08[dict[str, Rate]] = {}  # each message of a batch counts
-    account_bytes_per_s: Since08[dict[str, ByteRate]] = {}  # counts the size of records as stored
-    topic_messages_per_s: Since08[dict[str, Rate]] = {}  # of all producers together
-    topic_bytes_per_s: Since08[dict[str, ByteRate]] = {}  # of all producers together
+    account_messages_per_s: dict[str, Rate] = {}  # each message of a batch counts
+    account_bytes_per_s: dict[str, ByteRate] = {}  # counts the size of records as stored
+    topic_messages_per_s: dict[str, Rate] = {}  # of all producers together
+    topic_bytes_per_s: dict[str, ByteRate] = {}  # of all producers together
 
 
 class PullSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -126,9 +125,9 @@ class PopSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """
 
     # reservations of all groups together; a million take about 35 MB of memory
-    leases_max: Since08[int] = 1_000_000
-    group_leases_max: Since08[int] = 250_000  # reservations of one group in one topic
-    lite_subscriptions_max: Since09[int] = 100_000  # subscriptions to lite topics, of all clients
+    leases_max: int = 1_000_000
+    group_leases_max: int = 250_000  # reservations of one group in one topic
+    lite_subscriptions_max: int = 100_000  # subscriptions to lite topics, of all clients
 
 
 class HttpSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -152,7 +151,7 @@ class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     # automatic failover, a learner takes the place of an in-sync replica that fails
     others: BrokerAddresses = ()
     key_file: str = ""  # file with a secret of at least 16 bytes that only the replicas share
-    next_key_file: Since07[str] = ""  # a second key, accepted during a rotation; may be absent
+    next_key_file: str = ""  # a second key, accepted during a rotation; may be absent
     # host:port to bind for replication; empty = port + 1 of the broker's `listen`
     listen: ListenAddress = ""
     in_sync_replicas_min: int = 2  # copies that SEND_OK needs in mode sync; must be 2
@@ -166,16 +165,16 @@ class ReplicationSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     chunk_bytes: Bytes = 256 << 10  # log bytes in one replication frame
     catch_up_bytes_per_s: ByteRate = 100 << 20  # the rate limit for a slave that is far behind
     gap_bytes_max: Bytes = 256 << 20  # a slave that lags by more is not in sync
-    takeover: Since06[Literal["manual", "auto"]] = "auto"  # manual: only an operator fails over
+    takeover: Literal["manual", "auto"] = "auto"  # manual: only an operator fails over
     # with automatic failover: whether a master that lost its slave runs degraded (go_on) or refuses
     # sends
-    alone: Since06[Literal["go_on", "refuse"]] = "go_on"
+    alone: Literal["go_on", "refuse"] = "go_on"
     # with automatic failover: how long a master may be silent before it is replaced
-    takeover_after_ms: Since06[Milliseconds] = 3_000
+    takeover_after_ms: Milliseconds = 3_000
     # in mode async: the most messages that a slave may lack in an automatic failover; -1 = it never
     # fails over automatically
-    takeover_lag_max_messages: Since06[int] = -1
-    floating_address: Since06[str] = ""  # IPv4; `broker-trio address` keeps it on the master's host
+    takeover_lag_max_messages: int = -1
+    floating_address: str = ""  # IPv4; `broker-trio address` keeps it on the master's host
 
     @property
     def is_on(self) -> bool:
@@ -203,8 +202,8 @@ class ClassicSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     door: PeerAddress = ""  # the master's host:port for replication; empty = ask the master
     broker_id: int = 1  # this broker's id while it is the Apache master's slave
     serve: bool = False  # accept Apache slaves
-    user: Since07[str] = ""  # the account at an Apache master that requires one
-    secret_file: Since07[str] = ""  # holds the secret of that account
+    user: str = ""  # the account at an Apache master that requires one
+    secret_file: str = ""  # holds the secret of that account
 
     @property
     def is_on(self) -> bool:
@@ -225,7 +224,7 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     address: PeerAddress = ""  # the advertised host:port; empty = `listen`
     # for a NAT that does not let a host reach its own public address: the host that this broker
     # connects to instead of the one in `address`
-    hairpin_host: Since08[str] = ""
+    hairpin_host: str = ""
     vip_channel: bool = True  # also serve the port two below `listen`
     nameservers: NameserverAddresses = ()  # host:port of every nameserver
     data: str = "/var/lib/broker-trio/broker-a-1"  # the directory of the store
@@ -239,18 +238,18 @@ class BrokerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     log_json: bool = False  # log JSON instead of key=value
     store: StoreConfig = StoreConfig()
     remoting: RemotingLimits = RemotingLimits()
-    tls: Since07[TlsSection] = TlsSection()
+    tls: TlsSection = TlsSection()
     topics: TopicsSection = TopicsSection()
-    transactions: Since07[TransactionsSection] = TransactionsSection()
-    timers: Since07[TimersSection] = TimersSection()
-    quotas: Since08[QuotasSection] = QuotasSection()
+    transactions: TransactionsSection = TransactionsSection()
+    timers: TimersSection = TimersSection()
+    quotas: QuotasSection = QuotasSection()
     pull: PullSection = PullSection()
-    pop: Since08[PopSection] = PopSection()
+    pop: PopSection = PopSection()
     http: HttpSection = HttpSection()
     replication: ReplicationSection = ReplicationSection()
-    balancer: Since09[BalancerSection] = BalancerSection()
+    balancer: BalancerSection = BalancerSection()
     classic: ClassicSection = ClassicSection()
-    auth: Since07[AuthSection] = AuthSection()
+    auth: AuthSection = AuthSection()
 
     @property
     def balancer_listen(self) -> str:

@@ -16,7 +16,6 @@ import msgspec
 from broker_trio.model.access.config import AuthSection, auth_problems
 from broker_trio.model.addresses import NAMESERVER_PORT, listener_problems
 from broker_trio.model.settings.convert import ListenAddress, NameserverAddresses
-from broker_trio.model.settings.since import Since07
 from broker_trio.model.settings.units import Milliseconds, Seconds
 from broker_trio.model.tls import TlsSection
 from broker_trio.remoting.limits import RemotingLimits
@@ -83,9 +82,9 @@ class NameserverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     routes: RoutesSection = RoutesSection()
     hot: HotSection = HotSection()
     remoting: RemotingLimits = RemotingLimits()
-    tls: Since07[TlsSection] = TlsSection()
+    tls: TlsSection = TlsSection()
     witness: WitnessSection = WitnessSection()
-    auth: Since07[AuthSection] = AuthSection()
+    auth: AuthSection = AuthSection()
 
 
 def check(config: NameserverConfig) -> list[str]:

@@ -8,7 +8,6 @@ from typing import Final, Literal
 
 import msgspec
 
-from broker_trio.model.settings.since import Since010, Since08, Since09
 from broker_trio.model.settings.units import (
     ByteRate,
     Bytes,
@@ -51,7 +50,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     disk_used_ratio_force: Ratio = 0.85
     disk_used_ratio_refuse: Ratio = 0.90  # disk usage above which sends are refused
     # whether age and a full disk delete what somebody waits for, or a full disk refuses sends
-    when_disk_full: Since09[Literal["delete", "refuse"]] = "refuse"
+    when_disk_full: Literal["delete", "refuse"] = "refuse"
     retention_interval_ms: Milliseconds = 10_000  # time between checks for expired segments
     pull_bytes_hot_max: Bytes = 256 * KIB  # bytes in a pull response
     pull_count_hot_max: int = 32  # messages in a pull response
@@ -59,12 +58,12 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     pull_count_cold_max: int = 8  # messages read from the device at a time
     pull_scan_units_max: int = 800  # messages that one pull tests against its filter
     query_count_max: int = 64  # results of a query by key
-    lite_topics_max: Since09[int] = 10_000_000  # beyond it, sends to new lite topics are refused
+    lite_topics_max: int = 10_000_000  # beyond it, sends to new lite topics are refused
     # time between background checks of the store for damage (scrubs); 0 = never
-    scrub_interval_s: Since010[WholeSeconds] = 86_400
-    scrub_bytes_per_s: Since010[ByteRate] = 16 * MIB  # the highest read rate of a scrub
+    scrub_interval_s: WholeSeconds = 86_400
+    scrub_bytes_per_s: ByteRate = 16 * MIB  # the highest read rate of a scrub
     # the delay of each level, like Apache's messageDelayLevel; empty = its levels from 1s to 2h
-    delay_levels_s: Since08[tuple[WholeSeconds, ...]] = ()
+    delay_levels_s: tuple[WholeSeconds, ...] = ()
 
 
 def list_stricter_keys(before: StoreConfig, after: StoreConfig) -> list[str]:

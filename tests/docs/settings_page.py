@@ -7,7 +7,6 @@ from collections.abc import Iterator
 import msgspec
 
 from broker_trio.cli.servers.config_example import read_comments, struct_of, toml_text
-from broker_trio.model.settings.since import split_since
 from tests.docs.markdown import page_of, paragraphs, prose, table
 
 INTRODUCTION = """\
@@ -34,8 +33,6 @@ def rows(config: msgspec.Struct) -> Iterator[list[str]]:
         meaning = [prose(comments.get(field.name, ""))]
         if typing.get_origin(kind := hints[field.name]) is typing.Literal:
             meaning.append("one of " + ", ".join(f"`{each}`" for each in typing.get_args(kind)))
-        if release := split_since(field.type)[1]:
-            meaning.append(f"since {release}")
         yield [f"`{field.encode_name}`", f"`{toml_text(value)}`", "; ".join(filter(None, meaning))]
 
 

@@ -21,7 +21,6 @@ import msgspec
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.canary.config import CanaryConfig
 from broker_trio.console.config import ConsoleConfig
-from broker_trio.model.settings.since import split_since
 from broker_trio.namesrv.config import NameserverConfig
 from broker_trio.proxy.config import ProxyConfig
 
@@ -80,7 +79,7 @@ def section_lines(config: msgspec.Struct, section: str) -> list[str]:
             inner += ["", *section_lines(value, name)]
         else:
             key = f"#{field.encode_name} = {toml_text(value)}"
-            lines += key_lines(key, comments.get(field.name, ""), split_since(field.type)[0])
+            lines += key_lines(key, comments.get(field.name, ""), field.type)
     return lines + inner
 
 

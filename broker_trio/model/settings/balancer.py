@@ -8,7 +8,6 @@ import msgspec
 from broker_trio.model.addresses import BALANCER_OFFSET, host_of
 from broker_trio.model.parse.addresses import is_ip, join_address, split_address
 from broker_trio.model.settings.convert import ListenAddress, PeerAddress
-from broker_trio.model.settings.since import Since010, Since09
 
 
 class BalancerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -19,16 +18,16 @@ class BalancerSection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     """
 
     # the balancer's host:port for clients, the same on both replicas
-    address: Since09[PeerAddress] = ""
-    sources: Since09[tuple[str, ...]] = ()  # addresses or networks that the balancer connects from
+    address: PeerAddress = ""
+    sources: tuple[str, ...] = ()  # addresses or networks that the balancer connects from
     # expect the PROXY protocol; false if the balancer keeps each client's source address
-    proxy_protocol: Since09[bool] = True
+    proxy_protocol: bool = True
     # host:port to bind for the balancer's connections; empty = port + 3 of the broker's `listen`
-    listen: Since09[ListenAddress] = ""
+    listen: ListenAddress = ""
     # true if packets arrive with the balancer's address as their destination, as on Google Cloud
-    direct_return: Since010[bool] = False
+    direct_return: bool = False
     # list the balancer in routes only after a test request through it has succeeded
-    probe: Since010[bool] = True
+    probe: bool = True
 
     @property
     def is_on(self) -> bool:

@@ -28,7 +28,6 @@ from broker_trio.model.parse.numbers import find_number
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.parse.words import read_boolean
 from broker_trio.model.settings.entries import list_entries, read_table
-from broker_trio.model.settings.since import split_since
 from broker_trio.model.settings.units import find_quantity
 
 
@@ -50,7 +49,6 @@ def read_setting(kind: object, value: object, warn: Callable[[str], None] | None
 
     `warn` gets a sentence for each value that is read, but may mean something else.
     """
-    kind, _ = split_since(kind)  # drops the mark that says which release added the setting
     # An annotated type is either a number with a unit (`Quantity`), or has an `Address` marker.
     if typing.get_origin(kind) is Annotated:
         plain, marker = typing.get_args(kind)[:2]

@@ -1,29 +1,24 @@
-"""Writes playbooks/vars/settings.yml: the keys of the servers' files, and their first releases.
+"""Writes playbooks/vars/settings.yml: the keys of the servers' files, and their units.
 
 Preflight compares an inventory's `broker_settings` and `nameserver_settings` with it, so that a
 wrong key is found with all other mistakes, before anything changes, without our program at hand.
 """
 
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import msgspec
 import yaml
 
 from broker_trio.cli.servers.config_example import struct_of
-from broker_trio.model.settings.since import FIRST_RELEASE, split_since
 from broker_trio.model.settings.units import find_quantity
 from tests.unit.playbooks.playbooks import PLAYBOOKS
 
 FILE = PLAYBOOKS / "vars/settings.yml"
 ROLES = ("broker", "nameserver")
-UNMARKED = Path(__file__).with_name("unmarked_settings.txt")
-"""The settings of the first release, and those that came with their sections. It never grows."""
-HEAD = f"""---
+HEAD = """---
 # Written from the servers' settings: uv run python -m tests.regenerate
 # known_settings: the keys of broker_settings and nameserver_settings, by section.
-# settings_since: the first release of each key or section that {FIRST_RELEASE} lacks.
 # settings_quantities: what each setting with a unit measures, as a member of `Quantity`.
 """
 VARIABLES = {
@@ -45,22 +40,6 @@ def keys_of(config: msgspec.Struct) -> dict[str, Any]:
     return found
 
 
-def marks_of(config: msgspec.Struct, path: str, old: set[str]) -> Iterator[tuple[str, str]]:
-    """The dotted name and the release of each marked key. `old` are those that need no mark."""
-    for field in msgspec.structs.fields(type(config)):
-        name, value = f"{path}.{field.encode_name}", getattr(config, field.name)
-        release = split_since(field.type)[1]
-        if release:
-            yield name.partition(".")[2], release
-        elif name not in old:
-            raise ValueError(
-                f"the setting {name} is new: mark its type with its first release, as "
-                "Since08[int] (broker_trio/model/settings/since.py)"
-            )
-        if isinstance(value, msgspec.Struct):
-            yield from marks_of(value, name, old)
-
-
 def walk_fields(config: msgspec.Struct, path: str = "") -> Iterator[tuple[str, Any, Any]]:
     """The dotted key, the type and the default of each setting."""
     for field in msgspec.structs.fields(type(config)):
@@ -80,10 +59,7 @@ def quantities_of(config: msgspec.Struct) -> dict[str, str]:
 
 
 def text() -> str:
-    """The file's text. Raises `ValueError` for a new setting without its release."""
-    configs, old = {role: struct_of(role)() for role in ROLES}, set(UNMARKED.read_text().split())
-    known = {role: keys_of(config) for role, config in configs.items()}
-    since = {role: dict(marks_of(config, role, old)) for role, config in configs.items()}
+    known = {role: keys_of(struct_of(role)()) for role in ROLES}
     quantities = {name: quantities_of(struct_of(role)()) for name, role in VARIABLES.items()}
-    tree = {"known_settings": known, "settings_since": since, "settings_quantities": quantities}
+    tree = {"known_settings": known, "settings_quantities": quantities}
     return HEAD + yaml.safe_dump(tree)
