@@ -44,6 +44,7 @@ ENTRY_BYTES_MIN: Final = 7  # the shortest topic in the table, with its name and
 PART: Final = 250  # topics decoded at a time, in some 2 ms
 PIECE_BYTES: Final = 128 << 10  # bytes of the table that are split into topics at a time, in 1 ms
 INFLATED_MAX: Final = 64 * 1024 * 1024  # four times what the largest frame holds
+INFLATED_PIECE_BYTES: Final = 1 << 20
 
 
 class RegisterBrokerBody(msgspec.Struct, frozen=True, rename="camel"):
@@ -192,16 +193,28 @@ def join_register_body(version: DataVersion, parts: list[bytes]) -> bytes:
 
 
 def _inflate(data: bytes) -> bytes:
-    stream = zlib.decompressobj()
+    """Measure first, because touching fresh memory takes several times as long as inflating.
+
+    A body above the limit then takes no memory, and any other is allocated once.
+    """
     try:
-        text = stream.decompress(data, INFLATED_MAX)
+        return zlib.decompress(data, bufsize=_measure_inflated(data))
     except zlib.error as error:
         raise RemoteProtocolError(f"registration: {error}") from error
-    if stream.unconsumed_tail:
-        raise RemoteProtocolError(f"registration inflates to more than {INFLATED_MAX} bytes")
-    if not stream.eof:
-        raise RemoteProtocolError("registration: the zlib stream ends too early")
-    return text
+
+
+def _measure_inflated(data: bytes) -> int:
+    stream = zlib.decompressobj()
+    size = 0
+    while not stream.eof:
+        piece = stream.decompress(data, INFLATED_PIECE_BYTES)
+        data = stream.unconsumed_tail
+        size += len(piece)
+        if size > INFLATED_MAX:
+            raise RemoteProtocolError(f"registration inflates to more than {INFLATED_MAX} bytes")
+        if not piece and not stream.eof:
+            raise RemoteProtocolError("registration: the zlib stream ends too early")
+    return size
 
 
 class _Sections:

@@ -1,6 +1,7 @@
 """A broker's registration in its three forms."""
 
 import re
+import tracemalloc
 import zlib
 from struct import pack
 
@@ -235,3 +236,15 @@ def test_a_bomb_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     bomb = zlib.compress(bytes(1_000_000), 9)
     with pytest.raises(RemoteProtocolError, match="more than 1000"):
         decode_register_body(bomb, JSON, version=NOW, compressed=True)
+
+
+def test_a_bomb_is_refused_without_being_kept_in_memory() -> None:
+    bomb = zlib.compress(bytes(register.INFLATED_MAX + 1), 1)
+    tracemalloc.start()
+    try:
+        with pytest.raises(RemoteProtocolError, match="inflates"):
+            decode_register_body(bomb, JSON, version=NOW, compressed=True)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < register.INFLATED_MAX // 8
