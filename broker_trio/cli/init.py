@@ -227,7 +227,7 @@ def is_typed() -> bool:
 
 
 def read_piped_answers() -> Iterator[str]:
-    """Return the lines of stdin, in UTF-8 or UTF-16 and with any line ends. Raises `Failure`."""
+    """Return the lines of stdin, in UTF-8 and with any line ends. Raises `Failure`."""
     try:
         return iter(decode_text(read_limited(sys.stdin.buffer, ANSWERS_BYTES_MAX)).splitlines())
     except OSError as error:

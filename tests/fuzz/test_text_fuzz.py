@@ -81,7 +81,7 @@ PARSERS = {
     "changed settings": (parse_properties_text, Refused, PROPERTIES),
     "attributes": (of_text(parse_attributes), Refused, [b"+message.type=LITE,-cleanup.policy"]),
     "delay levels": (of_text(read_levels), ValueError, [b"1s 5m 2h 1d", DIGITS]),
-    "text file": (decode_text, ValueError, ["a = 'ä'\r\n".encode("utf-16"), b"\xef\xbb\xbfa\n"]),
+    "text file": (decode_text, ValueError, ["a = 'ä'\r\n".encode(), b"\xef\xbb\xbfa\n"]),
     "toml": (of_text(read_toml), ValueError, [b'a = "b"\n[store]\nc = [1, 2.5]\n', b"d: yes"]),
     "addresses": (
         of_text(lambda text: read_cluster_url(text, 9_876)),

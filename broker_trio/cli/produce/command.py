@@ -43,7 +43,7 @@ from broker_trio.model.errors import BrokerTrioError
 from broker_trio.model.lite import check_lite_topic
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.actions.send import receipt_text, receipt_to_json
-from broker_trio.ops.connection.advice import failure_of, nameserver_option, no_broker
+from broker_trio.ops.connection.advice import failure_of, no_broker
 from broker_trio.ops.connection.run import ClusterTarget, client_of, run
 from broker_trio.ops.errors import Failure, NobodyReached, OutcomeUnknown
 from broker_trio.ops.text import now_ms, time_text
@@ -269,12 +269,7 @@ def produce(
             resend_unknown=resend_unknown,
         )
         async with client as mq:
-            # This command, for the hint that shows how to convert input in UTF-16.
-            again = f"broker-trio produce{nameserver_option(target)} {shlex.quote(topic)}"
-            if lite_topic is not None:
-                again += f" --lite-topic {lite_topic}"
-            lines = lines_of(stdin_reader(), again)
-            await send_all(lines, partial(sending.one, mq), senders, tally)
+            await send_all(lines_of(stdin_reader()), partial(sending.one, mq), senders, tally)
 
     try:
         run(target, work, changes=True)

@@ -5,8 +5,8 @@
     5 MB        LongLine(3, …)           in parts, so that no line fills the memory
     four        InputLine(4, b"four")    the last line needs no end
 
-Bodies are bytes in any encoding. Only UTF-16 and UTF-32 are refused, because their lines do not end
-at a newline byte. The byte order mark that Windows puts in front of UTF-8 is dropped.
+Bodies are bytes, and are not decoded. Only input that begins like UTF-16 is refused, because its
+lines do not end at a newline byte. The byte order mark that Windows puts before UTF-8 is dropped.
 """
 
 import codecs
@@ -19,7 +19,6 @@ from typing import Final, NamedTuple
 
 import trio
 
-from broker_trio.model.parse.text_files import MARKS, wide_encoding
 from broker_trio.ops.errors import Failure
 
 LINE_BYTES_MAX: Final = 4 << 20  # the default limit of brokers for a body
@@ -56,16 +55,16 @@ def stdin_reader() -> Read:
         return sys.stdin.buffer.read
 
 
-async def lines_of(read: Read, command: str = "") -> AsyncIterator[InputLine | LongLine]:
-    """All lines. Raises `Failure` for UTF-16, with a pipe that converts it for `command`."""
+async def lines_of(read: Read) -> AsyncIterator[InputLine | LongLine]:
+    """All lines. Raises `Failure` for UTF-16, before the first line."""
     number = 1
     size = 0
     rest = bytearray()
-    async for data in _text_of(read, command):
+    async for data in _text_of(read):
         rest += data
         if b"\n" in data:
-            *whole, last = rest.split(b"\n")
-            for line in whole:
+            *complete, last = rest.split(b"\n")
+            for line in complete:
                 yield _finish_line(number, size, line)
                 number = number + 1
                 size = 0
@@ -85,7 +84,7 @@ def _finish_line(number: int, size: int, rest: bytearray) -> InputLine | LongLin
     return InputLine(number, body)
 
 
-async def _text_of(read: Read, command: str) -> AsyncIterator[bytes]:
+async def _text_of(read: Read) -> AsyncIterator[bytes]:
     """The input without a byte order mark, read in a thread: a terminal may be slow."""
     head: bytes | None = b""
     while data := await trio.to_thread.run_sync(read, READ_BYTES, abandon_on_cancel=True):
@@ -93,17 +92,16 @@ async def _text_of(read: Read, command: str) -> AsyncIterator[bytes]:
             yield data
             continue
         head += data
-        if not any(mark != head and mark.startswith(head) for mark in MARKS):
-            yield _check_encoding_and_strip_bom(head, command)
+        if len(head) >= len(codecs.BOM_UTF8) or b"\n" in head:
+            yield _check_head(head)
             head = None
     if head:
-        yield _check_encoding_and_strip_bom(head, command)
+        yield _check_head(head)
 
 
-def _check_encoding_and_strip_bom(head: bytes, command: str) -> bytes:
-    if name := wide_encoding(head):
-        raise Failure(
-            f"standard input is {name}, and one message per line needs UTF-8",
-            f"iconv -f {name} -t UTF-8 FILE | {command}",
-        )
+def _check_head(head: bytes) -> bytes:
+    """Return the input's first bytes without the mark of UTF-8. Raises `Failure` for UTF-16."""
+    first = head[:2]
+    if first in {codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE} or b"\0" in first:
+        raise Failure(f"standard input begins like UTF-16 ({first.hex(' ')}); save it as UTF-8")
     return head.removeprefix(codecs.BOM_UTF8)

@@ -12,7 +12,7 @@ these modules, so that one text means the same in each of them.
     numbers     "9876"              9876
     words       "yes", "a, b"       True, ("a", "b")
     files       a file's name       its bytes, up to a limit
-    text_files  bytes of a file     text, whatever editor saved it
+    text_files  bytes of a file     text, if they are UTF-8
 
 Each parser raises `ValueError` for a text that it cannot read, with the value, the reason and an
 example; callers put the name of the setting or argument in front.

@@ -117,10 +117,11 @@ def test_an_annotation_is_left_with_the_token_of_the_file(tmp_path: Path) -> Non
 def test_a_token_file_of_any_editor_is_read_or_refused_without_showing_it(tmp_path: Path) -> None:
     token = tmp_path / "token"
     with serving() as grafana:
-        for encoding in ("utf-8-sig", "utf-16"):
+        for encoding in ("utf-8", "utf-8-sig"):
             token.write_bytes(f"{TOKEN}\r\n".encode(encoding))
             annotate(grafana.address, token, {})
-        for content in (b"", f"# of Grafana\n{TOKEN}".encode(), TOKEN.encode() + b"\xf6"):
+        not_utf_8 = (TOKEN.encode() + b"\xf6", TOKEN.encode("utf-16"))
+        for content in (b"", f"# of Grafana\n{TOKEN}".encode(), *not_utf_8):
             token.write_bytes(content)
             with pytest.raises(Failure, match=r"only the token|save it as UTF-8") as failure:
                 annotate(grafana.address, token, {})

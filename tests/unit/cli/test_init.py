@@ -237,16 +237,22 @@ ANSWERS = "shop\n10.0.0.1\n10.0.0.2,10.0.0.3\n\n\nann\n\n\n"
     "data",
     [
         ANSWERS.encode("utf-8-sig"),
-        ANSWERS.replace("\n", "\r\n").encode("utf-16"),
+        ANSWERS.replace("\n", "\r\n").encode(),
         ANSWERS.replace(",", " , ").encode(),
     ],
-    ids=["byte-order-mark", "powershell", "spaces"],
+    ids=["byte-order-mark", "crlf", "spaces"],
 )
 def test_piped_answers_of_any_editor_give_the_same_inventory(tmp_path: Path, data: bytes) -> None:
     init(tmp_path / "clean", answers=ANSWERS)
     CliRunner().invoke(cli, ["init", str(tmp_path / "other")], input=data)
     for name in ("hosts.yml", "group_vars/all/main.yml"):
         assert (tmp_path / "clean" / name).read_text() == (tmp_path / "other" / name).read_text()
+
+
+def test_piped_answers_in_utf_16_are_refused(tmp_path: Path) -> None:
+    done = CliRunner().invoke(cli, ["init", str(tmp_path / "shop")], input=ANSWERS.encode("utf-16"))
+    assert (done.exit_code, (tmp_path / "shop").exists()) == (1, False)
+    assert "standard input: line 1 is not UTF-8; save it as UTF-8" in done.stderr
 
 
 def test_wrong_piped_answer_does_not_shift_the_later_ones(tmp_path: Path) -> None:

@@ -112,11 +112,10 @@ def test_our_file_with_a_key_of_apaches_is_told_our_key(tmp_path, program, text,
 @pytest.mark.parametrize(
     "data",
     [
-        CONF.encode("utf-16"),
         CONF.replace("\n", "\r\n").encode("utf-8-sig"),
         (CONF + "aclEnable=False").encode(),
     ],
-    ids=["utf-16", "windows", "letter-case"],
+    ids=["windows", "letter-case"],
 )
 def test_config_reads_a_file_of_any_editor_like_the_clean_one(conf, tmp_path, data):
     (tmp_path / "other.conf").write_bytes(data)
@@ -134,7 +133,8 @@ def test_config_reads_a_file_of_any_editor_like_the_clean_one(conf, tmp_path, da
         (b"autoCreateTopicEnable=true # for now", "move the comment"),
         (b'brokerName="a"', "reads quotes as part"),
         (b"fileReservedTime=7d", "not a whole number"),
-        (b"\xef\xbb\xbf\nstorePathRootDir=/gr\xf6\xdfe", "line 2 is not UTF-8 (byte 0xf6)"),
+        (b"\xef\xbb\xbf\nstorePathRootDir=/gr\xf6\xdfe", "line 2 is not UTF-8"),
+        (CONF.encode("utf-16"), "save it as UTF-8"),
         (CONF.encode("utf-16-le"), "save it as UTF-8"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",

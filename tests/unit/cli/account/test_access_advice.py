@@ -51,12 +51,11 @@ def test_a_missing_ca_and_a_wrong_secret_have_their_own_advice(site, command, mo
     assert output.endswith("broker-trio account gaps\n")
 
 
-def test_files_may_be_none_below_the_home_directory_or_in_utf_16(site, monkeypatch):
-    """PowerShell writes UTF-16."""
+def test_files_may_be_none_below_the_home_directory_or_from_windows(site, monkeypatch):
     monkeypatch.setenv("HOME", str(site.files.directory))
     secret = (site.files.directory / "admin.secret").read_text().strip()
-    (site.files.directory / "wide").write_text(f"{secret}\r\n", "utf-16")
-    for text, file in ((secret, None), (None, "~/wide")):
+    (site.files.directory / "marked").write_text(f"{secret}\r\n", "utf-8-sig")
+    for text, file in ((secret, None), (None, "~/marked")):
         with blocking.connect(
             site.nameserver, user="admin", secret=text, secret_file=file, ca_file="~/ca.pem"
         ) as mq:

@@ -1,6 +1,5 @@
 """What becomes a message of standard input: line ends, marks, empty and endless lines."""
 
-import codecs
 import itertools
 from pathlib import Path
 
@@ -16,7 +15,7 @@ from tests.unit.cli.fake_cluster import FakeCluster
 async def lines(*chunks: bytes) -> list[InputLine | LongLine]:
     """What is made of a stdin that gives these pieces, one a read, and then ends."""
     reads = itertools.chain(chunks, itertools.repeat(b""))
-    return [line async for line in lines_of(lambda _size: next(reads), "broker-trio produce x")]
+    return [line async for line in lines_of(lambda _size: next(reads))]
 
 
 async def test_lines_are_put_together_and_counted() -> None:
@@ -43,21 +42,19 @@ async def test_a_mark_in_front_is_no_text() -> None:
     assert await lines(b"\xfff\xfc\n") == [InputLine(1, b"\xfff\xfc")]
 
 
-@pytest.mark.parametrize(
-    ("data", "name"),
-    [
-        ("one\n".encode("utf-16"), "UTF-16"),
-        ("one\n".encode("utf-32"), "UTF-32"),
-        ("one\r\ntwo\r\n".encode("utf-16-le"), "UTF-16LE"),
-        ("one\r\ntwo\r\n".encode("utf-16-be"), "UTF-16BE"),
-        (codecs.BOM_UTF16_BE, "UTF-16"),
-    ],
-)
-async def test_utf_16_is_refused_by_name(data: bytes, name: str) -> None:
-    """Its lines would be cut in the middle of letters; the text says how it is converted."""
-    with pytest.raises(Failure, match=f"standard input is {name},") as caught:
-        await lines(data)
-    assert caught.value.advice == f"iconv -f {name} -t UTF-8 FILE | broker-trio produce x"
+@pytest.mark.parametrize("mark", ["", "\N{BYTE ORDER MARK}"])
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
+async def test_utf_16_and_32_are_refused(mark: str, encoding: str) -> None:
+    """Their lines would be cut in the middle of letters."""
+    data = f"{mark}one\r\ntwo\r\n".encode(encoding)
+    with pytest.raises(Failure, match=r"standard input begins like UTF-16 .*; save it as UTF-8"):
+        await lines(data[:1], data[1:])
+
+
+async def test_lines_that_are_not_text_are_sent_as_they_are() -> None:
+    assert await lines(b"gr\xf6\xdfe\0\n\0\xff\xfe\n") == [
+        InputLine(1, b"gr\xf6\xdfe\0"), InputLine(2, b"\0\xff\xfe"),
+    ]  # fmt: skip
 
 
 async def test_a_line_without_an_end_does_not_fill_the_memory() -> None:

@@ -146,24 +146,23 @@ def test_lists_are_split():
     assert read_list(["a ", "", "b"]) == ("a", "b")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_text_file_is_read_in_any_common_encoding(encoding):
-    """A byte order mark, UTF-16 with its mark, and the line ends of Windows."""
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_text_file_from_windows_is_read(encoding):
     assert decode_text("größe\r\nzwei".encode(encoding)) == "größe\nzwei"
 
 
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        ("eins\nzwö".encode("latin-1"), "line 2 is not UTF-8 .byte 0xf6"),
+        ("eins\nzwö".encode("latin-1"), "line 2 is not UTF-8"),
         ("a".encode("utf-16-le"), "zero bytes"),
-        (b"\xff\xfea", "in the middle of a character"),
-        ("a".encode("utf-32"), "UTF-32"),
+        ("a".encode("utf-16"), "line 1 is not UTF-8"),
+        ("a".encode("utf-32"), "line 1 is not UTF-8"),
     ],
 )
 def test_a_file_of_another_encoding_is_refused_by_its_cause(data, reason):
     """With what to do: nobody guesses an encoding for the user."""
-    with pytest.raises(ValueError, match=reason):
+    with pytest.raises(ValueError, match=f"{reason}; save it as UTF-8"):
         decode_text(data)
 
 
