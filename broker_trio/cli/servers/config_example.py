@@ -10,13 +10,13 @@ reads the file. The name of a key without a comment holds its unit.
 """
 
 import inspect
-import json
 import re
 import textwrap
 import typing
 from typing import Final
 
 import msgspec
+import tomli_w
 
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.canary.config import CanaryConfig
@@ -96,14 +96,12 @@ def key_lines(key: str, comment: str, kind: object) -> list[str]:
 
 
 def toml_text(value: object) -> str:
-    """A default as TOML writes it; settings have no other types."""
-    if isinstance(value, bool):
-        return "true" if value else "false"
+    """A default as TOML, on one line so that one # comments it out.
+
+    `tomli_w` would give each entry of a list a line, and an empty table a heading.
+    """
     if isinstance(value, tuple):
         return f"[{', '.join(map(toml_text, value))}]"
     if value == {}:
         return "{}"
-    if isinstance(value, str):
-        return json.dumps(value, ensure_ascii=False)
-    assert isinstance(value, int | float), f"no TOML for {value!r}"
-    return repr(value)
+    return tomli_w.dumps({"key": value}).removeprefix("key = ").rstrip()

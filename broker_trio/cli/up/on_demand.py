@@ -4,7 +4,6 @@ So a server that nobody uses costs no memory and no start time. If one dies, the
 starts it again, and the rest of the cluster keeps running.
 """
 
-import json
 import socket
 import sys
 from abc import ABC, abstractmethod
@@ -12,10 +11,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, final
 
+import tomli_w
 import trio
 
 from broker_trio.cli.up import ports
-from broker_trio.cli.up.plan import SETTING, UpPlan
+from broker_trio.cli.up.plan import CONFIG_HEADER, SETTING, UpPlan
 from broker_trio.ops.user_directories import user_directory
 from broker_trio.runtime.children import start_server
 
@@ -39,7 +39,7 @@ class OnDemand(ABC):
         """The options that hand over the listening socket."""
 
     @abstractmethod
-    def _list_own_settings(self, port: int) -> list[str]:
+    def _own_settings(self, port: int) -> dict[str, object]:
         """The rest of its configuration file."""
 
     async def serve(
@@ -88,18 +88,18 @@ class OnDemand(ABC):
     def _toml(self, port: int) -> str:
         plan = self._plan
         hosts = self._plan.hosts
-        lines = [
-            "# Written by `broker-trio up`: changes here are lost.",
-            f"listen = {json.dumps(f'{hosts.listen}:{port}')}",
-            f"nameservers = {json.dumps([one.address for one in plan.nameservers])}",
-            f"allow_insecure_listen = {json.dumps(hosts.is_exposed and plan.secure is None)}",
-        ]
-        return "\n".join(lines + self._list_own_settings(port))
+        settings = {
+            "listen": f"{hosts.listen}:{port}",
+            "nameservers": [one.address for one in plan.nameservers],
+            "allow_insecure_listen": hosts.is_exposed and plan.secure is None,
+            **self._own_settings(port),
+        }
+        return CONFIG_HEADER + tomli_w.dumps(settings)
 
     def _hosts(self) -> tuple[str, str]:
-        """The advertised host and the local one, as TOML."""
+        """The advertised host and the local one, without the brackets of IPv6."""
         hosts = self._plan.hosts
-        return json.dumps(hosts.advertised.strip("[]")), json.dumps(hosts.local.strip("[]"))
+        return hosts.advertised.strip("[]"), hosts.local.strip("[]")
 
 
 @final
@@ -116,15 +116,15 @@ class UpConsole(OnDemand):
     def _options(self, descriptor: int) -> list[str]:
         return ["--child", str(descriptor)]
 
-    def _list_own_settings(self, port: int) -> list[str]:
-        (advertised, local), secure = self._hosts(), self._plan.secure
-        return [
-            f"hosts = [{advertised}]",
-            f"via = {{ {advertised} = {local} }}",
-            f"drills = {json.dumps(str(user_directory(self._environ, 'DATA') / 'drills'))}",
-            "",
-            *(secure.toml_lines(with_secret=False) if secure else []),
-        ]
+    def _own_settings(self, port: int) -> dict[str, object]:
+        advertised, local = self._hosts()
+        secure = self._plan.secure
+        return {
+            "hosts": [advertised],
+            "via": {advertised: local},
+            "drills": str(user_directory(self._environ, "DATA") / "drills"),
+            **(secure.sections(with_secret=False) if secure else {}),
+        }
 
 
 @final
@@ -138,23 +138,18 @@ class UpProxy(OnDemand):
     def _options(self, descriptor: int) -> list[str]:
         return ["--child", "--socket", str(descriptor)]
 
-    def _list_own_settings(self, port: int) -> list[str]:
-        (advertised, local), secure, host = (
-            self._hosts(),
-            self._plan.secure,
-            self._plan.hosts.listen,
-        )
+    def _own_settings(self, port: int) -> dict[str, object]:
+        advertised, local = self._hosts()
+        secure = self._plan.secure
+        host = self._plan.hosts.listen
         has_usual_ports = port == self._port and ports.is_free(port + 2, host)
         http_port = port + 2 if has_usual_ports else 0
-        return [
-            f"name = {json.dumps(self.address)}",
-            f"connect_via = {{ {advertised} = {local} }}",
-            "",
-            "[http]",
-            f"address = {json.dumps(f'{host}:{http_port}')}",
-            "",
-            *(secure.toml_lines() if secure else []),
-        ]
+        return {
+            "name": self.address,
+            "connect_via": {advertised: local},
+            "http": {"address": f"{host}:{http_port}"},
+            **(secure.sections() if secure else {}),
+        }
 
 
 def _refuse_waiting(listener: socket.socket) -> None:

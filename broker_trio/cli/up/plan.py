@@ -14,11 +14,12 @@ port 0 each takes a free block of its own. Replica 1 is the master of the first 
 pair itself knows its master.
 """
 
-import json
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
+
+import tomli_w
 
 from broker_trio.cli.up.hosts import ON_LOOPBACK, UpHosts
 from broker_trio.cli.up.secure import SecureFiles
@@ -27,6 +28,7 @@ from broker_trio.model.names import replica_name, replica_on_host
 from broker_trio.ops.connection.identity import CommandIdentity
 from broker_trio.remoting.client import connect_tcp
 
+CONFIG_HEADER: Final = "# Written by `broker-trio up` at each start: changes here are lost.\n"
 STEP: Final = 10
 PAIRS_MAX: Final = 16
 NAMESERVERS_MAX: Final = 5
@@ -224,70 +226,60 @@ def toml_of(
     secure: SecureFiles | None = None,
     disk_limits: Mapping[str, float] | None = None,
 ) -> str:
-    """The child's configuration file. Strings are written as JSON, which TOML reads alike.
+    """The child's configuration file.
 
     `new`: the cluster had no store before, so that its nameservers have lost no epoch records.
     """
-    data = process.store.absolute()
     hosts = process.hosts
-    lines = ["# Written by `broker-trio up` at each start: changes here are lost."]
-    if process.kind == "broker":
-        lines += [
-            f"broker_name = {json.dumps(process.broker_name)}",
-            f"nameservers = {json.dumps([each.address for each in nameservers])}",
-        ]
+    settings: dict[str, object] = {
+        "listen": f"{hosts.listen}:{process.port}",
+        "data": str(process.store.absolute()),
+        "http": {"address": f"{hosts.listen}:{process.port + 2}"},
+    }
     # Clients connect to another host than the one that is bound, as with `--listen 0.0.0.0
     # --advertise HOST` in a container.
     if hosts.listen != hosts.advertised:
-        lines += _list_nat_settings(process)
+        settings |= _nat_settings(process)
     if hosts.is_exposed and secure is None:
-        lines += ["allow_insecure_listen = true"]
-    lines += [
-        f"listen = {json.dumps(f'{hosts.listen}:{process.port}')}",
-        f"data = {json.dumps(str(data))}",
-        "",
-        "[http]",
-        f"address = {json.dumps(f'{hosts.listen}:{process.port + 2}')}",
-        "",
-    ]
+        settings["allow_insecure_listen"] = True
     if process.kind == "nameserver":
         others = [each.local_address for each in nameservers if each is not process]
-        lines += ["[witness]", f"others = {json.dumps(others)}", f"new = {json.dumps(new)}", ""]
-    if process.kind == "broker" and disk_limits:
-        lines += ["[store]", *(f"{key} = {ratio}" for key, ratio in disk_limits.items()), ""]
+        settings["witness"] = {"others": others, "new": new}
+    else:
+        settings["broker_name"] = process.broker_name
+        settings["nameservers"] = [each.address for each in nameservers]
+        if disk_limits:
+            settings["store"] = disk_limits
     if process.peer:
-        lines += _replication(process)
+        settings["replication"] = _replication_section(process)
     if secure is not None:
-        lines += secure.toml_lines()
-    return "\n".join(lines)
+        settings |= secure.sections()
+    return CONFIG_HEADER + tomli_w.dumps(settings)
 
 
-def _list_nat_settings(process: Process) -> list[str]:
+def _nat_settings(process: Process) -> dict[str, str]:
     """Return the settings with which a server names itself by its advertised address.
 
     A broker may be unable to reach that address itself, so it connects to `hairpin_host` instead.
     """
     if process.kind == "nameserver":
-        return [f"name = {json.dumps(process.address)}"]
-    return [
-        f"address = {json.dumps(process.address)}",
-        f"hairpin_host = {json.dumps(process.hosts.local)}",
-    ]
+        return {"name": process.address}
+    return {"address": process.address, "hairpin_host": process.hosts.local}
 
 
-def _replication(process: Process) -> list[str]:
+def _replication_section(process: Process) -> dict[str, object]:
     hosts = process.hosts
-    own = [f"listen = {json.dumps(f'{hosts.local}:{process.port + 1}')}"]  # only its peer connects
-    return [
-        "[replication]",
-        *(own if hosts.local != hosts.listen else []),
-        f"replica_id = {process.replica_id}",
-        f"role = {json.dumps('master' if process.replica_id == 1 else 'slave')}",
-        f"peer = {json.dumps(process.peer)}",
-        *([f"others = {json.dumps(process.others)}"] if process.others else []),
-        f"key_file = {json.dumps(str(process.key_link.absolute()))}",
-        "",
-    ]
+    section: dict[str, object] = {
+        "replica_id": process.replica_id,
+        "role": "master" if process.replica_id == 1 else "slave",
+        "peer": process.peer,
+        "key_file": str(process.key_link.absolute()),
+    }
+    if hosts.local != hosts.listen:
+        section["listen"] = f"{hosts.local}:{process.port + 1}"  # Only its peer connects.
+    if process.others:
+        section["others"] = process.others
+    return section
 
 
 def environment_of(process: Process, environ: dict[str, str]) -> dict[str, str]:

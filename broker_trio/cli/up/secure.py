@@ -3,13 +3,14 @@
 The files lie in DIR/secure/ and are kept between runs, so that clients need no new settings.
 """
 
-import json
 import secrets
 import shlex
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import Final
+
+import tomli_w
 
 from broker_trio.client.access.credentials import read_secret_file
 from broker_trio.client.connect import connect
@@ -58,17 +59,21 @@ class SecureFiles:
             if not path.exists():
                 _write(path, f"{secrets.token_hex(20)}\n")
 
-    def toml_lines(self, *, with_secret: bool = True) -> list[str]:
+    def sections(self, *, with_secret: bool = True) -> dict[str, dict[str, str]]:
         """The sections [auth] and [tls] of each server; the console gets no cluster secret."""
-        cluster_secret, server, ca = (
-            json.dumps(str(self.directory / name))
-            for name in ("inner.secret", "server.pem", "ca.pem")
-        )
-        return [
-            "[auth]", 'mode = "enforcing"',
-            *([f"inner_file = {cluster_secret}"] if with_secret else []), "",
-            "[tls]", 'mode = "enforcing"', f"certificate_file = {server}", f"ca_file = {ca}", "",
-        ]  # fmt: skip
+        auth = {"mode": "enforcing"}
+        if with_secret:
+            auth["inner_file"] = str(self.directory / "inner.secret")
+        tls = {
+            "mode": "enforcing",
+            "certificate_file": str(self.directory / "server.pem"),
+            "ca_file": str(self.directory / "ca.pem"),
+        }
+        return {"auth": auth, "tls": tls}
+
+    def toml_lines(self, *, with_secret: bool = True) -> list[str]:
+        """`sections`, as lines to append to a configuration file."""
+        return tomli_w.dumps(self.sections(with_secret=with_secret)).split("\n")
 
     @cached_property
     def identity(self) -> CommandIdentity:

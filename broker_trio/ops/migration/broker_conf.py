@@ -4,11 +4,12 @@ The result is for a broker that replaces Apache's at its address and on its stor
 replicates it from elsewhere. Every setting of the file is either translated or named in a note.
 """
 
-import json
 import re
 from collections.abc import Mapping
 from pathlib import PurePosixPath
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
+
+import tomli_w
 
 from broker_trio.model.addresses import BROKER_PORT
 from broker_trio.model.parse.addresses import join_address
@@ -133,14 +134,10 @@ def _address_and_store(host: str, port: str, root: str) -> tuple[dict[str, objec
 
 
 def _toml(values: Mapping[str, object]) -> str:
-    """The file for values by dotted key. TOML reads these values as JSON writes them."""
-    lines = []
-    heading = ""
-    for section, _, name in sorted(key.rpartition(".") for key in values):
-        if section != heading:
-            lines += ["", f"[{section}]"]
-            heading = section
-        value = values[f"{section}.{name}".lstrip(".")]
-        text = json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
-        lines.append(f"{name} = {text}")
-    return "\n".join(lines).lstrip("\n") + "\n"
+    """The file for values by dotted key."""
+    settings: dict[str, Any] = {}
+    for key, value in sorted(values.items()):
+        section, _, name = key.rpartition(".")
+        table = settings.setdefault(section, {}) if section else settings
+        table[name] = value
+    return tomli_w.dumps(settings)

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from broker_trio.access import spreading
 from broker_trio.cli.up.secure import SecureFiles
-from broker_trio.model.parse.toml import read_toml
 from broker_trio.ops.connection.identity import sections_of
 from broker_trio.runtime.host import read_file
 from broker_trio.testing import Options, embedded, open_threaded
@@ -42,7 +41,7 @@ def secured(directory: Path, mode: str = "enforcing", **tls_settings: str) -> It
     """Accounts spread within 50 ms here, so that commands do not wait."""
     files = SecureFiles(directory)
     files.make()
-    auth, tls = sections_of(read_toml("\n".join(files.toml_lines())))
+    auth, tls = sections_of(files.sections())
     sections = {"auth": replace(auth, mode=mode), "tls": replace(tls, mode=mode, **tls_settings)}
 
     class SecuredOptions(Options):
