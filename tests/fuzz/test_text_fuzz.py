@@ -59,8 +59,8 @@ FILTERS = [
     DIGITS,
 ]
 PROPERTIES = [b"# comment\na=1\nb : two\\\n  lines\nc\\u00e4 = \\ud83d\\t\r\n"]
-TIMES = [b"2027-01-31T09:00+02:00", b"2027-01-31#09:00:00:123", b"10m ago", b"1700000000", DIGITS]
-DAYS = [b"yesterday 9:00 utc+2", b"2027/1/2 9.30.15,25", b"9999-12-31", b"0001-01-01", b"20270131"]
+TIMES = [b"2027-01-31T09:00+02:00", b"20270131090000", b"10m ago", b"1700000000", DIGITS]
+DAYS = [b"yesterday 9:00 utc", b"2027-01-02 9:30:15,25", b"9999-12-31", b"0001-01-01", b"20270131"]
 AMOUNTS = [
     b"48", b"1e3", b"2 days", b"1y", b"1.2GiB", b"60 MiB/min", b"2.5k/s", b"1M", b"100 %", b"1",
     DIGITS, DIGITS + b"k/ms", b"9" * 298 + b"G/ms",

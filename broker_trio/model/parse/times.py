@@ -3,16 +3,15 @@
 These are the forms:
 
     30s  10m  2h30m  1w  "5 minutes"       a duration; as a time, that long ago, like "2h ago"
-    now  yesterday  "today 9:00"  09:00    relative to this day
-    2026-11-23T09:00  "2026/1/2 9:00"      local time, unless Z, UTC or an offset follows
+    now  yesterday  09:00                  relative to this day, also "yesterday 9:00"
+    2026-11-23  2026-11-23T09:00           ISO 8601: local time, unless Z, UTC or an offset follows
     1795427640  1795427640760              seconds or milliseconds since 1970
-    2026-11-23#09:00:00:000                as RocketMQ's tools write it
-    20261123090000                         as RocketMQ's consumers do
+    20261123090000                         as RocketMQ's consumers write it
 """
 
 import math
 import re
-from datetime import UTC, date, datetime, time, timedelta, timezone
+from datetime import date, datetime, time, timedelta, tzinfo
 from typing import Final
 
 UNITS: Final = {
@@ -30,34 +29,15 @@ _WORDS: Final = {
 }  # fmt: skip
 _PART: Final = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*([a-z]+)\s*")
 _AGO: Final = re.compile(r"(.*[a-z])\s*\bago\Z")
-_TOOLS: Final = re.compile(r"(\d{4}-\d{2}-\d{2})#(\d{2}:\d{2}:\d{2})(?::(\d{3}))?\Z")
-"""`mqadmin` separates day and time by `#`, and milliseconds by a colon."""
 _MONTHS_OR_MINUTES: Final = re.compile(r"[\d.]+\s*M(\s+ago)?")
-_DAYS_FROM_TODAY: Final = {"yesterday": -1, "today": 0, "tomorrow": 1}
-_DAY_AND_CLOCK: Final = re.compile(
-    r"""
-    (?P<day> yesterday | today | tomorrow | \d{4} [-/] \d\d? [-/] \d\d? )?
-    (?:
-        (?(day) (?: t | \s+ ))
-        (?P<hour> \d\d? ) (?(day) [:.] | : ) (?P<minute> \d\d )
-        (?: [:.] (?P<second> \d\d ) (?: [.,] (?P<fraction> \d+ ) )? )?
-    )?
-    (?:
-        (?(hour) \s* | \s+ )
-        (?P<zone> z | utc | gmt | (?: utc | gmt )?
-            (?P<sign> [+-] ) (?P<zone_hours> \d\d? ) (?: :? (?P<zone_minutes> [0-5]\d ) )?
-        )
-    )?
-    """,
-    re.VERBOSE | re.ASCII,
-)
-_FRACTION_OF_HOUR_OR_MINUTE: Final = re.compile(r"[t ]\d\d(:?\d\d)?[.,]\d")
-"""`datetime.fromisoformat` would take these for fractions of a second."""
+_DAY: Final = re.compile(r"yesterday|\d{4}-?\d\d-?\d\d")
+_DAY_AND_CLOCK: Final = re.compile(rf"({_DAY.pattern})[t\s](.+)")
+_CLOCK: Final = re.compile(r"\d\d?:.+")
+_FRACTION_OF_HOUR_OR_MINUTE: Final = re.compile(r"\d\d(:?\d\d)?[.,]")
+"""`fromisoformat` would take these for fractions of a second."""
 _DAY_AND_HOUR: Final = re.compile(r"20\d\d(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])([01]\d|2[0-3])")
 _YEAR_MS: Final = 365 * 86_400_000
-COMPACT: Final = {8: "%Y%m%d", 10: "%Y%m%d%H", 12: "%Y%m%d%H%M", 14: "%Y%m%d%H%M%S"}
-"""Digits alone: RocketMQ's consumers take a timestamp of 14 digits, people leave out its end."""
-DAY_DIGITS = 8
+CONSUMER_DIGITS = 14
 SECONDS_DIGITS = 10
 MS_DIGITS = 13
 EXPIRATION_DAYS_MAX: Final = 30  # of a lite topic
@@ -130,11 +110,7 @@ def read_time(value: str, now_ms: int, *, is_end: bool = False) -> int:
     except ValueError:
         pass  # not a duration: a date then
     try:
-        if word.isascii() and word.isdigit():
-            return _read_digits(word, now_ms, is_end=is_end)
-        if word and (parts := _DAY_AND_CLOCK.fullmatch(word)):
-            return _read_day_and_clock(parts, now_ms, is_end=is_end)
-        return _read_iso(word)
+        return _read_date(word, now_ms, is_end=is_end)
     except (ValueError, OverflowError) as error:
         raise ValueError(
             f"{value!r} is not a time: 10m (ago), 09:00, yesterday, 2026-11-23T09:00, "
@@ -142,67 +118,58 @@ def read_time(value: str, now_ms: int, *, is_end: bool = False) -> int:
         ) from error
 
 
-def _read_digits(text: str, now_ms: int, *, is_end: bool) -> int:
-    """Read a time that has only digits, by their number.
+def _read_date(word: str, now_ms: int, *, is_end: bool) -> int:
+    if _DAY.fullmatch(word):
+        midnight = datetime.combine(_read_day(word, now_ms), time())
+        return _ms(midnight + timedelta(days=1)) - 1 if is_end else _ms(midnight)
+    if word.isascii() and word.isdigit():
+        return _read_digits(word, now_ms)
+    if found := _DAY_AND_CLOCK.fullmatch(word):
+        return _read_day_and_clock(found[1], found[2], now_ms)
+    if _CLOCK.fullmatch(word):
+        return _read_day_and_clock("today", word, now_ms)
+    raise ValueError("it has neither a day nor a clock time")
 
-    13 digits are milliseconds since 1970, and 10 are usually seconds. 8, 12 and 14 digits, and
-    otherwise 10, are the beginning of YYYYMMDDHHMMSS in local time.
-    """
+
+def _read_digits(text: str, now_ms: int) -> int:
+    """Read milliseconds or seconds since 1970, or YYYYMMDDHHMMSS in local time."""
     if len(text) == MS_DIGITS:
         return int(text)
     if len(text) == SECONDS_DIGITS and not _is_day_and_hour(text, now_ms):
         return int(text) * 1_000
-    if len(text) not in COMPACT:
-        raise ValueError(f"no time has {len(text)} digits")
-    when = datetime.strptime(text, COMPACT[len(text)])  # noqa: DTZ007 - local time
-    return _last_ms_of_day(when) if is_end and len(text) == DAY_DIGITS else _ms(when)
+    if len(text) == CONSUMER_DIGITS:
+        return _ms(datetime.fromisoformat(f"{text[:8]}T{text[8:]}"))
+    raise ValueError("the digits are in none of these forms")
 
 
 def _is_day_and_hour(digits: str, now_ms: int) -> bool:
-    """Return whether ten digits mean YYYYMMDDHH rather than seconds since 1970.
+    """Return whether ten digits probably mean YYYYMMDDHH rather than seconds since 1970.
 
     2027010109 could be either: as seconds, it is in the year 2034. Such digits are read as seconds
-    only if that time is within a year of now.
+    only if that time is within a year of now, and are refused otherwise.
     """
     return bool(_DAY_AND_HOUR.fullmatch(digits)) and abs(int(digits) * 1_000 - now_ms) > _YEAR_MS
 
 
-def _read_day_and_clock(parts: re.Match[str], now_ms: int, *, is_end: bool) -> int:
-    zone = _read_zone(parts)
-    written_day = parts["day"] or "today"
-    if written_day in _DAYS_FROM_TODAY:
-        today = datetime.fromtimestamp(now_ms / 1_000, zone).date()
-        day = today + timedelta(days=_DAYS_FROM_TODAY[written_day])
-    else:
-        day = date(*map(int, re.split("[-/]", written_day)))
-    if parts["hour"] is None:
-        midnight = datetime.combine(day, time(), zone)
-        return _last_ms_of_day(midnight) if is_end else _ms(midnight)
-    clock = time(int(parts["hour"]), int(parts["minute"]), int(parts["second"] or 0))
-    fraction_ms = round(float(f"0.{parts['fraction'] or 0}") * 1_000)
-    return _ms(datetime.combine(day, clock, zone)) + fraction_ms
-
-
-def _read_zone(parts: re.Match[str]) -> timezone | None:
-    """Return the time zone that was written, or None for local time."""
-    if parts["sign"] is None:
-        return UTC if parts["zone"] else None
-    offset = timedelta(hours=int(parts["zone_hours"]), minutes=int(parts["zone_minutes"] or 0))
-    return timezone(-offset if parts["sign"] == "-" else offset)
-
-
-def _read_iso(word: str) -> int:
-    """Read the rarer forms of ISO 8601, and that of RocketMQ's tools."""
-    if _FRACTION_OF_HOUR_OR_MINUTE.search(word):
+def _read_day_and_clock(day: str, clock: str, now_ms: int) -> int:
+    # ISO 8601 has no blank before the zone, Z for UTC, and two digits for the hour.
+    clock = "".join(clock.split()).upper().replace("UTC", "Z")
+    if clock[1:2] == ":":
+        clock = f"0{clock}"
+    if _FRACTION_OF_HOUR_OR_MINUTE.match(clock):
         raise ValueError("only seconds may have a fraction")
-    if tools := _TOOLS.match(word):
-        word = f"{tools[1]}T{tools[2]}.{tools[3] or '000'}"
-    return _ms(datetime.fromisoformat(word.upper().replace("/", "-").replace(",", ".")))
+    zone = time.fromisoformat(clock).tzinfo
+    return _ms(datetime.fromisoformat(f"{_read_day(day, now_ms, zone)}T{clock}"))
+
+
+def _read_day(day: str, now_ms: int, zone: tzinfo | None = None) -> date:
+    today = datetime.fromtimestamp(now_ms / 1_000, zone).date()
+    if day == "today":
+        return today
+    if day == "yesterday":
+        return today - timedelta(days=1)
+    return date.fromisoformat(day)
 
 
 def _ms(when: datetime) -> int:
     return round(when.astimezone().timestamp() * 1_000)
-
-
-def _last_ms_of_day(midnight: datetime) -> int:
-    return _ms(midnight + timedelta(days=1)) - 1

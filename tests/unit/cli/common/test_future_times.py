@@ -35,7 +35,9 @@ def test_only_the_time_of_a_delivery_may_be_in_the_future_without_a_warning(caps
     assert [name for name, is_warned in warned.items() if not is_warned] == ["produce --at"]
 
 
-@pytest.mark.parametrize("written", ["now", "08:59", "09:00:30", "yesterday 23:00", "today", "2h"])
+@pytest.mark.parametrize(
+    "written", ["now", "08:59", "09:00:30", "yesterday 23:00", "2027-01-10", "2h"]
+)
 def test_past_times_and_the_end_of_today_get_no_warning(capsys, written):
     times.When(is_end=True).convert(written, None, None)
     assert capsys.readouterr().err == ""

@@ -74,16 +74,15 @@ def test_printed_time_means_the_same_in_another_zone(move_to_zone, precision) ->
 @pytest.mark.parametrize(
     ("written", "meant"),
     [
-        ("2027010109", "2027-01-01T09:00+08:00"),
-        ("2027-01-01 09.30", "2027-01-01T09:30+08:00"),
-        ("2027/1/1 9:00", "2027-01-01T09:00+08:00"),
+        ("2027-01-01", "2027-01-01T00:00+08:00"),
+        ("2027-01-01 9:00", "2027-01-01T09:00+08:00"),
         ("2027-01-01 09:00:01.25 UTC", "2027-01-01T09:00:01.250Z"),
-        ("2027-01-01 09:00 UTC-5", "2027-01-01T14:00Z"),
+        ("2027-01-01 09:00 -05:00", "2027-01-01T14:00Z"),
         ("2027-01-01 09:00:00 +0530", "2027-01-01T03:30Z"),
-        ("2027-01-01 UTC", "2027-01-01T00:00Z"),
         ("20270101T090000Z", "2027-01-01T09:00Z"),
         ("Yesterday", "2027-01-09T00:00+08:00"),
-        ("tomorrow 7:15", "2027-01-11T07:15+08:00"),
+        ("yesterday 7:15", "2027-01-09T07:15+08:00"),
+        ("yesterday 7:15 UTC", "2027-01-08T07:15Z"),
         ("09:00", "2027-01-10T09:00+08:00"),
         ("09:00Z", "2027-01-09T09:00Z"),
         ("1w", "2027-01-03T02:00+08:00"),
@@ -104,6 +103,20 @@ def test_seconds_since_1970_that_look_like_a_date_still_work_in_2034() -> None:
 )
 def test_ambiguous_time_is_refused(written: str) -> None:
     with pytest.raises(ValueError, match=r"minutes or months|is not a time"):
+        read_time(written, NOW)
+
+
+@pytest.mark.parametrize(
+    "written",
+    [
+        "2027010109", "202701010900", "2027-01-01 09.30", "2027/1/1 9:00", "2027-01-01 09:00 UTC-5",
+        "2027-01-01 UTC", "2027-01-01 +08:00", "2027-01-01+08:00", "2027-01-01#09:00:00:000",
+        "tomorrow 7:15", "today",
+    ],
+)  # fmt: skip
+def test_other_form_is_refused_with_the_accepted_ones(written: str) -> None:
+    """`fromisoformat` alone would read some of these as another time than was meant."""
+    with pytest.raises(ValueError, match=r"is not a time: 10m \(ago\), 09:00, yesterday, 2026-"):
         read_time(written, NOW)
 
 

@@ -78,13 +78,10 @@ def test_invalid_duration_is_refused(written):
 
 @pytest.mark.parametrize(
     "written",
-    [
-        "20261222120515", "2026-12-22#12:05:15:000", "2026-12-22 12:05:15", "2026/12/22 12:05:15",
-        "2026-12-22 12:05:15,000",
-    ],
-)  # fmt: skip
+    ["20261222120515", "2026-12-22 12:05:15", "2026-12-22 12:05:15,000"],
+)
 def test_a_local_time_is_read_in_each_of_its_forms(written):
-    """RocketMQ's consumers and tools, logs and people write the same second differently."""
+    """RocketMQ's consumers, logs and people write the same second differently."""
     second = datetime(2026, 12, 22, 12, 5, 15).astimezone()
     assert read_time(written, NOW) == round(second.timestamp() * 1_000)
 

@@ -150,7 +150,7 @@ def test_every_option_for_a_time_reads_all_forms_of_one():
     found = {
         place: one for place, one in list_parameters().items() if re.search(names, one.opts[-1])
     }
-    texts = ["2026-11-23T09:00Z", "2026/11/23 10:00 utc+1", "1795424400", "1795424400000"]
+    texts = ["2026-11-23T09:00Z", "2026-11-23 10:00 +01:00", "1795424400", "1795424400000"]
     assert len(found) > 10
     for place, param in found.items():
         assert {type_option(param, text) for text in texts} == {1_795_424_400_000}, place
