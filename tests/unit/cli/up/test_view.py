@@ -65,7 +65,7 @@ def test_totals_add_up_over_series_and_brokers() -> None:
     totals.add(PAGE)
     totals.add(PAGE)
     assert totals == Totals(messages_in=14, messages_out=0, lag=4, connections=10)
-    assert sum_of(PAGE, b"rocketmq_messages") == 0
+    assert sum_of(PAGE, "rocketmq_messages") == 0
 
 
 def test_the_lag_of_a_pair_counts_once() -> None:
