@@ -81,7 +81,6 @@ COMMANDS: Final[dict[str, tuple[str, str]]] = {
         "Run with one copy when the slave is down.",
     ),
     "undegrade": ("broker_trio.cli.pair.command:undegrade", "Count the slave as in sync again."),
-    "restore": ("broker_trio.cli.pair.command:restore", "The former name of undegrade."),
     "fence": ("broker_trio.cli.pair.command:fence", "Bar a replica from being master."),
     "verify": ("broker_trio.cli.verify.command:verify", "Find and repair damage in stores."),
     "backup": ("broker_trio.cli.backup.command:backup", "Take, list and restore backups."),
@@ -118,7 +117,6 @@ SECTIONS: Final = {
 """The commands that `--help` lists, by heading."""
 HIDDEN: Final = frozenset(
     {
-        "restore",  # an old alias
         "address", "hook", "backup ship",  # units run these
         "record-run", "backup step", "backup restore-settings", "drill observe",  # playbooks do
     }

@@ -119,8 +119,6 @@ def get(*, message_id: str, topic: str | None, target: ClusterTarget, as_json: b
 @click.argument("key", required=False)
 @click.option("--since", "begin_ms", type=When(), help="Stored at or after: 10m (ago), ISO time.")
 @click.option("--until", "end_ms", type=When(is_end=True), help="Stored at or before.")
-@click.option("--begin-ms", "begin_ms", type=When(), hidden=True)
-@click.option("--end-ms", "end_ms", type=When(is_end=True), hidden=True)
 @click.option(
     "--max",
     "count_max",

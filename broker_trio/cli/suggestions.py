@@ -73,6 +73,7 @@ MEANT: Final[dict[str, tuple[str, ...]]] = {
     "drain": ("cluster drain",),
     "failover": ("promote", "switchover"),
     "rejoin": ("pair rejoin",),
+    "restore": ("backup restore", "undegrade"),
     "log": ("events",),
     "logs": ("events",),
     "alerts": ("runbook",),

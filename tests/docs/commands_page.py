@@ -15,7 +15,7 @@ from tests.docs.markdown import page_of, paragraphs, prose, table
 
 INTRODUCTION = """\
 Every command of `broker-trio` with the text of its `--help`,
-including an old alias and the commands that only units and playbooks call.
+including the commands that only units and playbooks call.
 [Commands](../commands.md) shows them by task, and has the exit codes."""
 HEAD = ("option", "meaning")
 COMMON_MIN = 6  # an option of this many commands is described once

@@ -207,14 +207,6 @@ def undegrade(replica: str, *, broker_name: str, how: How) -> None:
     carry_out(how, name, lambda view: plan_restore(view, find(view, replica)), needs_both=True)
 
 
-restore = click.Command(
-    "restore",
-    params=list(undegrade.params),
-    callback=undegrade.callback,
-    help="The former name of `undegrade`. To restore a backup, use the playbook restore.",
-)
-
-
 def _fence(replica: str, broker_name: str, how: How, *, fenced: bool) -> None:
     name = name_of(replica, broker_name)
     carry_out(how, name, lambda view: plan_fence(view, find(view, replica), fenced=fenced))

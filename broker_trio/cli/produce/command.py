@@ -38,7 +38,7 @@ from broker_trio.cli.produce.stdin_lines import (
 )
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.errors import NotDurable
-from broker_trio.client.produce.message import DelayLevel, SendNames
+from broker_trio.client.produce.message import SendNames
 from broker_trio.model.errors import BrokerTrioError
 from broker_trio.model.lite import check_lite_topic
 from broker_trio.model.parse.quantities import Quantity
@@ -192,7 +192,6 @@ def refuse_more(ctx: click.Context, _param: click.Parameter, words: tuple[str, .
 @click.option(
     "--at", "at_ms", type=When(is_planned=True), help="Deliver at this time: 2027-01-31T09:00."
 )
-@click.option("--delay-level", type=click.IntRange(0, 18), default=0, hidden=True)
 @click.option(
     "--senders",
     type=click.IntRange(1, 256),
@@ -229,7 +228,6 @@ def produce(
     group: str,
     delay: float | None,
     at_ms: int | None,
-    delay_level: int,
     senders: int,
     deadline_s: float,
     rejected: Path | None,
@@ -249,7 +247,7 @@ def produce(
     """
     if rejected is not None and rejected.exists():
         raise click.BadParameter(f"{rejected} exists already", param_hint="--rejected")
-    later = later_of(delay, delay_level, at_ms)
+    later = later_of(delay, at_ms)
     if lite_topic is not None:
         check_lite_options(lite_topic, later)
     tally = SendTally(rejected)
@@ -285,11 +283,11 @@ def produce(
         raise verdict
 
 
-def later_of(delay: float | None, level: int, at_ms: int | None) -> SendNames:
-    """The arguments of `send` for --delay, --delay-level and --at."""
+def later_of(delay: float | None, at_ms: int | None) -> SendNames:
+    """The arguments of `send` for --delay and --at."""
     if at_ms is None:
-        return {"delay": delay or (DelayLevel(level) if level else None)}
-    if delay or level:
+        return {"delay": delay or None}
+    if delay:
         raise click.UsageError("give either --delay or --at, not both")
     if at_ms < now_ms():
         text = f"{time_text(at_ms) or 'that time'} has passed; --delay takes a time from now"

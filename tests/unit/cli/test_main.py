@@ -45,7 +45,7 @@ def test_each_command_is_either_listed_once_or_hidden():
     listed = [name for names in SECTIONS.values() for name in names]
     assert list_in_help() == listed
     assert sorted(listed) == sorted(set(COMMANDS) - HIDDEN)
-    assert {"restore", "record-run", "hook", "backup step", "drill observe"} <= HIDDEN
+    assert {"record-run", "hook", "backup step", "drill observe"} <= HIDDEN
 
 
 @pytest.mark.parametrize("typed", sorted(HIDDEN))

@@ -122,15 +122,15 @@ def test_command_not_in_effect_in_time_exits_with_5(run, pair: FakePair):
     assert pair.machines[B].state.settled.epoch == Epoch(2, B)
 
 
-def test_degrade_and_restore(run, pair: FakePair):
+def test_degrade_and_undegrade(run, pair: FakePair):
     """One copy, and two again."""
     pair.down.add(ADDRESSES[B])
     assert run("degrade", "broker-a/1", "--yes").exit_code == 0
     assert pair.machines[A].state.settled.members == (A,)
     pair.down.clear()
-    assert run("restore", "broker-a/1", "--yes").exit_code == 0
+    assert run("undegrade", "broker-a/1", "--yes").exit_code == 0
     assert pair.machines[A].state.settled.members == (A, B)
-    assert run("restore", "broker-a/1", "--yes").stdout.endswith("already in that state\n")
+    assert run("undegrade", "broker-a/1", "--yes").stdout.endswith("already in that state\n")
 
 
 def test_switchover_pauses_first_and_resumes_where_the_slave_refuses(run, pair: FakePair):

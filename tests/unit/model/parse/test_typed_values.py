@@ -146,7 +146,7 @@ def test_every_option_reads_its_kind_of_value():
 
 
 def test_every_option_for_a_time_reads_all_forms_of_one():
-    names = r"since|until|when|before|(^|-)(at|time)$|(begin|end)-ms"
+    names = r"since|until|when|before|(^|-)(at|time)$"
     found = {
         place: one for place, one in list_parameters().items() if re.search(names, one.opts[-1])
     }
