@@ -17,7 +17,6 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import tomllib
 import zipfile
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
@@ -40,6 +39,7 @@ NOT_NATIVE: Final = (
     "note: this bundle lacks the native module for {cpu}, so its brokers are slower. To include "
     "it, build again after: uv python install {python}"
 )
+SERVER_EXTRAS: Final = ("proxy", "backup")  # the extras that hosts need
 GLIBC_MIN: Final = 28  # cbor2 has no wheels for an older glibc 2.x
 GLIBC_2014: Final = 17
 
@@ -159,11 +159,10 @@ def collect(
     uv = find_uv()
     ours = [our_wheel(uv, source, house, pythons[0], cpu, tags[cpu]) for cpu in tags]
     first, *others = list_targets(pythons, tags)
-    extras = server_extras(source)
-    wanted = f"{ours[0]}[{','.join(extras)}]" if extras else str(ours[0])
+    wanted = f"{ours[0]}[{','.join(SERVER_EXTRAS)}]"
     first.append(f"--platform={tag_of(ours[0])}")
     try:
-        names = {name for one in pythons for name in required(uv, source, one, extras, pinning)}
+        names = {name for one in pythons for name in required(uv, source, one, pinning)}
         fetch(house, [*first, *pinning, wanted, "pip", *sorted(names)])
     except Failure as failure:
         if not pinning:
@@ -271,17 +270,7 @@ def builder(uv: str, python: str) -> str:
         return ""
 
 
-def server_extras(source: Path) -> list[str]:
-    """The extras that hosts need. Earlier releases lack some of them."""
-    project = tomllib.loads((source / "pyproject.toml").read_text("utf-8"))["project"]
-    return [
-        name for name in ("proxy", "backup") if name in project.get("optional-dependencies", {})
-    ]
-
-
-def required(
-    uv: str, source: Path, python: str, extras: Sequence[str], pinning: Sequence[str]
-) -> list[str]:
+def required(uv: str, source: Path, python: str, pinning: Sequence[str]) -> list[str]:
     """The names of all packages that we need on the hosts' Python.
 
     pip judges a marker such as `python_version < "3.13"` by the Python that runs it, whatever
@@ -289,7 +278,7 @@ def required(
     """
     resolve = [uv, "pip", "compile", "--quiet", "--no-header", "--no-annotate", *pinning]
     resolve += ["--python", sys.executable, "--python-version", f"3.{minor_of(python)}"]
-    resolve += [f"--extra={name}" for name in extras]
+    resolve += [f"--extra={name}" for name in SERVER_EXTRAS]
     pins = call([*resolve, "--python-platform", "linux", str(source / "pyproject.toml")], {})
     return re.findall(r"^([\w.-]+)==", pins, re.MULTILINE)
 

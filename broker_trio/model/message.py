@@ -216,7 +216,7 @@ class PendingCount(msgspec.Struct, frozen=True):
     Brokers send it in their responses to COUNT_PENDING and PAIR_STATUS. `PENDING_WORDS` has the
     kinds.
 
-    `since` is the first release that delivers them correctly, or "" if every release does.
+    `since` is only for the playbooks of 0.13.0, which look it up in `cluster pending --json`.
     """
 
     kind: str

@@ -12,7 +12,7 @@ from broker_trio.ops.bundle import MANIFEST, manifest_of, read_bundle, tar_of
 from tests.fuzz.mutate import forge, reshape, survives
 from tests.seeds import short_and_long
 
-WHEELS = {"broker_trio-0.3.0-py3-none-any.whl": b"ours", "pip-26.0-py3-none-any.whl": b"pip"}
+WHEELS = {"broker_trio-0.13.0-py3-none-any.whl": b"ours", "pip-26.0-py3-none-any.whl": b"pip"}
 BYTECODE = b"bytecode"
 INTACT = manifest_of(WHEELS, ["3.11"], BYTECODE)
 

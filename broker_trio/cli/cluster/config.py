@@ -31,7 +31,7 @@ from broker_trio.model.deletion import Deletion
 from broker_trio.model.parse.files import read_limited
 from broker_trio.model.parse.sizes import bytes_text
 from broker_trio.model.parse.text_files import decode_text
-from broker_trio.model.settings.live import LIVE_SINCE, RETENTION_KEY, find_live_name
+from broker_trio.model.settings.live import RETENTION_KEY, find_live_name
 from broker_trio.ops.connection.run import run
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import escape_controls
@@ -111,7 +111,7 @@ def change_settings(broker: str, changes: dict[str, str], confirmation: Confirma
 
     Only live settings have a preview, and are read back from each replica. `keys` maps their typed
     names, which may be Apache's, to our keys. `previews` is empty if no change is live, or if the
-    broker's release has no preview.
+    broker is Apache's, which has no preview.
     """
     changes = {name.strip(): value for name, value in changes.items()}
     if any(len(f"{name}={value}".splitlines()) > 1 for name, value in changes.items()):
@@ -165,8 +165,8 @@ def change_settings(broker: str, changes: dict[str, str], confirmation: Confirma
 def preview_changes(broker: str, changes: dict[str, str], confirmation: Confirmation) -> Previews:
     """Ask the replica what the changes would do.
 
-    An older release has no preview and would silently ignore keys that it does not know, so these
-    raise `Failure`. At Apache's broker, a change that may delete messages needs --yes alone.
+    Apache's broker has no preview and would silently ignore keys that it does not know, so these
+    raise `Failure`. There, a change that may delete messages needs --yes alone.
     """
 
     async def work(cluster: Cluster) -> Previews:
@@ -178,13 +178,11 @@ def preview_changes(broker: str, changes: dict[str, str], confirmation: Confirma
         shown = await cluster.admin.statistics.settings(address)
         if unknown := [name for name in changes if name not in shown]:
             raise Failure(
-                f"{broker} cannot change {', '.join(unknown)} while it runs: that needs "
-                f"broker_trio {LIVE_SINCE} or later",
-                "upgrade it, or edit its file and restart it",
+                f"{broker} is Apache's broker, and has no setting {', '.join(unknown)}",
+                "use the names that this command prints without --set",
             )
         uncounted = f"{broker} cannot count the messages that this would delete"
-        is_stricter = any(may_delete(name, text, shown[name]) for name, text in changes.items())
-        if is_stricter and await SettingsPreviews(cluster.calls).is_apache(address):
+        if any(may_delete(name, text, shown[name]) for name, text in changes.items()):
             confirmation.ask(uncounted, {"replicas": {}}, is_counted=False)
         warn(uncounted)
         return {}
@@ -193,7 +191,7 @@ def preview_changes(broker: str, changes: dict[str, str], confirmation: Confirma
 
 
 def may_delete(name: str, new: str, old: str) -> bool:
-    """Whether a setting's new value can make a broker without previews delete messages sooner."""
+    """Whether a setting's new value can make Apache's broker delete messages sooner."""
     found = find_live_name(name)
     if found is None or found.key not in {RETENTION_KEY, FORCE_RATIO_KEY}:
         return False
@@ -224,18 +222,14 @@ def describe_spread(
 # -- --reload and --compare ----------------------------------------------------------------------
 
 
-class BrokerTooOld(Failure):
-    """The broker's release cannot compare or reload its file."""
-
-
 async def preview_files(cluster: Cluster, broker: str, text: str | None) -> Previews:
     previews = {}
     for address in await list_addresses(cluster.admin.brokers, broker):
         question = SettingsQuestion(file_text=text)
         preview = await SettingsPreviews(cluster.calls).preview(address, question)
         if preview is None:
-            problem = f"{address} reads its file only at a start: it is older than {LIVE_SINCE}"
-            raise BrokerTooOld(problem, "upgrade it, or restart it")
+            problem = f"{address} is Apache's broker, which reads its file only at a start"
+            raise Failure(problem, "restart it")
         previews[address] = preview
     return previews
 
@@ -257,12 +251,7 @@ def compare_file(broker: str, file: BinaryIO, confirmation: Confirmation) -> Non
         text = decode_text(read_limited(file, COMPARED_BYTES_MAX))
     except ValueError as error:
         raise Failure(f"{file.name}: {error}") from error
-    try:
-        previews = run(confirmation.target, partial(preview_files, broker=broker, text=text))
-    except BrokerTooOld:
-        # This happens in an upgrade if the host's nameserver was upgraded before its broker.
-        print_result({"too_old": True}, as_json=confirmation.as_json)
-        raise
+    previews = run(confirmation.target, partial(preview_files, broker=broker, text=text))
     label = fetch_labels(broker, confirmation.target)
     losses = list_losses(previews, label)
     tree = {"replicas": previews, "losses": losses, "unread": count_unread(previews)}

@@ -1,8 +1,4 @@
-"""`broker-trio cluster pending`: counts messages that brokers will deliver later, or again.
-
-The column "needs release" has the oldest broker_trio release that can deliver each kind of message,
-which matters before a rollback.
-"""
+"""`broker-trio cluster pending`: counts messages that brokers will deliver later, or again."""
 
 import click
 
@@ -35,12 +31,8 @@ def pending(*, target: ClusterTarget, as_json: bool) -> None:
     asked = run(target, work)
     brokers = asked.some()
     problems = {name: str(why) for name, why in asked.problems.items()}
-    rows = [
-        (name, one.kind, one.messages, one.since or "any")
-        for name, counts in brokers.items()
-        for one in counts
-    ]
-    columns = ("broker", "kind", "messages", "needs release")
+    rows = [(name, one.kind, one.messages) for name, counts in brokers.items() for one in counts]
+    columns = ("broker", "kind", "messages")
     print_result(
         {"brokers": brokers, "problems": problems},
         (lambda: print_table("", columns, rows)) if rows else "no pending work",

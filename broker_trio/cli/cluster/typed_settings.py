@@ -1,8 +1,8 @@
 """Checks and converts the NAME=VALUE pairs that a user types for `cluster config --set`.
 
 Retention, disk limits and quotas may be typed with units, such as `3d` or `70%`. Retention and
-quotas are sent as plain numbers, because a broker of an older release may misread their units. A
-disk limit is sent as typed.
+quotas are sent as plain numbers, which a broker of Apache needs for its retention. A disk limit is
+sent as typed.
 """
 
 import difflib

@@ -17,7 +17,7 @@ from broker_trio.model.parse.times import read_duration
 RESERVE_TIME: Final = "reserve.time"
 RESERVED_SETTING: Final = "reservedForRetention"  # `topics.reserved` in GET_BROKER_CONFIG
 HOURS_MAX: Final = 3_650 * 24
-"""A larger `reserve.time` means no retention: releases before 0.11.0 read it as milliseconds."""
+"""A larger `reserve.time` means no retention: topics stored before 0.11.0 have milliseconds."""
 NO_TOPIC_RETENTION: Final = 0
 
 

@@ -9,10 +9,8 @@ import pytest
 
 from broker_trio.cli.cluster import config
 from broker_trio.cli.common import confirmation
-from broker_trio.client.admin.loss.settings import SettingsPreviews, read_deletion
-from broker_trio.client.admin.loss.wording import describe_deletion
+from broker_trio.client.admin.loss.settings import SettingsPreviews
 from broker_trio.model.group import SubscriptionGroupConfig
-from broker_trio.wire.retention import DeletionLoss, UnreadCount
 from tests.unit.cli.live import Live
 from tests.unit.cli.small_segments import SEGMENT, add_segment, live_with_small_segments
 from tests.unit.client.admin.cluster import Running
@@ -136,15 +134,6 @@ def test_command_of_a_dry_run_frees_no_segment_that_came_later(cluster: Live) ->
     assert cluster.json(*advised)["freed"][cluster.broker]["bytes"] == SEGMENT
 
 
-def test_count_of_a_broker_of_0_11_is_worded_alike() -> None:
-    loss = DeletionLoss(unread=5, by_group=[UnreadCount("billing", "orders", 3)], dead_letters=1)
-    assert read_deletion(loss).unread == 6
-    assert describe_deletion(read_deletion(loss)) == [
-        "3 messages of orders, of which billing has not consumed 3",
-        "1 dead letter of group * (%DLQ%*)",
-    ]
-
-
 def test_changes_name_the_replica_and_say_when_expired_segments_go(cluster: Live) -> None:
     cluster.do(lambda it: it.commit(2))
     assert " of broker-a on 127.0.0.1" in cluster.run(*FREE, "--dry-run").stdout
@@ -162,7 +151,7 @@ def test_messages_without_a_group_are_unread_for_every_command(cluster: Live) ->
         refusal = cluster.run(*words, "--yes", "--max-unread", "1", code=3).stderr
         assert f"{unread} unread messages are more than --max-unread 1" in refusal
     (preview,) = cluster.json(*SHORTEN, code=3)["replicas"].values()
-    assert preview["deletes"]["unread"] == 2, "the commands of 0.11.0 and 0.12.0 decide by it"
+    assert preview["deletes"]["deletion"]["unread"] == 2
     assert cluster.json(*HOLDINGS)["deletion"]["unread"] == 4
     assert_nothing_changed(cluster)
 
@@ -190,7 +179,16 @@ def test_broker_of_apache_gets_a_shorter_retention_only_by_yes_alone(
     cluster: Live, monkeypatch: pytest.MonkeyPatch, change: str, code: int
 ) -> None:
     monkeypatch.setattr(SettingsPreviews, "preview", AsyncMock(return_value=None))
-    monkeypatch.setattr(SettingsPreviews, "is_apache", AsyncMock(return_value=True))
     cluster.run(*SHORTEN[:4], change, "--yes", "--max-unread", "9", code=code)
     assert_nothing_changed(cluster)
     cluster.run(*SHORTEN[:4], change, "--yes")
+
+
+def test_broker_of_apache_is_named_when_it_cannot_reload_or_lacks_a_setting(
+    cluster: Live, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(SettingsPreviews, "preview", AsyncMock(return_value=None))
+    refusal = cluster.run(*SHORTEN[:3], "--reload", code=1).stderr
+    assert "is Apache's broker, which reads its file only at a start" in refusal
+    refusal = cluster.run(*SHORTEN[:4], "topic_messages_per_s=5", code=1).stderr
+    assert "is Apache's broker, and has no setting topic_messages_per_s" in refusal

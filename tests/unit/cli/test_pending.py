@@ -63,17 +63,15 @@ def test_cluster_pending_and_holdings_count_every_kind():
     with live() as cluster:
         assert cluster.run("cluster", "pending").stdout == "no pending work\n"
         cluster.do(leave_pending)
-        assert cluster.json("cluster", "pending")["brokers"]["broker-a"] == [
-            {"kind": "delay", "messages": 1, "since": ""},
-            {"kind": "timer", "messages": 8, "since": "0.7"},
-            {"kind": "transaction", "messages": 1, "since": "0.7"},
-        ]
+        counts = cluster.json("cluster", "pending")["brokers"]["broker-a"]
+        assert [(one["kind"], one["messages"]) for one in counts] == list(ALL_KINDS.items())
+        assert all("since" in one for one in counts), "the playbooks of 0.13.0 read it"
         holdings = cluster.json("cluster", "holdings", "broker-a")
         assert (holdings["delayed"], len(holdings["undecided"])) == (9, 1)
 
 
 def test_a_broker_without_a_register_is_counted_by_its_other_responses(monkeypatch):
-    """Apache's broker and earlier releases do not know the request."""
+    """Apache's broker does not know the request."""
 
     async def count(running):
         await running.admin.timers.pending("t", count=0)  # it returns once the timers are indexed

@@ -45,7 +45,7 @@ class FakeFollower:
         elif command.code == RequestCode.PAIR_STATUS and self.later:
             self.following = self.later.pop(0)
         status = MemberStatus(
-            pending=(PendingCount("delay", 2), PendingCount("delay", 1, "0.8")),
+            pending=(PendingCount("delay", 2), PendingCount("delay", 1)),
             broker_name=NAME,
             replica_id=1,
             address=SLAVE,

@@ -176,7 +176,8 @@ def test_group_that_began_after_the_last_backup_misses_nothing(cluster, tmp_path
 
 
 def test_late_group_is_named_if_the_broker_has_not_recorded_it(tmp_path, monkeypatch):
-    monkeypatch.setattr("broker_trio.broker.admin.topics.READ_BY", "as_before_0_12")
+    """A timeline that was stored before 0.12.0 does not name the groups of a deleted topic."""
+    monkeypatch.setattr("broker_trio.broker.admin.topics.READ_BY", "unknown_to_the_command")
     with live() as cluster:
         produce(cluster, "other", [1])
         consume(cluster, "other", 1, start="first")

@@ -101,7 +101,7 @@ def test_the_commands_of_the_refusal_move_new_messages_and_leave_stored_ones(clu
 
 
 def test_reserve_time_that_nobody_keeps_is_no_obstacle(cluster):
-    """Earlier releases took it for milliseconds, and stored any value."""
+    """A stored topic may have any value there, such as milliseconds."""
     for value in ("3600000", "60000"):
         name = f"old-{value}"
         created = cluster.run("topic", "create", name, f"--attributes=+reserve.time={value}")

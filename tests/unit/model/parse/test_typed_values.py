@@ -206,7 +206,7 @@ def type_in_environment(variable: str, key: str, text: str) -> Any:
 
 
 def type_in_inventory(variable: str, key: str, text: str) -> Any:
-    """What a host finds in its file. Only a plain number means the same to every release."""
+    """What a host finds in its file."""
     tree = functools.reduce(lambda inner, name: {name: inner}, reversed(key.split(".")), text)
     settings = inventory_module("variables").option_value(tree, variable)
     for problem in inventory_module("amounts").list_unreadable(settings, variable):
@@ -232,7 +232,7 @@ def test_every_live_setting_reads_its_kind_of_value(key):
 
     def use_command(text):
         sent = write_plain_changes({key: text})[key]
-        assert sent.isdigit() or "ratio" in key  # Every release with live settings reads 70%.
+        assert sent.isdigit() or "ratio" in key  # A disk limit is sent as typed.
         return ask_broker(sent)
 
     check_place(key, suggest_unit(key), ask_broker, ValueError)
@@ -301,14 +301,14 @@ def test_hosts_get_numbers_also_in_lists_and_tables():
     hostvars, groups = pair_of(0, 1)
     hostvars["a0"]["broker_settings"] = {"quotas": quotas, "store": store}
     (instance,) = filters().instances_of(hostvars["a0"])
-    written = tomllib.loads(filters().broker_toml(hostvars, groups, "a0", instance, "0.11.0-0"))
+    written = tomllib.loads(filters().broker_toml(hostvars, groups, "a0", instance, "0.13.0-0"))
     assert written["quotas"] == {
         "topic_messages_per_s": {"a": 1_000_000, "b": 5}, "topic_bytes_per_s": {"*": 1_024},
     }  # fmt: skip
     assert [written["store"][key] for key in store] == [0.7, [5, 60], "04"]
 
 
-def test_preflight_refuses_a_quota_that_an_older_host_would_misread():
+def test_preflight_refuses_a_quota_that_may_mean_millions_or_per_minute():
     validation = inventory_module("validation")
     hostvars, groups = pair_of(0, 1)
     hostvars["a0"]["broker_settings"] = {"quotas": {"topic_messages_per_s": {"c": "5m"}}}

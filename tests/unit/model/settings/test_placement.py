@@ -61,7 +61,7 @@ def test_unclear_retention_is_refused_with_an_example(value):
 @pytest.mark.parametrize(
     ("value", "hours"), [("720", 720), ("-1", 0), ("3600000", 0), ("x", 0), ("9" * 5_000, 0)]
 )
-def test_milliseconds_of_earlier_releases_promise_nothing(value, hours):
+def test_stored_milliseconds_promise_nothing(value, hours):
     assert hours == retention_hours_of({"reserve.time": value})
 
 
