@@ -88,16 +88,13 @@ def free(
     described = describe_plan(plan, label)
     # An advised command with --yes gets this plan's end, so that it cannot delete more later.
     limits = ["--up-to", str(plan.up_to)] if up_to is None else []
-    unread = None if plan.deletion is None else plan.deletion.unread
+    unread = plan.deletion.unread
     if confirmation.dry_run:
-        most = [] if unread is None else ["--max-unread", str(unread)]
+        most = ["--max-unread", str(unread)]
         command = next_command(typed_again("--yes", *limits, *most), confirmation.target)
         confirmation.print_result(tree, None, *described, f"to do just this: {command}")
         return
-    is_counted = plan.deletion is not None
-    confirmation.ask(
-        "; ".join(described), tree, unread=unread, limits=limits, is_counted=is_counted
-    )
+    confirmation.ask("; ".join(described), tree, unread=unread, limits=limits)
     if not confirmation.yes:  # The user confirmed at the prompt, which may have taken a while.
         count_again(plan, confirmation)
     elif not confirmation.as_json:
@@ -122,8 +119,7 @@ def count_again(plan: SpacePlan, confirmation: Confirmation) -> None:
         confirmation.target,
         lambda cluster: SpaceFreer(cluster.calls, cluster.admin.brokers).count(master, plan.up_to),
     )
-    if now is not None and plan.deletion is not None:
-        confirmation.refuse_if_more(now, plan.deletion)
+    confirmation.refuse_if_more(now, plan.deletion)
 
 
 def carry_out(plan: SpacePlan, label: Label, confirmation: Confirmation) -> dict[str, FreedReplica]:
@@ -144,10 +140,7 @@ def carry_out(plan: SpacePlan, label: Label, confirmation: Confirmation) -> dict
 def describe_plan(plan: SpacePlan, label: Label) -> list[str]:
     sizes = [f"{bytes_text(size)} of {label(address)}" for address, size in plan.bytes.items()]
     lines = [f"this deletes the oldest {' and '.join(sizes)}"]
-    if plan.deletion is None:
-        lines.append("the master's release does not count the messages by topic and group")
-    else:
-        lines += describe_deletion(plan.deletion)
+    lines += describe_deletion(plan.deletion)
     lines.append("a group that starts later or is reset cannot read these messages afterwards")
     if plan.ignored:
         lines.append(f"it ignores what is kept for: {', '.join(plan.ignored)}")
