@@ -10,8 +10,7 @@ from collections.abc import Mapping
 
 from broker_trio.broker.tables.live_values import write_plain_change
 from broker_trio.cli.common.amounts import warn_of_value
-from broker_trio.model.parse.times import describe_ambiguity
-from broker_trio.model.settings.live import RETENTION_KEY, find_live_name, suggest_live_names
+from broker_trio.model.settings.live import find_live_name, suggest_live_names
 from broker_trio.ops.errors import Failure
 from broker_trio.ops.text import escape_controls
 
@@ -25,8 +24,6 @@ def write_plain_changes(changes: Mapping[str, str]) -> dict[str, str]:
                 plain[name] = write_plain_change(found, text)
             except ValueError as error:
                 raise Failure(f"{name}={text}: {error}") from error
-            if found.key == RETENTION_KEY:
-                warn_of_value(describe_ambiguity(text))
     return plain
 
 

@@ -17,11 +17,9 @@ PLACEHOLDERS: Final = {Quantity.PER_SECOND: "rate", Quantity.MILLISECONDS: "ms"}
 T = TypeVar("T")
 
 
-def warn_of_value(warning: str, param: click.Parameter | None = None) -> None:
-    """Print the warning about an option's value, unless it is empty."""
-    if warning:
-        name = f"{param.opts[0]}: " if param else ""
-        click.echo(f"warning: {name}{warning}", err=True)
+def warn_of_value(warning: str) -> None:
+    """Print a warning about a value that the user gave."""
+    click.echo(f"warning: {warning}", err=True)
 
 
 def read_option(
@@ -46,7 +44,6 @@ class Amount(click.FloatRange):
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         number = read_option(self.quantity.read, value, param, ctx)
-        warn_of_value(self.quantity.describe_ambiguity(value), param)
         return super().convert(number, param, ctx)
 
 
@@ -60,7 +57,6 @@ class WholeAmount(click.IntRange):
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         number = read_option(self.quantity.read_whole, value, param, ctx)
-        warn_of_value(self.quantity.describe_ambiguity(value), param)
         return super().convert(number, param, ctx)
 
 

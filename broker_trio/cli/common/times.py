@@ -7,16 +7,10 @@ from typing import Any, Final
 
 import click
 
-from broker_trio.cli.common.amounts import read_option, warn_of_value
+from broker_trio.cli.common.amounts import read_option
 from broker_trio.cli.common.param_type import ParamType
 from broker_trio.model.parse.quantities import Quantity
-from broker_trio.model.parse.times import (
-    MS_DIGITS,
-    describe_ambiguity,
-    read_duration,
-    read_expiration,
-    read_time,
-)
+from broker_trio.model.parse.times import MS_DIGITS, read_duration, read_expiration, read_time
 from broker_trio.ops.text import describe_future, now_ms, span_text
 
 EARLIEST_MS: Final = -(10**13)  # The year 1653. `999999d` ago is too early for a datetime.
@@ -88,7 +82,6 @@ class Delay(ParamType[float]):
         if not self._least_s <= seconds <= self._most_s:
             limits = f"{span_text(self._least_s)} and {span_text(self._most_s)}"
             self.fail(f"{value!r} is not between {limits}", param, ctx)
-        warn_of_value(describe_ambiguity(value), param)
         return seconds
 
     def format_value(self, value: float) -> str:
@@ -101,9 +94,7 @@ class Expiration(ParamType[int]):
     name = "delay"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        minutes = read_option(read_expiration, str(value), param, ctx)
-        warn_of_value(describe_ambiguity(value), param)
-        return minutes
+        return read_option(read_expiration, str(value), param, ctx)
 
     def format_value(self, value: int) -> str:
         return "never" if value < 0 else f"{value}m"

@@ -100,7 +100,7 @@ def canary(path: Path | None, *, check_only: bool, **given: object) -> None:
 def _read_options() -> CanaryConfig:
     """The settings without a file."""
     context = click.get_current_context()
-    defaults = load(CanaryConfig, "", os.environ, warn=warn_of_value)
+    defaults = load(CanaryConfig, "", os.environ)
     target = target_of(context, defaults.timeout_s)
     if target.identity.user or target.identity.connect:
         raise Failure(

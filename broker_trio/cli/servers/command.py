@@ -31,7 +31,6 @@ import msgspec
 import trio
 
 from broker_trio.cli.common import streams
-from broker_trio.cli.common.amounts import warn_of_value
 from broker_trio.cli.common.output import print_json
 from broker_trio.model.errors import ConfigError
 from broker_trio.model.parse.text_files import read_text
@@ -98,7 +97,7 @@ def load_config(path: Path, kind: type[S], check: Callable[[S], list[str]]) -> S
     text = ""
     try:
         text = read_text(path)
-        return load(kind, text, os.environ, check, warn_of_value)
+        return load(kind, text, os.environ, check)
     except OSError as error:
         raise Failure(f"{path}: {error.strerror}") from error
     except (ConfigError, ValueError) as error:

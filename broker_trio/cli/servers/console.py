@@ -12,7 +12,6 @@ from click.core import ParameterSource
 from msgspec.structs import replace
 
 from broker_trio.cli.common import streams
-from broker_trio.cli.common.amounts import warn_of_value
 from broker_trio.cli.common.cluster_options import ClusterUrl, target_of
 from broker_trio.cli.servers.command import (
     Alone,
@@ -118,7 +117,7 @@ def console(path: Path | None, *, check_only: bool, inherited: int | None, **giv
 def _build_config_from_options() -> "tuple[ConsoleConfig, Connect]":
     """The settings without a file. The account of a profile is not used: anybody may connect."""
     context = click.get_current_context()
-    config = load(ConsoleConfig, "", os.environ, warn=warn_of_value)
+    config = load(ConsoleConfig, "", os.environ)
     target = target_of(context, config.timeout_s)
     return replace(
         config,

@@ -8,13 +8,11 @@ from typing import Any, Final
 import click
 
 from broker_trio.cli.backup.options import backups_option
-from broker_trio.cli.common.amounts import warn_of_value
 from broker_trio.cli.common.confirmation import Confirmation, deleting_command, was_typed
 from broker_trio.cli.common.names import BrokerName, TopicName
 from broker_trio.cli.common.times import Expiration
 from broker_trio.cli.topic.replay import check_backups
 from broker_trio.model.message import pending_text
-from broker_trio.model.parse.times import describe_ambiguity
 from broker_trio.model.settings.placement import read_retention
 from broker_trio.ops.actions.attributes import (
     compare_topic,
@@ -34,7 +32,6 @@ ATTRIBUTES_HELP: Final = "Attributes to set and remove: +message.type=FIFO,-othe
 def check_retention(text: str) -> str:
     """Validate a retention, and return it as typed, for advice. Raises `ValueError`."""
     read_retention(text)
-    warn_of_value(describe_ambiguity(text))
     return text
 
 

@@ -49,6 +49,7 @@ def read_duration(value: str | float | timedelta) -> float:
         return value.total_seconds()
     if isinstance(value, int | float) and not isinstance(value, bool):
         return float(value)
+    refuse_ambiguity(value)
     text = str(value).strip().lower()
     seconds = 0.0
     position = 0
@@ -80,8 +81,8 @@ def describe_ambiguity(value: object) -> str:
 
 
 def refuse_ambiguity(value: object) -> None:
-    """Raise `ValueError` for a duration such as `1M`, where no release has accepted one."""
-    if describe_ambiguity(value):
+    """Raise `ValueError` for a duration such as `1M`, which may mean months."""
+    if _MONTHS_OR_MINUTES.fullmatch(str(value).strip()):
         raise ValueError(f"{value!r} could be minutes or months; write one such as 5m or 180d")
 
 

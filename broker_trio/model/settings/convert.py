@@ -12,7 +12,6 @@ No setting is a secret (keys have their own files), so error texts repeat the va
 """
 
 import typing
-from collections.abc import Callable
 from typing import Annotated, NamedTuple
 
 import msgspec
@@ -44,26 +43,20 @@ NameserverAddresses = Annotated[tuple[str, ...], Address(default_port=NAMESERVER
 BrokerAddresses = Annotated[tuple[str, ...], Address()]
 
 
-def read_setting(kind: object, value: object, warn: Callable[[str], None] | None = None) -> object:
-    """Convert a value for a field of type `kind`. Raises `ValueError` with the reason.
-
-    `warn` gets a sentence for each value that is read, but may mean something else.
-    """
+def read_setting(kind: object, value: object) -> object:
+    """Convert a value for a field of type `kind`. Raises `ValueError` with the reason."""
     # An annotated type is either a number with a unit (`Quantity`), or has an `Address` marker.
     if typing.get_origin(kind) is Annotated:
         plain, marker = typing.get_args(kind)[:2]
         if not isinstance(marker, Quantity):
             return _read_address(marker, is_list=typing.get_origin(plain) is tuple, value=value)
-        number = marker.read_whole(value) if plain is int else float(marker.read(value))
-        if warn and (warning := marker.describe_ambiguity(value)):
-            warn(warning)
-        return number
+        return marker.read_whole(value) if plain is int else float(marker.read(value))
     if typing.get_origin(kind) is tuple:
         entry = typing.get_args(kind)[0]
-        return tuple(read_setting(entry, each, warn) for each in list_entries(value))
+        return tuple(read_setting(entry, each) for each in list_entries(value))
     if typing.get_origin(kind) is dict and find_quantity(kind):  # a table of numbers with a unit
         entry = typing.get_args(kind)[1]
-        return {key: read_setting(entry, each, warn) for key, each in read_table(value).items()}
+        return {key: read_setting(entry, each) for key, each in read_table(value).items()}
     if typing.get_origin(kind) is typing.Literal:
         return _read_word(typing.get_args(kind), value)
     if kind is bool:

@@ -37,13 +37,11 @@ def load(
     text: str,
     environ: Mapping[str, str],
     check: Callable[[T], list[str]] = _find_no_problems,
-    warn: Callable[[str], None] | None = None,
 ) -> T:
     """Read settings of type `kind` from `text` (TOML), with the overrides of `environ`.
 
-    `check` returns one sentence for each rule that several settings break together. `warn` gets
-    one for each value that is read, but may mean something else. Raises `ConfigError`, whose text
-    has one mistake a line.
+    `check` returns one sentence for each rule that several settings break together. Raises
+    `ConfigError`, whose text has one mistake a line.
     """
     try:
         tree = read_toml(text)
@@ -51,10 +49,7 @@ def load(
         raise ConfigError(f"the configuration is not TOML: {error}") from error
     mistakes = _override(kind, tree, environ)
     mistakes += _remove_apache_keys(kind, tree)
-    warnings = _walk(kind, tree, "", mistakes)
-    if warn:
-        for warning in warnings:
-            warn(warning)
+    _walk(kind, tree, "", mistakes)
     if mistakes:
         raise _refusal(mistakes)
     try:
@@ -142,13 +137,11 @@ def _remove_apache_values(kind: type[msgspec.Struct], table: dict[str, object]) 
 
 def _walk(
     kind: type[msgspec.Struct], tree: dict[str, object], section: str, mistakes: list[str]
-) -> list[str]:
+) -> None:
     """Convert the values of a table and of its nested sections to their types, in place.
 
-    Unknown names, invalid values and missing required settings are added to `mistakes`. Returns
-    warnings for values that are valid but ambiguous, such as `1M` for a duration.
+    Unknown names, invalid values and missing required settings are added to `mistakes`.
     """
-    warnings = []
     fields = _fields(kind)
     where = f"[{section}] " if section else ""
     for name, value in tree.items():
@@ -159,20 +152,17 @@ def _walk(
             continue
         inner = _struct_of(field.type)
         if inner is not None and isinstance(value, dict):
-            warnings += _walk(inner, value, f"{section}.{name}" if section else name, mistakes)
+            _walk(inner, value, f"{section}.{name}" if section else name, mistakes)
             continue
-        ambiguities: list[str] = []
         try:
-            tree[name] = read_setting(field.type, value, ambiguities.append)
+            tree[name] = read_setting(field.type, value)
         except ValueError as error:
             mistakes.append(f"{where}{name}: {error}")
-        warnings += [f"{where}{name}: {text}" for text in ambiguities]
     mistakes.extend(
         f"{where}{name}: required but missing"
         for name, field in fields.items()
         if field.required and name not in tree
     )
-    return warnings
 
 
 def _describe_unknown_name(what: str, name: str, known: list[str]) -> str:

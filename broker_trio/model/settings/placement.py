@@ -12,7 +12,7 @@ import math
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
-from broker_trio.model.parse.times import read_duration
+from broker_trio.model.parse.times import read_duration, refuse_ambiguity
 
 RESERVE_TIME: Final = "reserve.time"
 RESERVED_SETTING: Final = "reservedForRetention"  # `topics.reserved` in GET_BROKER_CONFIG
@@ -64,12 +64,13 @@ def read_retention(value: object) -> int:
     text = str(value).strip()
     if text.lower() == "none":
         return NO_TOPIC_RETENTION
+    refuse_ambiguity(text)
     advice = f"write hours, days or weeks up to {retention_text(HOURS_MAX)}, such as 36h or 30d"
     try:
         hours = read_duration(text) / 3_600
     except ValueError:
         raise ValueError(f"{text!r} is not a retention; {advice}") from None
-    # The lower limit also catches 6m or 6M, where months were meant.
+    # The lower limit also catches 6m, where months were meant.
     if not 1 <= hours <= HOURS_MAX:
         problem = "less than an hour" if hours < 1 else "too long"
         raise ValueError(f"{text!r} is {problem}; {advice}")

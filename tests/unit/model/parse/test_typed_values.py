@@ -158,17 +158,15 @@ def test_every_option_for_a_time_reads_all_forms_of_one():
             type_option(param, "1M")
 
 
-def test_no_option_takes_months_for_minutes_silently(capsys):
-    warned = set()
+@pytest.mark.parametrize("text", ["1M", "1440M"])
+def test_no_option_takes_months_for_minutes(text):
+    refusing = set()
     for place, param in list_parameters().items():
         if suggest_option_unit(place, param) in DURATIONS_S:
-            for text in ("1M", "1440M"):
-                with contextlib.suppress(click.BadParameter):
-                    type_option(param, text)
-                    assert f"'{text}' is read as minutes" in capsys.readouterr().err, place
-                    warned.add(place)
-                capsys.readouterr()
-    assert {"produce --delay", "topic create --retention", "pair pause --for"} <= warned
+            with pytest.raises(click.BadParameter, match=f"'{text}' could be minutes or months"):
+                type_option(param, text)
+            refusing.add(place)
+    assert {"produce --delay", "topic create --retention", "pair pause --for"} <= refusing
 
 
 # -- settings -------------------------------------------------------------------------------------
@@ -239,13 +237,19 @@ def test_every_live_setting_reads_its_kind_of_value(key):
     check_place(key, suggest_unit(key), use_command, (Failure, ValueError))
 
 
-def test_a_file_that_may_mean_months_is_read_with_a_warning():
-    warnings = []
+def test_a_file_that_may_mean_months_is_refused():
     text = '[timers]\ndelay_s_max = "6M"\n[pull]\nhold_ms_max = "1m"\nfar_behind_bytes = "6M"'
-    assert load(BrokerConfig, text, {}, warn=warnings.append).timers.delay_s_max == 360
-    assert [one.partition(";")[0] for one in warnings] == [
-        "[timers] delay_s_max: '6M' is read as minutes, not months"
+    with pytest.raises(ConfigError) as refusal:
+        load(BrokerConfig, text, {})
+    assert str(refusal.value).splitlines() == [
+        "1 mistake in the configuration:",
+        "  [timers] delay_s_max: '6M' could be minutes or months; write one such as 5m or 180d",
     ]
+
+
+def test_a_live_retention_that_may_mean_months_is_not_sent():
+    with pytest.raises(Failure, match="retention_hours=60M: write whole hours"):
+        write_plain_changes({"retention_hours": "60M"})
 
 
 # -- inventories ----------------------------------------------------------------------------------
@@ -317,15 +321,13 @@ def test_preflight_refuses_a_quota_that_may_mean_millions_or_per_minute():
     assert (host, problem.partition("; ")[2]) == ("a0", "write 5M or 5/min")
 
 
-def test_preflight_warns_of_durations_that_may_mean_months():
-    hostvars, groups = pair_of(0, 1)
-    hostvars["a0"] |= {
-        "broker_settings": {"timers": {"delay_s_max": "6M"}},
-        "broker_retention": "60M",
-    }
-    notes = "\n".join(filters().preflight_notes(hostvars, groups))
-    assert "broker_settings: timers.delay_s_max: '6M' is read as minutes" in notes
-    assert "broker_retention: '60M' is read as minutes" in notes
+def test_preflight_refuses_durations_that_may_mean_months():
+    settings = {"timers": {"delay_s_max": "6M"}}
+    (problem,) = inventory_module("amounts").list_unreadable(settings, "broker_settings")
+    assert "timers.delay_s_max" in problem
+    assert "'6M' could be minutes or months" in problem
+    with pytest.raises(ValueError, match="'60M' could be minutes or months"):
+        inventory_module("variables").option_value("60M", "broker_retention")
 
 
 def test_a_topic_takes_its_expiration_with_a_unit():

@@ -51,7 +51,7 @@ def test_retention_is_read_as_people_write_it_and_never_rounded_down(text, hours
 
 
 @pytest.mark.parametrize(
-    "value", [30, "30", "6M", "11y", "forever", "", "0h", "-3d", "9999d", True]
+    "value", [30, "30", "6m", "11y", "forever", "", "0h", "-3d", "9999d", True]
 )
 def test_unclear_retention_is_refused_with_an_example(value):
     with pytest.raises(ValueError, match="such as 36h or 30d"):
