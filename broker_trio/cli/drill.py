@@ -113,7 +113,7 @@ textfile_option = click.option(
 )  # fmt: skip
 dir_option = click.option(
     "--dir",
-    "folder",
+    "directory",
     type=click.Path(path_type=Path),
     help="The directory of the local cluster (`up`).",
 )
@@ -178,14 +178,14 @@ def describe_drill(one: Drill) -> dict[str, Any]:
 @json_option
 @drill_options
 def plan(
-    *, what: Drill, folder: Path | None, fleet: bool, as_json: bool, asked: DrillOptions,
+    *, what: Drill, directory: Path | None, fleet: bool, as_json: bool, asked: DrillOptions,
     target: ClusterTarget,
 ) -> None:  # fmt: skip
     """Print what a drill would do here.
 
     Also runs its safety checks. Changes nothing.
     """
-    run, checks = check_before(what, target, folder, asked, fleet=fleet)
+    run, checks = check_before(what, target, directory, asked, fleet=fleet)
     what = drill_of(run)
     print_result(
         {"drill": describe_drill(what), "run": run, "guards": checks},
@@ -215,7 +215,7 @@ def plan(
 @json_option
 @drill_options
 def run(
-    *, what: Drill | None, folder: Path | None, keep: Path | None, textfile: Path | None,
+    *, what: Drill | None, directory: Path | None, keep: Path | None, textfile: Path | None,
     human: bool, grafana: str, token: Path | None, as_json: bool, asked: DrillOptions,
     target: ClusterTarget,
 ) -> None:  # fmt: skip
@@ -234,7 +234,7 @@ def run(
     if human and what not in playable():
         raise click.UsageError(f"{what.name} needs no operator action")
     session = DrillSession(what, target, asked, say, human=human)
-    made = session.run(folder, keep, textfile, (grafana, token) if token else None)
+    made = session.run(directory, keep, textfile, (grafana, token) if token else None)
     print_result(made, lambda: show_result(made), as_json=as_json)
     click.get_current_context().exit(EXIT[made["verdict"]])
 
@@ -261,24 +261,25 @@ def show_result(made: dict[str, Any]) -> None:
 
 
 @drill.command()
-@click.argument("folder", metavar="DIRECTORY", type=click.Path(exists=True, path_type=Path))
+@click.argument("directory", metavar="DIRECTORY", type=click.Path(exists=True, path_type=Path))
 @textfile_option
 @json_option
-def report(*, folder: Path, textfile: Path | None, as_json: bool) -> None:
+def report(*, directory: Path, textfile: Path | None, as_json: bool) -> None:
     """Evaluate a saved drill directory again, and rewrite its report.
 
     \b
     Exit codes: 0 pass, 1 fail, 5 inconclusive.
     """
-    folder = folder.parent if folder.is_file() else folder  # the report itself was named
-    made: dict[str, Any] = {**write_report(folder), "folder": str(folder)}
-    write_metrics(folder.absolute().parent, textfile, made["run"]["cluster"])
+    if directory.is_file():  # The report itself was named.
+        directory = directory.parent
+    made: dict[str, Any] = {**write_report(directory), "folder": str(directory)}
+    write_metrics(directory.absolute().parent, textfile, made["run"]["cluster"])
     print_result(made, lambda: show_result(made), as_json=as_json)
     click.get_current_context().exit(EXIT[made["verdict"]])
 
 
 @drill.command()
-@click.argument("folder", metavar="DIRECTORY", type=click.Path(file_okay=False, path_type=Path))
+@click.argument("directory", metavar="DIRECTORY", type=click.Path(file_okay=False, path_type=Path))
 @click.option(
     "--drill",
     "what",
@@ -300,7 +301,7 @@ def report(*, folder: Path, textfile: Path | None, as_json: bool) -> None:
 )
 @drill_options
 def observe(
-    *, what: Drill, folder: Path, textfile: Path | None, human: bool, most_s: float,
+    *, what: Drill, directory: Path, textfile: Path | None, human: bool, most_s: float,
     asked: DrillOptions, target: ClusterTarget,
 ) -> None:  # fmt: skip
     """Observe a drill that another process runs, then evaluate it.
@@ -310,6 +311,6 @@ def observe(
     DIRECTORY/marks.jsonl.
     """
     session = DrillSession(what, target, asked, say, human=human)
-    made = session.observe(folder, textfile, most_s, signals_heeded)
+    made = session.observe(directory, textfile, most_s, signals_heeded)
     print_json(made)
     click.get_current_context().exit(EXIT[made["verdict"]])

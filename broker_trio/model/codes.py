@@ -196,7 +196,7 @@ class RequestCode(IntEnum):
     STARTED_GROUPS = 26_150  # ours: the groups that have started in a topic, asked by brokers
     LIST_RETURNED = 26_151  # ours, as 26_152: see broker/groups/returned_letters.py
     MARK_RETURNED = 26_152
-    GROUP_STARTED = 26_153  # ours: a broker tells the others of a group's start in a topic
+    GROUP_STARTED = 26_153  # ours: a broker notifies the others of a group's start in a topic
     DISMISS_DEAD_LETTERS = 26_160  # ours: see broker/balance/dismissals.py
     READ_LITE_TOPIC = 26_161  # ours: messages of one lite topic, without a reservation
     GET_ALL_KV_CONFIG = 26_190  # ours: the key-value settings of all namespaces

@@ -34,11 +34,11 @@ def backup() -> None:
 @json_option
 def list_backups(*, broker: str, backups: Path | None, as_json: bool) -> None:
     """Show the times to which each broker can be restored. --json lists every backup."""
-    place = require_backups(backups)
-    brokers = [broker] if broker else place.list_brokers()
-    entries = [entry for name in brokers for entry in place.list_backups(name)]
+    storage = require_backups(backups)
+    brokers = [broker] if broker else storage.list_brokers()
+    entries = [entry for name in brokers for entry in storage.list_backups(name)]
     if not entries:
-        raise Failure(f"{place} has no backup of {broker or 'any broker'}")
+        raise Failure(f"{storage} has no backup of {broker or 'any broker'}")
     rows = []
     is_shared = len({entry.cluster for entry in entries}) > 1
     by_series = attrgetter("cluster", "broker", "lineage")
@@ -51,5 +51,5 @@ def list_backups(*, broker: str, backups: Path | None, as_json: bool) -> None:
         rows.append((name, lineage or "", len(found), *times, size_text(newest.end - newest.begin)))
     columns = ("broker", "lineage", "backups", "oldest", "newest", "its log")
     print_result(
-        {"backups": entries}, lambda: print_table(str(place), columns, rows), as_json=as_json
+        {"backups": entries}, lambda: print_table(str(storage), columns, rows), as_json=as_json
     )

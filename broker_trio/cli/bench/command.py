@@ -147,7 +147,7 @@ def produce(
 
     part = run_connected(target, work, client_options(target.timeout_s), sends=True)
     options = {"tasks": plan.tasks, "rate_asked": plan.rate, "size": plan.size, "batch": batch}
-    tell("produce", topic, [part], options, hdr_path, as_json=as_json)
+    print_report("produce", topic, [part], options, hdr_path, as_json=as_json)
 
 
 @bench.command()
@@ -208,7 +208,7 @@ def consume(
         return Part("messages", meter, [("age when read", "service")], {})
 
     part = run_connected(target, work, client_options(target.timeout_s))
-    tell("consume", topic, [part], {"tasks": tasks}, hdr_path, as_json=as_json)
+    print_report("consume", topic, [part], {"tasks": tasks}, hdr_path, as_json=as_json)
 
 
 @bench.command()
@@ -263,7 +263,7 @@ def e2e(
 
     parts = run_connected(target, work, client_options(target.timeout_s), sends=True)
     options = {"tasks": plan.tasks, "rate_asked": plan.rate, "size": plan.size}
-    tell("e2e", topic, parts, options, hdr_path, as_json=as_json)
+    print_report("e2e", topic, parts, options, hdr_path, as_json=as_json)
 
 
 # -- shared by all three -----------------------------------------------------------------------
@@ -345,7 +345,7 @@ async def draw(meter: Meter, seconds: float | None, tail: Callable[[], str]) -> 
             line.show(moving_text(meter, trio.current_time(), seconds=seconds, tail=tail()))
 
 
-def tell(
+def print_report(
     kind: str, topic: str, parts: list[Part], options: dict[str, Any], hdr_path: Path | None, *,
     as_json: bool,
 ) -> None:  # fmt: skip

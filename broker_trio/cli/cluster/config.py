@@ -171,8 +171,8 @@ def preview_changes(broker: str, changes: dict[str, str], confirmation: Confirma
 
     async def work(cluster: Cluster) -> Previews:
         address = await cluster.admin.brokers.address_of(broker)
-        question = SettingsQuestion(changes=changes)
-        preview = await SettingsPreviews(cluster.calls).preview(address, question)
+        request = SettingsQuestion(changes=changes)
+        preview = await SettingsPreviews(cluster.calls).preview(address, request)
         if preview is not None:
             return {address: preview}
         shown = await cluster.admin.statistics.settings(address)
@@ -225,8 +225,8 @@ def describe_spread(
 async def preview_files(cluster: Cluster, broker: str, text: str | None) -> Previews:
     previews = {}
     for address in await list_addresses(cluster.admin.brokers, broker):
-        question = SettingsQuestion(file_text=text)
-        preview = await SettingsPreviews(cluster.calls).preview(address, question)
+        request = SettingsQuestion(file_text=text)
+        preview = await SettingsPreviews(cluster.calls).preview(address, request)
         if preview is None:
             problem = f"{address} is Apache's broker, which reads its file only at a start"
             raise Failure(problem, "restart it")

@@ -67,7 +67,7 @@ def adopt_all(how: How, reason: str) -> None:
         how.say(plan, "planned", "dry run: nothing was done")
         return
     how.ask()
-    run(how.target, lambda cluster: _tell(cluster, found), changes=True)
+    run(how.target, lambda cluster: _send_records(cluster, found), changes=True)
     how.say(plan, "done", f"done: {', '.join(found.forgot)}")
 
 
@@ -112,7 +112,7 @@ async def _find(cluster: Cluster, how: How) -> KnownEpochRecords:
     return found
 
 
-async def _tell(cluster: Cluster, found: KnownEpochRecords) -> None:
+async def _send_records(cluster: Cluster, found: KnownEpochRecords) -> None:
     addresses = {address: address for address in found.forgot}
     sent = await ask_each(addresses, lambda address: adopt(cluster.calls, address, found.records))
     sent.done()

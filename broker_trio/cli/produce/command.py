@@ -98,7 +98,7 @@ class SendTally:
             self._waiting.append(line.body + b"\n")
         elif what != "unknown":
             self._keep(line.body + b"\n")
-        self._tell(f"{what}: line {line.number}: {error}")
+        self._report(f"{what}: line {line.number}: {error}")
 
     def refuse(self, line: LongLine) -> None:
         """Keep a part of a line that is too long for a message; count the line at its end."""
@@ -109,7 +109,7 @@ class SendTally:
         self._end_long_line()
         self.begun += 1
         self.failed += 1
-        self._tell(
+        self._report(
             f"not stored: line {line.number}: {line.size} bytes, a message has at most "
             f"{LINE_BYTES_MAX}"
         )
@@ -119,7 +119,7 @@ class SendTally:
         self._waiting = None
         self._keep(b"".join([b"\n", *waiting]))
 
-    def _tell(self, text: str) -> None:
+    def _report(self, text: str) -> None:
         if self.shown < FAILURES_SHOWN_MAX:
             self.shown += 1
             click.echo(text, err=True)

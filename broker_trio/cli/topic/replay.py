@@ -139,8 +139,8 @@ def check_backups(target: ClusterTarget, topic: str, backups: Path | None) -> Ba
     if backups is None:
         return BackupNote(text="no backup was checked: --backups names them")
     try:
-        place = open_backups(backups, SHORT_PATIENCE_S)
-        found = run(target, partial(measure_coverage, backups=place, topic=topic))
+        storage = open_backups(backups, SHORT_PATIENCE_S)
+        found = run(target, partial(measure_coverage, backups=storage, topic=topic))
     except Failure as error:
         return BackupNote(text=f"the backups could not be checked: {error.message}")
     text = f"the backups have {found.saved} of these {found.messages} messages"

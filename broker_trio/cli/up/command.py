@@ -72,7 +72,7 @@ def with_variables(command: click.Command) -> click.Command:
 @click.command()
 @click.option(
     "--dir",
-    "folder",
+    "directory",
     type=click.Path(path_type=Path),
     metavar="DIRECTORY",
     help="The directory for data, configuration and logs.",
@@ -161,7 +161,7 @@ def with_variables(command: click.Command) -> click.Command:
 )
 def up(
     *,
-    folder: Path | None,
+    directory: Path | None,
     ephemeral: bool,
     pairs: int,
     replicas: int,
@@ -188,7 +188,7 @@ def up(
     unless --dir names another one.
     """
     leave_pid_one()
-    if ephemeral and folder is not None:
+    if ephemeral and directory is not None:
         raise click.UsageError("--dir and --ephemeral exclude each other")
     if single and replicas != REPLICAS:
         raise click.UsageError("--single and --replicas exclude each other")
@@ -199,7 +199,7 @@ def up(
             f"--listen {hosts.listen} can be reached from other machines, without accounts and TLS",
             "add --secure, or --allow-insecure-listen to give full access to all who can connect",
         )
-    with chosen_directory(folder, ephemeral=ephemeral) as home, locked(home):
+    with chosen_directory(directory, ephemeral=ephemeral) as home, locked(home):
         if single:
             check_no_pair(home)
         elif replicas == REPLICAS:
@@ -230,7 +230,7 @@ def up(
             monitoring=monitoring,
             as_json=as_json,
             ephemeral=ephemeral,
-            folder=home,
+            directory=home,
             restart_after_s=restart_after_s,
             takeover=takeover,
         )
@@ -279,7 +279,7 @@ def run_fleet(
     monitoring: UpMonitoring | None,
     as_json: bool,
     ephemeral: bool,
-    folder: Path,
+    directory: Path,
     restart_after_s: float,
     takeover: str,
 ) -> int:
@@ -298,19 +298,19 @@ def run_fleet(
         monitoring=monitoring,
     )
     view = JsonView(plan.secure, monitoring) if as_json else screen
-    view.starting(folder, ephemeral=ephemeral)
+    view.starting(directory, ephemeral=ephemeral)
     start = functools.partial(run, restart_after_s=restart_after_s, nameserver_option=option)
     return trio.run(start, plan, view, {**os.environ, FAILOVER: takeover})
 
 
 @contextmanager
-def chosen_directory(folder: Path | None, *, ephemeral: bool) -> Iterator[Path]:
+def chosen_directory(directory: Path | None, *, ephemeral: bool) -> Iterator[Path]:
     """The directory of the cluster; a temporary one is removed with its contents."""
     if ephemeral:
         with temporary_directory() as made:
             yield made
         return
-    home = folder or user_directory(os.environ, "DATA")
+    home = directory or user_directory(os.environ, "DATA")
     check_text(str(home))  # it is written into the children's configuration
     try:
         home.mkdir(parents=True, exist_ok=True)
@@ -344,14 +344,14 @@ def _end(number: int, _frame: object) -> None:
 
 
 @contextmanager
-def locked(folder: Path) -> Iterator[None]:
+def locked(directory: Path) -> Iterator[None]:
     """Lock the directory for this process. Raises `SafetyRefusal` with the pid of its holder."""
-    with (folder / LOCK).open("a+") as lock:
+    with (directory / LOCK).open("a+") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
             raise SafetyRefusal(
-                f"{folder} is in use by another `broker-trio up`, pid {_first_line(lock)}",
+                f"{directory} is in use by another `broker-trio up`, pid {_first_line(lock)}",
                 "broker-trio up --ephemeral --nameserver-port 0 --broker-port 0",
             ) from error
         lock.truncate(0)

@@ -93,9 +93,9 @@ class ReplicaSeen(NamedTuple):
 def why_not_healthy(replicas: list[ReplicaSeen], nameserver_option: str = "") -> Obstacle | None:
     """What a pair still waits for, by its verdict; None where it is healthy."""
     name = replicas[0].process.broker_name
-    answered = [one.status for one in replicas if one.status is not None]
+    statuses = [one.status for one in replicas if one.status is not None]
     silent = [one.process.label_with_host for one in replicas if one.status is None]
-    found = verdict(PairView.of(name, answered))
+    found = verdict(PairView.of(name, statuses))
     todo = found.instruction
     # There is no master yet. That is a normal start, as long as every replica responds.
     if not found.owner:
@@ -129,8 +129,8 @@ class WatchedPairs:
             process.instance: ReplicaSeen(process, None) for process in plan.brokers
         }
 
-    async def wait_healthy(self, tell: Callable[[str], None]) -> None:
-        """Wait until all pairs are healthy and routed; report a problem or long wait to `tell`."""
+    async def wait_healthy(self, notify: Callable[[str], None]) -> None:
+        """Wait until all pairs are healthy and routed; pass a problem or long wait to `notify`."""
         if not self._replicas:
             return
         async with RemotingClient(self._connect) as client:
@@ -147,7 +147,7 @@ class WatchedPairs:
                 is_due = now - passing_at >= PROBLEM_AFTER_S or now - began >= SLOW_START_AFTER_S
                 if is_due and now - reported_at >= REPORT_S:
                     reported_at = now
-                    tell(obstacle.text)
+                    notify(obstacle.text)
                 await trio.sleep(POLL_S)
 
     async def watch(self, changed: Callable[[ReplicaSeen], None]) -> None:
@@ -164,7 +164,7 @@ class WatchedPairs:
                         changed(now)
                 await trio.sleep(WATCH_S)
 
-    async def hold_still(self, tell: Callable[[str], None]) -> None:
+    async def hold_still(self, notify: Callable[[str], None]) -> None:
         """Pause automatic failover before all replicas stop, so that no master switches over."""
         async with RemotingClient(self._connect) as client:
             cluster = self._cluster(client)
@@ -178,7 +178,7 @@ class WatchedPairs:
                         PairView.of(status.broker_name, [status]), STILL_S
                     )
                 except ClientError as error:
-                    tell(f"{status.address} may switch over as it stops: {error}")
+                    notify(f"{status.address} may switch over as it stops: {error}")
 
     def _cluster(self, client: RemotingClient) -> Cluster:
         calls = Calls(client, timeout_s=ASK_S, credentials=self._plan.identity.credentials())

@@ -202,9 +202,19 @@ def make_plan(
         first = index - index % count
         peers = [f"{hosts.advertised}:{one}" for one in ports[first : first + count] if one != port]
         peer, *others = peers or [""]
-        folder = directory / instance
+        own_directory = directory / instance
         found_brokers.append(
-            Process("broker", instance, name, replica_id, port, folder, peer, hosts, tuple(others))
+            Process(
+                "broker",
+                instance,
+                name,
+                replica_id,
+                port,
+                own_directory,
+                peer,
+                hosts,
+                tuple(others),
+            )
         )
     # The console and the proxy get 0, which means any free port, if a server has their usual one.
     # So does the console if the nameservers' ports are free ones too.

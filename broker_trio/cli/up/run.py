@@ -88,7 +88,7 @@ async def _start_and_wait(
 ) -> None:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_end_when_asked, ending, nursery.cancel_scope)
-        nursery.start_soon(_tell_what_waits, fleet, view)
+        nursery.start_soon(_report_waiting, fleet, view)
         await fleet.start(watchers)
         if fleet.failed:
             await ending.asked.wait()
@@ -119,7 +119,7 @@ async def _heed_signals(
             ending.signalled(number)
 
 
-async def _tell_what_waits(fleet: Fleet, view: UpView) -> None:
+async def _report_waiting(fleet: Fleet, view: UpView) -> None:
     """Show why a child is not ready yet, such as a long recovery."""
     while True:
         await trio.sleep(POLL_S)

@@ -66,7 +66,7 @@ def length_problem(text: str) -> str | None:
 
 
 def compile_sql(text: str) -> Selector:
-    """Compile an SQL92 filter. Raises `ValueError` with the place and the cause, for the user."""
+    """Compile an SQL92 filter. Raises `ValueError` with the position and the cause."""
     if problem := length_problem(text):
         raise ValueError(problem)
     parser = _SqlParser(text)

@@ -62,7 +62,7 @@ def verdict_of(
     verdicts: Verdicts,
     properties: bytes,
 ) -> bool:
-    """Tell whether a message's properties pass the filter.
+    """Return whether a message's properties pass the filter.
 
     `find` returns the properties that the filter names. The C version searches for them itself, by
     `_labels`: each name with its 0x01.

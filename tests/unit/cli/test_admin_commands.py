@@ -85,7 +85,7 @@ def test_counters_are_by_group(cluster: Live, name: str) -> None:
     assert cluster.json("topic", "groups", name)["groups"] == [name]
 
 
-def test_no_route_tells_why(cluster: Live, name: str) -> None:
+def test_no_route_says_why(cluster: Live, name: str) -> None:
     """Unknown to all, or not permitted; with the next command."""
     result = cluster.run("topic", "describe", name, code=1)
     assert f"no route for topic {name}: topic unknown to 2 of 2 nameservers" in result.stderr
@@ -193,7 +193,7 @@ def test_a_reset_of_a_group_that_never_was_there_says_so(cluster: Live, name: st
     assert f"; group misspelt had no offset in {name} before" in result.stderr
 
 
-def test_a_reset_needs_one_place(cluster: Live, name: str) -> None:
+def test_a_reset_needs_one_target(cluster: Live, name: str) -> None:
     for words in ([], ["--to", "first", "--to-offset", "1"], ["--to-offset", "1"]):
         result = cluster.run("offset", "reset", name, name, *words, code=2)
         assert "Usage:" in result.stderr

@@ -71,7 +71,7 @@ async def test_a_broker_that_is_down_is_unreachable_and_nothing_was_sent(
     assert cluster.messages == {}
 
 
-async def test_a_peer_that_never_answers_ends_at_the_timeout(
+async def test_a_peer_that_never_responds_ends_at_the_timeout(
     cluster: FakeCluster, autojump_clock: object
 ) -> None:
     """Not sent while the peer's dialect is not known; unknown once the request has left."""

@@ -196,7 +196,7 @@ def test_unreachable_cluster_exits_with_4(run: Run, cluster: FakeCluster) -> Non
     assert "Connection refused" in result.stderr
 
 
-def test_a_second_nameserver_answers_for_a_silent_first(run: Run, cluster: FakeCluster) -> None:
+def test_a_second_nameserver_responds_for_a_silent_first(run: Run, cluster: FakeCluster) -> None:
     """Nameservers are asked in order until one responds."""
     cluster.topics["orders"] = 4
     result = run("topic", "list", "-n", f"127.0.0.1:1;{NAMESERVER}")

@@ -102,7 +102,7 @@ def test_hint_for_a_broker_conf_converts_it_and_overwrites_nothing(tmp_path, nam
         ("nameserver", "fileReservedTime = 9", "no key named fileReservedTime"),
     ],
 )
-def test_our_file_with_a_key_of_apaches_is_told_our_key(tmp_path, program, text, expected):
+def test_our_file_with_a_key_of_apaches_gets_our_key_named(tmp_path, program, text, expected):
     (tmp_path / "my.toml").write_text(text)
     done = invoke(program, "--config", str(tmp_path / "my.toml"), "--check", code=1)
     assert expected in done.stderr

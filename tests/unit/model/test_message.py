@@ -22,7 +22,7 @@ def test_properties_have_names():
     assert (bare.tags, bare.keys, bare.uniq_key) == (None, [], None)
 
 
-def test_a_message_has_its_producer_s_id_and_one_of_its_place():
+def test_a_message_has_its_producer_s_id_and_one_of_its_offset():
     """The producer's where it gave one, else the offset's, which is always there as well."""
     position = "7F00000100002A9F00000000000003E8"
     assert (message().message_id, message().offset_message_id) == (position, position)

@@ -32,7 +32,7 @@ def producing(
     return Producing(send, plan, meter, lambda _sent, _due: b"." * plan.size)
 
 
-async def test_a_load_without_a_rate_goes_as_fast_as_it_is_answered(
+async def test_a_load_without_a_rate_goes_as_fast_as_responses_come(
     autojump_clock: MockClock,
 ) -> None:
     """10 tasks, 10 ms each: 1,000 a second; the warm-up is not among them."""

@@ -89,7 +89,7 @@ def test_no_progress_bar_with_json_or_a_file(
     assert terminal.getvalue() == ""
 
 
-async def test_a_reading_tells_how_far_it_is(terminal: Terminal, autojump_clock: object) -> None:
+async def test_a_reading_reports_how_far_it_is(terminal: Terminal, autojump_clock: object) -> None:
     """Queues, messages and their share, from the progress that the reader keeps."""
     reading = ReadingProgress()
     reading.queues, reading.queues_done, reading.expected = 8, 2, 200

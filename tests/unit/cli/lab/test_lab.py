@@ -198,7 +198,7 @@ def test_the_list_without_a_name_shows_every_lab(labs: Callable[..., None]) -> N
     assert " ".join(hint).endswith("mean lab; for another one: export BROKER_TRIO_LAB=NAME")
 
 
-def test_the_list_tells_of_a_lab_that_later_commands_do_not_mean(
+def test_the_list_names_a_lab_that_later_commands_do_not_mean(
     labs: Callable[..., None],
 ) -> None:
     """The default is not up: they would all fail."""

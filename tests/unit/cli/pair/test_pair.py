@@ -181,7 +181,7 @@ def test_adopt_needs_a_reason_while_both_replicas_are_silent(run, pair: FakePair
     assert pair.orders == []
 
 
-def test_adopt_tells_those_that_forgot(run, pair: FakePair):
+def test_adopt_sends_the_records_to_those_that_forgot(run, pair: FakePair):
     """The highest epoch record of everybody; a silent replica needs a reason."""
     for address in NAMESERVERS[:2]:
         pair.nameservers[address] = EpochTable(None, others=2, wait_until=0.0)

@@ -111,7 +111,7 @@ async def test_only_a_server_that_does_not_even_refuse_has_timed_out(autojump_cl
     assert (set(view.silent), view.timed_out) == ({ADDRESSES[A], NAMESERVERS[0]}, {ADDRESSES[A]})
 
 
-def test_programs_are_told_of_timeouts_and_of_a_slave_in_sync(monkeypatch):
+def test_json_reports_timeouts_and_a_slave_in_sync(monkeypatch):
     monkeypatch.setattr(statuses, "STATUS_S_MAX", 60.0)  # real seconds of a machine that is busy
 
     class Dropping(FakePair):

@@ -102,7 +102,7 @@ def test_lines_refused_meanwhile_stand_behind_a_long_one(tmp_path: Path) -> None
     assert (tmp_path / "rejected").read_bytes() == b"long\ntwo\ncut\n"
 
 
-def test_a_file_or_text_as_an_argument_is_answered_with_the_command(run: Run) -> None:
+def test_a_file_or_text_as_an_argument_gets_the_right_command(run: Run) -> None:
     """Most programs take a file's name there."""
     ended = run("produce", "orders", "my file.txt", code=2)
     assert "broker-trio produce orders < 'my file.txt'" in ended.stderr

@@ -37,7 +37,7 @@ def test_check_accepts_an_empty_file(tmp_path: Path, role: str) -> None:
 
 
 @pytest.mark.parametrize("role", ["nameserver", "broker"])
-def test_check_tells_all_mistakes(tmp_path: Path, role: str) -> None:
+def test_check_reports_all_mistakes(tmp_path: Path, role: str) -> None:
     """File and environment are checked together; the exit code is 1."""
     config = tmp_path / "config.toml"
     config.write_text("listem = 'x'\n[http]\nseries_max = 'many'\n")

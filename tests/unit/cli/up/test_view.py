@@ -69,7 +69,7 @@ def test_totals_add_up_over_series_and_brokers() -> None:
 
 
 def test_the_lag_of_a_pair_counts_once() -> None:
-    """Master and slave both tell how far behind the same groups are."""
+    """Master and slave both report how far behind the same groups are."""
     totals = Totals()
     for role in (b"master", b"slave"):
         totals.add(
