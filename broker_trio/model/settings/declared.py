@@ -33,13 +33,6 @@ class PossibleValues(NamedTuple):
     source: str
 
 
-class DeclaredEntry(NamedTuple):
-    """An entry as it is to be applied, and the reason for each attribute that was `ignored`."""
-
-    entry: dict[str, Any]
-    ignored: list[str]
-
-
 KEY_READERS: Final[dict[str, Callable[[Any], object]]] = {
     "retention": read_retention,
     "lite": read_boolean,
@@ -79,35 +72,28 @@ def find_key(name: str, value: str | None) -> SameAsKey | None:
     return None
 
 
-def read_declared(kind: Kind, entry: Mapping[str, Any]) -> DeclaredEntry:
+def read_declared(kind: Kind, entry: Mapping[str, Any]) -> dict[str, Any]:
     """Return an entry with keys in place of the attributes that have one, and the others as text.
 
-    An attribute that is unknown, has a bad value or contradicts a key is left out, and the others
-    still apply. It is no error, because inventories for 0.12.0 could have anything there.
+    Raises `ValueError` for an attribute that is unknown, has a bad value or contradicts a key.
     """
     attributes = {}
     possible = {key: PossibleValues([value], f"{key}: {value}") for key, value in entry.items()}
     replacing = set()
-    ignored = []
     for name, written in entry["attributes"].items():
-        try:
-            value = read_attribute(kind, str(name), written)
-            if same := find_key(name, value):
-                attribute = f"attribute {name}: {'null' if value is None else value}"
-                possible[same.key] = _narrow(possible.get(same.key), same, attribute)
-        except ValueError as error:
-            ignored.append(str(error))
-            continue
+        value = read_attribute(kind, str(name), written)
+        same = find_key(name, value)
+        if same is not None:
+            attribute = f"attribute {name}: {'null' if value is None else value}"
+            possible[same.key] = _narrow(possible.get(same.key), same, attribute)
         if same is not None and same.is_replaced:
             replacing.add(same.key)
         else:
             attributes[name] = value
     keys = {key: known.values[0] for key, known in possible.items() if key in replacing}
-    for key, reason in _find_unusable_keys({**entry, **keys}).items():
-        if key in keys:
-            del keys[key]
-            ignored.append(reason)
-    return DeclaredEntry({**entry, **keys, "attributes": attributes}, ignored)
+    declared = {**entry, **keys, "attributes": attributes}
+    _check_lite_keys(declared, replacing)
+    return declared
 
 
 def _narrow(known: PossibleValues | None, same: SameAsKey, attribute: str) -> PossibleValues:
@@ -127,17 +113,11 @@ def _read_key(key: str, value: object) -> object:
     return KEY_READERS.get(key, str)(value)
 
 
-def _find_unusable_keys(entry: Mapping[str, Any]) -> dict[str, str]:
-    """The keys for lite topics that no attribute may give this entry, each with the reason."""
-    unusable = {}
-    try:
-        is_lite = read_boolean(entry.get("lite", False))
-    except ValueError:
-        is_lite = False  # The module rmq_topic names the bad value.
-    if not is_lite:
-        unusable["lite_expiration_minutes"] = f"attribute {lite.LITE_EXPIRATION} needs lite: true"
-    if "lite_parent" not in entry:
-        unusable["lite_mode"] = (
+def _check_lite_keys(entry: Mapping[str, Any], from_attributes: set[str]) -> None:
+    """Raise `ValueError` if an attribute has given a key for lite topics to an ordinary entry."""
+    if "lite_expiration_minutes" in from_attributes and not read_boolean(entry.get("lite", False)):
+        raise ValueError(f"attribute {lite.LITE_EXPIRATION} needs lite: true")
+    if "lite_mode" in from_attributes and "lite_parent" not in entry:
+        raise ValueError(
             f"the attributes {lite.LITE_SUB_MODEL} and {lite.LITE_SUB_WILDCARD} need lite_parent"
         )
-    return unusable
