@@ -5,6 +5,7 @@ promoted. `config` converts Apache's broker.conf into our settings, and `check` 
 brokers before the promotion. In a broker's status, `classic` describes this following.
 """
 
+import codecs
 from pathlib import Path
 from typing import Final
 
@@ -20,7 +21,7 @@ from broker_trio.client.admin.pairs.statuses import status_of
 from broker_trio.model.errors import ConfigError, RemoteProtocolError
 from broker_trio.model.parse.addresses import read_address
 from broker_trio.model.parse.files import read_limited
-from broker_trio.model.parse.text_files import decode_commented
+from broker_trio.model.parse.text_files import decode_text
 from broker_trio.model.settings.load import load
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, SafetyRefusal
@@ -59,8 +60,7 @@ def config(file: Path, *, follow: str, to: Path | None, as_json: bool) -> None:
     """
     data = read_limited(file, CONF_BYTES_MAX)
     try:
-        # Comments may be in any encoding, since Apache's broker does not read them.
-        conf = parse_config(decode_commented(data, (b"#", b"!")).encode())
+        conf = parse_config(decode_text(_blank_comments(data)).encode())
         text, notes = convert_conf(conf, follow)
         problems = check_config(load(BrokerConfig, text, {}))
     except (ValueError, ConfigError, RemoteProtocolError) as error:
@@ -75,6 +75,12 @@ def config(file: Path, *, follow: str, to: Path | None, as_json: bool) -> None:
         click.echo(one_line(f"note: {name}: {note}"), err=True)
     for problem in problems:
         click.echo(one_line(f"before it starts: {problem}"), err=True)
+
+
+def _blank_comments(data: bytes) -> bytes:
+    """Empty the comment lines, which may be in any encoding since Apache's broker skips them."""
+    lines = data.removeprefix(codecs.BOM_UTF8).splitlines()
+    return b"\n".join(b"" if line.lstrip().startswith((b"#", b"!")) else line for line in lines)
 
 
 def _write_new(path: Path, text: str) -> None:

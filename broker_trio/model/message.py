@@ -200,8 +200,6 @@ class MessageExt(msgspec.Struct, frozen=True, kw_only=True):
         return message_id(encode_host(self.store_host), self.physical_offset)
 
 
-TIMERS_SINCE: Final = "0.7"
-TRANSACTIONS_SINCE: Final = "0.7"
 PENDING_WORDS: Final = {
     "delay": ("delayed message or retry", "delayed messages or retries"),
     "timer": ("timer", "timers"),

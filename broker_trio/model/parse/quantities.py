@@ -13,7 +13,7 @@ from broker_trio.model.parse.numbers import find_number
 from broker_trio.model.parse.rates import read_byte_rate, read_rate
 from broker_trio.model.parse.ratios import read_ratio
 from broker_trio.model.parse.sizes import read_size
-from broker_trio.model.parse.times import UNITS, describe_ambiguity, read_duration
+from broker_trio.model.parse.times import UNITS, read_duration
 
 
 class Quantity(Enum):
@@ -48,10 +48,6 @@ class Quantity(Enum):
         if not isinstance(number, int):
             raise ValueError(f"{value!r} is not a whole number of {self.value}")  # noqa: TRY004
         return number
-
-    def describe_ambiguity(self, value: object) -> str:
-        """Return a warning if the value is read, but may mean something else; or ""."""
-        return describe_ambiguity(value) if self in _UNITS_S else ""
 
     def _read_with_unit(self, text: str) -> float:
         match self:

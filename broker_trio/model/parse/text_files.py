@@ -3,7 +3,6 @@
 The byte order mark and the CRLF that editors on Windows write are accepted.
 """
 
-import codecs
 from pathlib import Path
 
 from broker_trio.model.parse.files import read_limited
@@ -24,10 +23,3 @@ def decode_text(data: bytes) -> str:
     if "\0" in text:  # UTF-16 without a byte order mark can be valid UTF-8.
         raise ValueError("it has zero bytes; save it as UTF-8")
     return text.replace("\r\n", "\n").replace("\r", "\n")
-
-
-def decode_commented(data: bytes, comment_marks: tuple[bytes, ...]) -> str:
-    """Like `decode_text`, but lines that begin with one of the marks may be in any encoding."""
-    lines = data.removeprefix(codecs.BOM_UTF8).splitlines()
-    kept = [b"" if line.lstrip().startswith(comment_marks) else line for line in lines]
-    return decode_text(b"\n".join(kept))

@@ -72,14 +72,6 @@ def find_unit_seconds(word: str) -> float | None:
     return UNITS[unit] if unit else None
 
 
-def describe_ambiguity(value: object) -> str:
-    """Return a warning for a duration such as `1M`, which may mean months; otherwise ""."""
-    text = str(value).strip()
-    if not _MONTHS_OR_MINUTES.fullmatch(text):
-        return ""
-    return f"{text!r} is read as minutes, not months; write one such as 5m or 180d"
-
-
 def refuse_ambiguity(value: object) -> None:
     """Raise `ValueError` for a duration such as `1M`, which may mean months."""
     if _MONTHS_OR_MINUTES.fullmatch(str(value).strip()):

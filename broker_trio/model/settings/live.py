@@ -13,7 +13,6 @@ from typing import Final, NamedTuple
 
 from broker_trio.model.settings.apache import our_key
 
-LIVE_SINCE: Final = "0.11.0"
 RETENTION_KEY: Final = "store.retention_hours"
 RATIO_KEYS: Final = (
     "store.disk_used_ratio_delete",

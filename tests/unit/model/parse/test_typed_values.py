@@ -305,7 +305,7 @@ def test_hosts_get_numbers_also_in_lists_and_tables():
     hostvars, groups = pair_of(0, 1)
     hostvars["a0"]["broker_settings"] = {"quotas": quotas, "store": store}
     (instance,) = filters().instances_of(hostvars["a0"])
-    written = tomllib.loads(filters().broker_toml(hostvars, groups, "a0", instance, "0.13.0-0"))
+    written = tomllib.loads(filters().broker_toml(hostvars, groups, "a0", instance))
     assert written["quotas"] == {
         "topic_messages_per_s": {"a": 1_000_000, "b": 5}, "topic_bytes_per_s": {"*": 1_024},
     }  # fmt: skip
