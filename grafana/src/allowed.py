@@ -16,7 +16,6 @@ RAW: Final = "is a counter, read as it stands"
 
 ALLOWED: Final = {
     f"bt-broker, Corrupt records: brokertrio_store_corrupt_records_total {RAW}": SINCE_START,
-    f"bt-broker, Unrepaired damage: brokertrio_store_corrupt_records_total {RAW}": SINCE_START,
     f"bt-broker, Repairs: brokertrio_store_repairs_total {RAW}": SINCE_START,
     f"bt-broker, Lost messages: brokertrio_store_lost_messages_total {RAW}": SINCE_START,
     f"bt-drills, Messages lost: brokertrio_checker_lost_total {RAW}": SINCE_START,
@@ -26,7 +25,6 @@ ALLOWED: Final = {
     "bt-ns, Route request latency: a rate over 0:05:00 instead of $__rate_interval": (
         "a client asks for routes twice a minute: a shorter window is mostly empty"
     ),
-    f"StoreCorruption: brokertrio_store_corrupt_records_total {RAW}": SINCE_START,
     f"DivergentTailCut: brokertrio_replication_cut_bytes_total {RAW}": BORN_LATE,
     f"DivergentTailCut: brokertrio_automatic_orders_total {RAW}": BORN_LATE,
     f"PairTookOver: brokertrio_automatic_orders_total {RAW}": BORN_LATE,

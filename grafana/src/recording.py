@@ -11,7 +11,6 @@ A rule's name begins with what it has one series for: `instance:` a replica, `br
 
 from typing import Final, NamedTuple
 
-from grafana.src import limits
 from grafana.src.scrapes import JUST_MISSED, MISSED_RECORDED, last_minute
 
 
@@ -44,8 +43,7 @@ RECORDING: Final = (
     RecordingRule(SENDS_RATE, f"sum by (cluster, node_id) {_MESSAGES_IN}", ("cluster", "node_id")),
     RecordingRule(
         HEADROOM,
-        # A broker before 0.10.0 does not report its limit.
-        f"{DISK_FREE} - (1 - brokertrio_store_disk_limit_ratio) or {DISK_FREE} - {limits.DISK_FREE_RATIO}",
+        f"{DISK_FREE} - (1 - brokertrio_store_disk_limit_ratio)",
         ("cluster", "node_id", "host", "instance"),
     ),
     RecordingRule(

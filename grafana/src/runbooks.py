@@ -116,7 +116,6 @@ def alerts_page() -> str:
         "The inventory can [change](monitoring.md#tune-alerts) these thresholds, and any alert's duration and severity.\n\n"
         f"| alert | threshold | default |\n|---|---|---|\n{thresholds}\n"
         "## Alerts that need history\n\n"
-        "These alerts compare with past samples. Prometheus lacks those on a new monitor, for a new server, and after an upgrade that adds a metric or a recording rule. "
-        "An upgrade from 0.11.0 or later adds none that they need.\n\n"
+        "These alerts compare with past samples. Prometheus lacks those on a new monitor, for a new server, and after an upgrade that adds a metric or a recording rule.\n\n"
         f"| alert | without history |\n|---|---|\n{histories}"
     )

@@ -72,13 +72,13 @@ CANARIES = (
     AlertRule(
         name="CanarySilent",
         severity="ticket",
-        expr=f'up{{node_type="canary"}} unless on (cluster, instance) (rate(brokertrio_canary_probes_total{{path!="nameservers",result!="unsupported"}}[{TWO_SCRAPES}]) > 0 and on (cluster, instance) up == 1)',
+        expr=f'up{{node_type="canary"}} unless on (cluster, instance) (rate(brokertrio_canary_probes_total{{path!="nameservers"}}[{TWO_SCRAPES}]) > 0 and on (cluster, instance) up == 1)',
         wait="150s",  # Before TargetMissing, which this one inhibits.
         summary="The canary on {{ $labels.host }} in {{ $labels.cluster }} is silent",
         description="Prometheus cannot scrape it, or it probes no broker.",
         examples={"host": "monitor1"},
         panel="Probes",
-        meaning="The canary, a test client, is down, cannot be scraped, or finds no broker: all are drained or older than 0.10.0.",
+        meaning="The canary, a test client, is down, cannot be scraped, or finds no broker: all are drained or Apache's.",
         affected="No client. But unless another canary runs, a fault between the clients and healthy servers pages nobody.",
         steps=[
             f"{LOG} shows why it has stopped probing.",

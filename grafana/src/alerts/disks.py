@@ -58,6 +58,7 @@ def store_case(free_percent: str, labels: str = BROKER, role: str = "master") ->
     return {
         f'brokertrio_store_filesystem_avail_bytes{{{labels},area="commitlog"}}': free_percent,
         f'brokertrio_store_filesystem_size_bytes{{{labels},area="commitlog"}}': "100x400",
+        f"brokertrio_store_disk_limit_ratio{{{labels}}}": "0.85x400",
         f'brokertrio_broker_info{{{labels},role="{role}"}}': "1x400",
     }
 

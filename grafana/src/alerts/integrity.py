@@ -15,7 +15,6 @@ says second 5, and "0x8" means never.
 from grafana.src.alerts.alert import BROKER, PLAY, AlertRule
 
 DAMAGED = "brokertrio_store_damaged_ranges"
-SKIPPED = "brokertrio_store_corrupt_records_total"
 LOST_AT = "brokertrio_store_lost_timestamp_seconds"
 REPAIRED_AT = "brokertrio_store_repaired_timestamp_seconds"
 OVERDUE_AT = "brokertrio_store_overdue_timestamp_seconds"
@@ -34,25 +33,24 @@ INTEGRITY = (
     AlertRule(
         name="StoreCorruption",
         severity="page",
-        # A broker before 0.10.0 repairs nothing, and only counts what it skips.
-        expr=f"{DAMAGED} > 0 or ({SKIPPED} > 0 unless {DAMAGED})",
+        expr=f"{DAMAGED} > 0",
         wait="1m",
         summary="Broker {{ $broker }} has damage that it cannot repair",
         description="The other replica may have the only good copy. Do not empty either store.",
         dashboard="bt-broker",
         panel="Unrepaired damage",
-        meaning="The disk returned other bytes than the broker wrote, or a file is gone. The repair fails because the other replica is down or older than 0.10.0, or because this disk refuses it. Do not empty either store: the other replica may have the only good copy.",
-        affected="Consumers of this replica stall at the damaged messages, or skip them if either replica is older than 0.10.0. Its start may stall too.",
+        meaning="The disk returned other bytes than the broker wrote, or a file is gone. The repair fails because the other replica is down, or because this disk refuses it. Do not empty either store: the other replica may have the only good copy.",
+        affected="Consumers of this replica stall at the damaged messages. Its start may stall too.",
         steps=[
             f"{LAST} lists the messages, and what prevents their repair. If the broker is still starting, `broker-trio doctor --host` on its host says what it waits for.",
-            "Start the other replica, or upgrade both. The repair then needs no command, even if each has damage in another place. The alert resolves after the next check, which `broker-trio verify broker-a` runs now.",
+            "Start the other replica. The repair then needs no command, even if each has damage in another place. The alert resolves after the next check, which `broker-trio verify broker-a` runs now.",
             "If the disk refuses the repair, `journalctl -u broker-trio-broker@INSTANCE -g 'integrity|scrub|corrupt'` on its host names the file and the error.",
         ],
         remedy=REPLACE,
         if_that_fails="Only if the other replica is lost for good: `broker-trio verify broker-a --give-up --dry-run` shows what would be lost. Run it again without `--dry-run`. If the broker's start stalls, copy the store, and start once with the setting `accept_damage`.",
         checked_at="2m",
-        fires=[{f"{DAMAGED}{{{BROKER}}}": "1x12"}, {f"{SKIPPED}{{{BROKER}}}": "1x12"}],
-        silent={f"{DAMAGED}{{{BROKER}}}": "1x2 0x10", f"{SKIPPED}{{{BROKER}}}": "1x12"},
+        fires=[{f"{DAMAGED}{{{BROKER}}}": "1x12"}],
+        silent={f"{DAMAGED}{{{BROKER}}}": "1x2 0x10"},
     ),
     AlertRule(
         name="StoreLostMessages",

@@ -3,8 +3,7 @@
 A summary writes `{{ $broker }}`, `{{ $server }}` or `{{ $slave }}`, and the notification shows, for
 example, "broker-a/1 on mq-1". rule_files.py calls `with_names`, which puts the variable's
 definition in front of the text. The definition looks the name up in `brokertrio_replica_info`, up
-to a day after the broker's last scrape. A broker before 0.12.0 lacks this metric, and is named by
-the labels.
+to a day after the broker's last scrape. Without such a sample, the broker is named by the labels.
 
 That name is the broker name and the replica's id within its master/slave pair. The definitions are
 Go templates, which Prometheus evaluates when the alert fires; Python's f-strings double their

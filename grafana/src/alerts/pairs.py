@@ -32,8 +32,7 @@ def counted(counter: str, window: str = "10m") -> str:
 def each_action(counter: str) -> str:
     """As `counted`, with the label `epoch`, so that a further action is a new alert."""
     epochs = f"max_over_time({EPOCHS}[10m]) and ({counted(counter)})"
-    # A broker before 0.11.0 reports no epochs.
-    return f'count_values without () ("epoch", {epochs}) or ignoring (epoch) ({counted(counter)})'
+    return f'count_values without () ("epoch", {epochs})'
 
 
 def write_epoch_and_time(alert: str) -> str:
@@ -44,7 +43,7 @@ def write_epoch_and_time(alert: str) -> str:
     selector = f"ALERTS_FOR_STATE{{alertname='{alert}',cluster=%q,instance=%q,epoch=%q}}"
     query = f'printf "floor(min({selector}) or vector(time()))" $labels.cluster $labels.instance $labels.epoch'
     return (
-        "{{ with $labels.epoch }} in epoch {{ $labels.epoch }}{{ end }}"
+        " in epoch {{ $labels.epoch }}"
         f"{{{{ range {query} | query }}}}, first seen at {{{{ .Value | humanizeTimestamp }}}}{{{{ end }}}}"
     )
 
@@ -52,17 +51,17 @@ def write_epoch_and_time(alert: str) -> str:
 def action_cases(action: str, cause: str) -> dict[str, Any]:
     """Return the test fields of an alert on an action, with a case for each way to notice it.
 
-    The counter rises and the epoch is reported; it rises without an epoch; it first appears at 1.
+    The counter rises, or it first appears at 1. The broker reports the action's epoch with it.
     """
     case = f'{ACTIONS}{{{BROKER_2},order="{action}",cause="{cause}"}}'
+    epoch = case.replace(ACTIONS, EPOCHS)
     return {
         "checked_at": "12m",
         "fires": [
-            {case: "0x40 1x20", case.replace(ACTIONS, EPOCHS): "0x40 7x20"},
-            {case: "0x40 1x20"},
-            {case: "stale _x40 1x20"},
+            {case: "0x40 1x20", epoch: "0x40 7x20"},
+            {case: "stale _x40 1x20", epoch: "stale _x40 7x20"},
         ],
-        "silent": {case: "1x60"},
+        "silent": {case: "1x60", epoch: "7x60"},
     }
 
 
@@ -282,7 +281,7 @@ PAIRS = (
             PAIR,
             "If the slave is copying the log, let it finish: that status and the panel *Time left* say how long it needs.",
             f"If the slave is down, start it with `{PLAY}rejoin -e pair=broker-a`. The pair returns to two copies once it is in sync.",
-            "If the verdict is `apply` (the changed mode is not in effect), the pair waits for its slave and most nameservers. Only before 0.10.0, run `broker-trio degrade broker-a/1 --dry-run`, and then again without `--dry-run`.",
+            "If the verdict is `apply` (the changed mode is not in effect), the pair waits for its slave and most nameservers.",
         ],
         remedy="If the slave has caught up but the alert stays, require two copies: run `broker-trio undegrade broker-a/1 --dry-run`, and then again without `--dry-run`.",
         checked_at="40m",
@@ -411,7 +410,7 @@ PAIRS = (
             PAIR,
             "If the pause is no longer needed, end it with `broker-trio pair resume broker-a`.",
         ],
-        remedy="If one replica lacks the setting or runs an older release, finish the upgrade or the change to the inventory.",
+        remedy="If one replica lacks the setting, finish the change to the inventory.",
         checked_at="65m",
         fires=[{f"brokertrio_takeover_armed{{{BROKER}}}": "0x270"}],
         silent={f"brokertrio_takeover_armed{{{BROKER}}}": "1x60 0x210"},

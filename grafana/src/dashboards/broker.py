@@ -202,8 +202,8 @@ def _integrity(board: Dashboard) -> None:
     )
     board.stat(
         "Unrepaired damage",
-        "Damaged parts of each store that wait for a repair. Before 0.10.0, the damaged records that it has skipped.",
-        q("brokertrio_store_damaged_ranges{[n]} or brokertrio_store_corrupt_records_total{[n]}", "{{instance}}"),
+        "Damaged parts of each store that wait for a repair.",
+        q("brokertrio_store_damaged_ranges{[n]}", "{{instance}}"),
         thresholds=steps(GREEN, (1, RED)),
     )  # fmt: skip
     board.stat(

@@ -11,7 +11,7 @@ green, and red from 1 on.
 from grafana.src.dashboards.builder import AMBER, BLUE, GREEN, RATE, RED, Dashboard, q, steps
 
 WORKING = 'brokertrio_canary_probed_seconds_total{[c],path!="nameservers",result="ok"}'
-PROBED = 'brokertrio_canary_probed_seconds_total{[c],path!="nameservers",result!="unsupported"}'
+PROBED = 'brokertrio_canary_probed_seconds_total{[c],path!="nameservers"}'
 LATENCY = 'brokertrio_canary_latency_seconds_bucket{[c],path!="nameservers"}'
 DOWN = 'label_replace(up{[c],node_type="canary"} == 0, "result", "down", "", "")'
 HEIGHT = 9  # A lower panel cuts off the third line of its legend.

@@ -110,8 +110,8 @@ def _resources(board: Dashboard) -> None:
     )  # fmt: skip
     board.graph(
         "CPU",
-        "Cores used by each worker. If all are near 1, add workers or proxies. Before 0.12.0 only the first worker is shown.",
-        q(f"{worker_cpu} or on (instance) rate(process_cpu_seconds_total{{{OF}}}{RATE})", "{{instance}} {{worker}}"),
+        "Cores used by each worker. If all are near 1, add workers or proxies.",
+        q(worker_cpu, "{{instance}} {{worker}}"),
     )  # fmt: skip
     board.graph(
         "Memory",

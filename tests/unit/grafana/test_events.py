@@ -103,6 +103,7 @@ EVENTS: dict[str, tuple[RuleCase, set[str]]] = {
     "rolling restart of an automatic pair": (
         order("handover", "master_stops")
         | order("degrade", "slave_stopped")
+        | epochs("degrade", "slave_stopped", "0x3 2x96")
         | order("restore", "slave_in_sync"),
         set(),
     ),
@@ -158,7 +159,9 @@ EVENTS: dict[str, tuple[RuleCase, set[str]]] = {
         set(),
     ),
     "dead slave of an automatic pair": (
-        order("degrade", "slave_gone") | order("restore", "slave_in_sync", "0x7 1x92"),
+        order("degrade", "slave_gone")
+        | epochs("degrade", "slave_gone", "0x3 2x96")
+        | order("restore", "slave_in_sync", "0x7 1x92"),
         {"PairWentOnAlone"},
     ),
 }
@@ -203,6 +206,8 @@ def test_after_a_gap_in_the_samples_only_what_happened_in_it_is_new(tmp_path: Pa
         f"brokertrio_replication_cut_bytes_total{{{BROKER}}}": unchanged,
         **order("takeover", "master_dead", unchanged),
         **order("degrade", "slave_gone", "1x100 _x100 2x20"),
+        **epochs("takeover", "master_dead", "2x100 _x100 2x20"),
+        **epochs("degrade", "slave_gone", "3x100 _x100 5x20"),
     }
     firing = 'count by (alertname) (ALERTS{alertstate="firing",severity!="info"})'
     fired = ExpectedSamples(firing, "53m", {'{alertname="PairWentOnAlone"}': 1})

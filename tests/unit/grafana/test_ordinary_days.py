@@ -36,7 +36,6 @@ def replica(labels: str, role: str) -> RuleCase:
             ("brokertrio_ready", "", ON),
             ("brokertrio_may_write", "", ON if role == "master" else OFF),
             ("brokertrio_nameserver_registered", "", ON),
-            ("brokertrio_store_disk_limit_ratio", "", "0.85x400"),
             ("brokertrio_store_refused_total", ',reason="busy"', OFF),
             ("brokertrio_store_refused_total", ',reason="disk_full"', OFF),
             ("brokertrio_store_damaged_ranges", "", OFF),

@@ -27,7 +27,7 @@ SITUATIONS = {
         {MASTER % "": "1x60", SLAVE % "": "1x60"},
         "broker-a/1 on 10.0.0.1; broker-a/1 on 10.0.0.1; broker-a/2 on 10.0.0.2",
     ),
-    "an earlier release, and another cluster": (
+    "only another cluster has the metric": (
         {series.replace('"c"', '"other"'): values for series, values in NAMED.items()},
         "broker-a at 10.0.0.1:10913; 10.0.0.1:10913; broker-a/2",
     ),
