@@ -37,7 +37,7 @@ class ProbeFailed(BrokerTrioError):
 
 
 class ProbeUnsupported(BrokerTrioError):
-    """The server does not know the canary's topic, so a probe says nothing about the path."""
+    """No broker offers the canary's topic, as in a cluster of Apache's: there is no path."""
 
 
 class PathProbe(Protocol):
@@ -68,7 +68,7 @@ class RouteProbe:
             shared = await self._shared.route(CANARY_TOPIC)
         except NoRoute as error:
             self._table.update(TopicRouteData(), TopicRouteData(), trio.current_time())
-            raise ProbeUnsupported("no broker of 0.10.0 or later is registered") from error
+            raise ProbeUnsupported("no broker of broker_trio is registered") from error
         self._table.update(direct, shared, trio.current_time())
 
     async def disconnect(self, address: str) -> None:

@@ -11,7 +11,7 @@ from typing import Final, final
 import trio
 
 from broker_trio.canary.paths import ClientPath
-from broker_trio.canary.probes import ProbeFailed, ProbeUnsupported
+from broker_trio.canary.probes import ProbeFailed
 from broker_trio.client.access.credentials import Credentials
 from broker_trio.model.names import CANARY_GROUP, CANARY_TOPIC
 from broker_trio.proxy.grpc.client import BROKEN, ProxyConnection, build_metadata
@@ -96,8 +96,6 @@ class ProxyProbe:
         metadata = build_metadata(self._client_id, self._account, self._timeout_s)
         responses = await self._connection.call(method, metadata, request)
         status = responses[0].status
-        if status.code in (StatusCode.ILLEGAL_TOPIC, StatusCode.ILLEGAL_CONSUMER_GROUP):
-            raise ProbeUnsupported(f"the proxy is not of 0.10.0 or later: {status.message}")
         if status.code not in (StatusCode.OK, StatusCode.MESSAGE_NOT_FOUND):
             raise ProbeFailed(f"{method}: status {status.code}: {status.message}")
         return responses

@@ -1,6 +1,6 @@
 """Describes a wheelhouse by a manifest with which a host proves that it is complete and unchanged.
 
-    OUT/broker-trio-0.3.0-py3.11.tar
+    OUT/broker-trio-0.14.0-py3.11.tar
       ├─ manifest.json       version, Pythons, each file's sha256 and size, one digest over all
       ├─ requirements.lock   name==version --hash=sha256:…  (pip: --no-index --require-hashes)
       ├─ compiled.zip        their bytecode, for the builder's Python
@@ -129,7 +129,7 @@ def read_bundle(path: Path) -> tuple[Manifest, dict[str, bytes], bytes]:
         manifest = msgspec.json.decode(files[MANIFEST], type=Manifest)
         wheels = {wheel.file: files[wheel.file] for wheel in manifest.wheels}
     except (OSError, tarfile.TarError, KeyError, ValueError, msgspec.DecodeError) as error:
-        raise ConfigError(f"{path} is not a bundle of 0.8.0 or later: {error}") from error
+        raise ConfigError(f"{path} is not a bundle: {error}") from error
     compiled = files.get(COMPILED, b"")
     if manifest != manifest_of(wheels, manifest.pythons, compiled, digest=manifest.digest):
         raise ConfigError(f"{path} is damaged: its files differ from its manifest")

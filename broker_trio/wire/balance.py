@@ -44,7 +44,7 @@ class Balance(msgspec.Struct, kw_only=True, rename="camel"):
 
     topic: str
     stored: int = 0
-    acknowledged: int | None = None  # a broker saw delivery and commit; None before release 0.10.0
+    acknowledged: int | None = None  # a broker saw delivery and commit; None if it records neither
     unobserved: int = 0  # a commit has passed them, and no broker has recorded their delivery
     waiting: int = 0  # not delivered yet
     in_flight: int = 0  # delivered, and neither acknowledged nor committed
@@ -84,8 +84,8 @@ class Balance(msgspec.Struct, kw_only=True, rename="camel"):
     def count_unobserved(self) -> int:
         """Count the messages that were committed without a recorded delivery.
 
-        A broker before 0.10.0 records no deliveries, so there every message that is in no other
-        state counts.
+        In a share without recorded deliveries, such as one that a client has estimated for
+        Apache's broker, every message that is in no other state counts.
         """
         if self.acknowledged is not None:
             return self.unobserved

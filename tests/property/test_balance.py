@@ -103,7 +103,7 @@ def test_the_truth_is_within_the_bounds(wanted_every: int, steps: list[tuple[str
 
 @st.composite
 def draw_response(draw: st.DrawFn, broker: str) -> ConsumeStats:
-    """Release 0.9.0 sends some balances without their queues."""
+    """Some balances come without their queues."""
     balances = []
     queues = {}
     for topic in draw(st.lists(st.sampled_from(TOPICS), unique=True)):

@@ -106,9 +106,9 @@ class OrderedGroup(ClientError):
 
     def __init__(self, group: str) -> None:
         super().__init__(
-            f"group {group} consumes in order or uses handover, and its broker is Apache's or "
-            "older than 0.9.0: until its consumers stop, the broker makes every message to its "
-            "retry topic a dead letter at once"
+            f"group {group} consumes in order or uses handover, and its broker is Apache's: "
+            "until its consumers stop, the broker makes every message to its retry topic a dead "
+            "letter at once"
         )
         self.group = group
 
@@ -353,8 +353,7 @@ class DeadLetters:
             )
             if response.code != ResponseCode.SUCCESS:
                 raise ClientError(
-                    f"{queue.queue.broker_name} is Apache's broker or older than 0.10.0, and "
-                    "cannot dismiss dead letters: upgrade it"
+                    f"{queue.queue.broker_name} is Apache's broker, and cannot dismiss dead letters"
                 )
             count += from_ext(response.ext, DismissResponseHeader).count
         return count
@@ -388,7 +387,7 @@ class DeadLetters:
     async def mark_returned(self, queue: DeadQueue, begin: int, end: int) -> None:
         """Record that the offsets from `begin` to `end` were sent back, while older ones wait.
 
-        Apache's broker and our older releases cannot, and go on listing them as waiting.
+        Apache's broker cannot, and goes on listing them as waiting.
         """
         header = MarkReturnedRequestHeader(
             topic=queue.queue.topic, queue_id=queue.queue.queue_id, begin=begin, end=end

@@ -385,7 +385,7 @@ class Groups:
         """Pause the group on every master: its consumers get no messages, and no errors.
 
         A master that lacks the group creates it, if a consumer's first request would do so.
-        Apache's brokers and ours before 0.9.0 have no pause, and are among the problems.
+        Apache's brokers have no pause, and are among the problems.
         """
         return await self._ask_masters(RequestCode.PAUSE_GROUP, group)
 

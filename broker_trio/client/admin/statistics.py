@@ -61,7 +61,7 @@ class Summary(NamedTuple):
 
 
 def version_of(info: Mapping[str, str]) -> str:
-    """Return a broker's version: `0.1.0 (as V5_3_4)` for ours, and `V5_3_4` for Apache's."""
+    """Return a broker's version: `0.14.0 (as V5_3_4)` for ours, and `V5_3_4` for Apache's."""
     spoken = info.get("brokerVersionDesc", "")
     ours = info.get("brokerTrioVersion", "")
     return f"{ours} (as {spoken})" if ours else spoken

@@ -35,7 +35,7 @@ from broker_trio.wire.sends.reply import read_code
 TIMEOUT_S: Final = 5.0
 SUCCESS: Final = (ResponseCode.SUCCESS,)
 SUCCESS_OR_UNSUPPORTED: Final = (ResponseCode.SUCCESS, ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
-"""For our own requests, which Apache's brokers and earlier releases do not know."""
+"""For our own requests, which Apache's brokers do not know."""
 OF_NAMESERVERS: Final = (
     RequestCode.GET_ROUTEINFO_BY_TOPIC,
     RequestCode.GET_BROKER_CLUSTER_INFO,

@@ -84,7 +84,7 @@ async def apply_pause(cluster: Cluster, target: ClusterTarget, plan: PausePlan) 
     if foreign and plan.paused:
         disable = shlex.join(["broker-trio", "group", "change", plan.group, "--disable"])
         raise Failure(
-            f"brokers of Apache or before 0.9.0 have no pause: {listed(foreign)}; paused on: "
+            f"Apache's brokers have no pause: {listed(foreign)}; paused on: "
             f"{listed(asked.answers)}. A disabled group gets errors instead of messages",
             next_command(disable, target),
         )

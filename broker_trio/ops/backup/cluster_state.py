@@ -16,7 +16,6 @@ from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.pairs.statuses import status_of
 from broker_trio.client.admin.pairs.view import PairView, kept_of, label, role_text
-from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED
 from broker_trio.model.access.account import ANONYMOUS
 from broker_trio.model.codes import RequestCode
 from broker_trio.model.pair import MemberStatus, PairState
@@ -123,13 +122,8 @@ async def ask_source(cluster: Cluster, config: BrokerConfig) -> SourceState:
 
 
 async def report_progress(cluster: Cluster, address: str, progress: BackupProgress) -> None:
-    """Tell a replica how far the backup is, so that `cluster free` keeps the rest of the log.
-
-    An older release supports neither this request nor `cluster free`, so its refusal is ignored.
-    """
-    body = partial(encode_body, progress)
-    code = RequestCode.NOTE_BACKUP
-    await cluster.calls.ask(address, code, body=body, accept=SUCCESS_OR_UNSUPPORTED)
+    """Tell a replica how far the backup is, so that `cluster free` keeps the rest of the log."""
+    await cluster.calls.ask(address, RequestCode.NOTE_BACKUP, body=partial(encode_body, progress))
 
 
 async def ask_log_range(cluster: Cluster, address: str) -> range:
@@ -172,7 +166,7 @@ async def fetch_cluster_files(cluster: Cluster) -> dict[str, bytes]:
 async def _fetch_key_values(cluster: Cluster) -> Namespaces | None:
     """Merge the key-value settings of all nameservers, which do not replicate them.
 
-    Returns None if no nameserver can list them, as with Apache's and our older releases.
+    Returns None if no nameserver can list them, as with Apache's.
     """
 
     async def fetch(address: str) -> Namespaces:

@@ -66,8 +66,7 @@ def inspect_proxy(view: ProxyView, *, is_local: bool) -> LoadedProxy:
         problem = "it listens only on its own host's loopback"
     elif not http_address:
         problem = (
-            "its metrics cannot be read from here: its http.address is empty or on its loopback, "
-            "or it or the nameservers are older than 0.12.0"
+            "its metrics cannot be read from here: its http.address is empty or on its loopback"
         )
     elif not has_client_packages():
         problem = "this installation lacks the packages of the extra proxy"

@@ -2,9 +2,8 @@
 
 That command loads each pair of a live cluster until its latency exceeds a limit. run.py calls these
 checks when it plans the run, and repeats some during the load. They refuse an unhealthy pair, a
-broker that is too old to withstand an overload, and a disk without room. A disk's *limit* is the
-usage at which its broker deletes unread messages. `NAME` is the benchmark's temporary topic and
-group.
+broker that does not report its load, and a disk without room. A disk's *limit* is the usage at
+which its broker deletes unread messages. `NAME` is the benchmark's temporary topic and group.
 """
 
 import shlex
@@ -84,8 +83,8 @@ async def fetch_facts(cluster: Cluster, name: str, address: str) -> HostFacts:
     response = await cluster.admin.hosts.facts(address, wall_ms)
     if response is None or response[0].load is None:
         raise SafetyRefusal(
-            f"{name} is not broker-trio 0.11.0 or later, and an overload could break it",
-            "ansible-playbook -i INVENTORY broker_trio.cluster.upgrade",
+            f"{name} does not report its load, so an overload could break it unnoticed",
+            "measure only brokers of broker-trio; broker-trio cluster list shows their versions",
         )
     return response[0]
 

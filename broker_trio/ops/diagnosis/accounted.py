@@ -73,9 +73,8 @@ def deleted_unread(facts: GroupFacts) -> Iterator[GroupCause]:
         first = facts.first_offset(queue)
         # Deleted messages that still lie ahead of the group's offset.
         not_passed = max(first - max(progress.pull_offset, progress.consumer_offset), 0)
-        # `skipped` is the broker's own count of the loss. It is used alone if the broker is ours
-        # since 0.9.0, which is recognised by its reporting `lag`.
-        count = max(not_passed, progress.skipped or 0) if progress.lag is None else progress.skipped
+        # Our brokers, which report `lag`, count the loss themselves in `skipped`.
+        count = not_passed if progress.lag is None else progress.skipped
         if not count:
             continue
         # A loss that the group has not passed yet, or whose time is unknown, counts as recent.

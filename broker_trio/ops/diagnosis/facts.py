@@ -8,8 +8,8 @@ gather.py fills a `GroupFacts`, and judge.py reads it. Terms:
     stuck      a queue has messages for the group, and has not advanced for `stuck_s`
 
 In a queue's progress, `broker_offset` is the queue's end, `consumer_offset` the committed offset,
-and `pull_offset` how far the group has fetched. `lag` is None from Apache's brokers and ours before
-0.9.0, which report no balances either.
+and `pull_offset` how far the group has fetched. `lag` is None from Apache's brokers, which report
+no balances either.
 """
 
 from collections import Counter

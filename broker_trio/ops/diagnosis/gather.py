@@ -31,6 +31,7 @@ from typing import Any, Final, final
 import anyio
 from msgspec.structs import replace
 
+from broker_trio.client.admin.accounts.accounts import is_foreign
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.connections import Member
@@ -41,9 +42,8 @@ from broker_trio.client.consume.group_calls import GroupCalls
 from broker_trio.client.consume.received import NOT_USERS
 from broker_trio.client.consume.sql_filter import SqlFilter
 from broker_trio.client.consume.tag_filter import EVERYTHING, Filter, TagFilter
-from broker_trio.client.errors import AccessRefused, BrokerRefused, ClientError, NoRoute
+from broker_trio.client.errors import AccessRefused, ClientError, NoRoute
 from broker_trio.model.addresses import host_of
-from broker_trio.model.codes import ResponseCode
 from broker_trio.model.lite import bound_parent
 from broker_trio.model.message import OUR_DLQ_CAUSE, MessageExt, by_kind
 from broker_trio.model.names import TOOL_GROUP, is_retry, is_system_topic, retry_topic
@@ -419,11 +419,7 @@ class Gathering:
         asked = await ask_each(masters, self._admin.stores.report)
         facts.damage = {name: report.damaged for name, report in asked.answers.items()}
         for name, problem in asked.problems.items():
-            is_older = (
-                isinstance(problem, BrokerRefused)
-                and problem.code == ResponseCode.REQUEST_CODE_NOT_SUPPORTED
-            )
-            if facts.stalled_s and not is_older:  # An older broker never waits for a repair.
+            if facts.stalled_s and not is_foreign(problem):  # Apache's never waits for a repair.
                 facts.unchecked.append(f"damage at {name}: {problem}")
 
     def _note_stalls(self, queues: dict[MessageQueue, OffsetWrapper]) -> list[MessageQueue]:
@@ -508,21 +504,12 @@ class Gathering:
                 facts.last_failure = message.properties.get(OUR_DLQ_CAUSE, "")
 
     async def _count_delayed_retries(self) -> int | None:
-        """Count the retries that wait for their delay, or return None for Apache's brokers.
-
-        Release 0.8.0 has no balances, so it is asked for its pending messages instead.
-        """
+        """Count the retries that wait for their delay, or return None for Apache's brokers."""
         facts = self._facts
-        retries = retry_topic(facts.group)
-        queues = facts.offsets.values()
-        if all(progress.lag is not None for progress in queues):
-            due = sum(one.lag for topic, one in facts.balances.items() if is_retry(topic))
-            return max(sum(one.retry_copies for one in facts.topic_balances) - due, 0)
-        if all(progress.skipped is None for progress in queues):
+        if any(progress.lag is None for progress in facts.offsets.values()):
             return None
-        count = partial(PendingCounts(self._cluster.calls).of, topic=retries)
-        counts = (await ask_each(self._masters, count)).all().values()
-        return sum(one.messages for each in counts for one in each)
+        due = sum(one.lag for topic, one in facts.balances.items() if is_retry(topic))
+        return max(sum(one.retry_copies for one in facts.topic_balances) - due, 0)
 
     async def _sample_dead_letters(self) -> None:
         facts = self._facts

@@ -19,7 +19,7 @@ FAIL_DAYS: Final = 3
 
 
 def certificates(seen: ClusterSeen) -> Iterator[Finding]:
-    """Check when each certificate expires. Servers without TLS or before 0.9.0 report none."""
+    """Check when each certificate expires. Servers without TLS report none."""
     named = [(each.address, each.facts) for each in seen.nameservers]
     named += [(each.label, each.facts) for each in seen.brokers]
     now_s = 0

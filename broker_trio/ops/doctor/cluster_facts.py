@@ -158,7 +158,7 @@ async def gather_facts(cluster: Cluster, connect: "Connect") -> ClusterSeen:
 async def _add_integrity(
     cluster: Cluster, brokers: list[BrokerSeen], pairs: tuple[PairView, ...]
 ) -> tuple[list[BrokerSeen], tuple[PairView, ...]]:
-    """Add the report on each store. A broker that is older than 0.10.0 gives none."""
+    """Add the report on each store. Apache's brokers give none."""
     addresses = {each.address for each in brokers if each.facts is not None}
     addresses.update(address for view in pairs for address in view.replicas)
     asked = await ask_each({one: one for one in sorted(addresses)}, cluster.admin.stores.report)

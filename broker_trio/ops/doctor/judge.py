@@ -305,7 +305,7 @@ def files_of(label: str, used: int, limit: int) -> Finding:
 
 
 def native_modules(brokers: list[BrokerSeen]) -> Iterator[Finding]:
-    """Does each broker run with the C module? Those of earlier releases do not say."""
+    """Does each broker run with the C module?"""
     for each in brokers:
         if each.facts is not None and each.facts.native is not None:
             yield native_of(each.label, each.facts.native)

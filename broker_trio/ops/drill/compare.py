@@ -64,7 +64,7 @@ def compare(last: dict[str, Any], now: dict[str, Any]) -> list[FigureChange]:
     for key, name in COUNTS.items():
         trend = _judge_trend(last[key], now[key], tolerance=0)
         found.append(FigureChange(name, f"{last[key]:,}", f"{now[key]:,}", trend))
-    last_run = {"takeover": "manual", **last["run"]}  # Older releases had only manual failover.
+    last_run = {"takeover": "manual", **last["run"]}  # Old records lack the key: it was manual.
     for key, name in SETTINGS.items():
         before = last_run.get(key)
         after = now["run"].get(key)

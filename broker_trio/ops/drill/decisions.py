@@ -88,7 +88,7 @@ def decisions_in(run: DrillRun, marks: Iterable[DrillMark]) -> list[Decision]:
         elif mark.name == "decided" and run.human:
             found.append(Decision(mark.at_ms, "a person", "a new epoch", "sends failed"))
         elif mark.name == "decided":
-            # The playbooks up to 0.8 noted the full command line, with path and addresses.
+            # Records up to 0.8.0 have the full command line, with path and addresses.
             action = mark.text.partition(" --replica")[0].split("/broker-trio ")[-1]
             found.append(Decision(mark.at_ms, "the drill", action, "it stands in for an operator"))
     return sorted(found, key=lambda one: one.at_ms)

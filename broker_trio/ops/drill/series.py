@@ -81,7 +81,7 @@ def series_of(
             "stored": _compute_rates(made, [(one.at_ms, one.stored) for one in flood], fault_ms),
             "refused": _compute_rates(made, [(one.at_ms, one.refused) for one in flood], fault_ms),
         }
-    elif drill_of(run).floods:  # Before 0.12.0, only the master's commit log showed the load.
+    elif drill_of(run).floods:  # In records before 0.12.0, only the commit log shows the load.
         ends = [(s.at_ms, s.end) for s in samples if s.who == run.master and s.state != SILENT]
         made.written = _compute_rates(made, ends, fault_ms)
     return made

@@ -12,7 +12,6 @@ from broker_trio.ops.errors import Failure
 from broker_trio.ops.install.collection import BUILD_FILES, COLLECTION_PATH, PROJECT, copy_matches
 
 INSTALLED: Final = Path(__file__).parents[3]  # a checkout, or site-packages
-OLD_LICENSE: Final = "docs/LICENSE"  # where a checkout of 0.8.0 or earlier has it
 
 
 def copy_project(project: Path | None, target: Path) -> Path:
@@ -27,5 +26,5 @@ def copy_project(project: Path | None, target: Path) -> Path:
         )
     ignored = shutil.ignore_patterns("__pycache__", ".*")
     shutil.copytree(root / "broker_trio", target / "broker_trio", ignore=ignored)
-    copy_matches(build_files, (*BUILD_FILES, OLD_LICENSE), target)
+    copy_matches(build_files, BUILD_FILES, target)
     return target

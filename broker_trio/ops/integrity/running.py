@@ -24,7 +24,7 @@ from broker_trio.ops.integrity.texts import describe_amount, list_finding_lines
 from broker_trio.ops.text import one_line
 from broker_trio.wire.integrity import DamageFinding, IntegrityReport, PassProgress, VerifyRequest
 
-UNABLE: Final = "it cannot verify its store: it is Apache RocketMQ, or older than 0.10.0"
+UNABLE: Final = "it cannot verify its store: it is Apache RocketMQ"
 
 
 class ReplicaResult(msgspec.Struct, frozen=True, kw_only=True):

@@ -8,7 +8,7 @@ from broker_trio.ops.text import age_text, one_line, time_text
 from broker_trio.wire.integrity import DamageFinding, IntegrityReport
 
 RUNS_SHOWN_MAX: Final = 20
-NOT_REPORTED: Final = "no report; brokers verify their stores from 0.10.0 on"
+NOT_REPORTED: Final = "no report"
 
 
 def count_text(count: int, noun: str) -> str:

@@ -14,7 +14,7 @@ VARIABLES: Final = "group_vars/all"
 HIDDEN_TLS: Final = ".tls"
 ENCRYPTED: Final = b"$ANSIBLE_VAULT"
 MARK: Final = "# Secrets. Once ansible-vault has encrypted a file,"
-"""How our lines in `.gitignore` begin, since 0.8.0."""
+"""How our lines in `.gitignore` begin. Files that users already have are found by it."""
 HEADING: Final = f"{MARK} `broker-trio secure` lets git see it."
 PATTERNS: Final = ("*.key", "*.secret", ".*.part", "vault*.yml")
 TLS_CA: Final = re.compile(r"""(?m)^[ \t]*tls_ca:[ \t]*["']?([^"'#{\s]+)["']?\s*(?:#.*)?$""")

@@ -41,7 +41,7 @@ from broker_trio.wire.events import (
 PAGES_MAX: Final = 64  # four times what all events of one server need
 SAME_COMMAND_MS: Final = 5_000
 LOOK_BACK_MS: Final = 86_400_000  # A broker that has been gone for longer was probably removed.
-NOT_RECORDING: Final = "records no events: it is Apache's, or older than 0.10.0"
+NOT_RECORDING: Final = "records no events: it is Apache's"
 
 
 @dataclass(kw_only=True)

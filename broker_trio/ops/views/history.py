@@ -88,5 +88,5 @@ def _add_up(brokers: dict[str, BrokerHistory], ago: int, silent: list[str]) -> C
 
 def _explain(problem: ClientError) -> str:
     if is_foreign(problem):
-        return "brokers of Apache or before 0.9.0 record no history"
+        return "Apache's brokers record no history"
     return str(problem)

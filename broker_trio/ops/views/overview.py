@@ -1,7 +1,7 @@
 """Lists all topics, groups or consumers with their figures, by one request to each broker.
 
-A cluster with a broker that lacks OVERVIEW (Apache's, or an older release) is asked name by name,
-which gives the same rows and takes longer.
+A cluster with a broker that lacks OVERVIEW (Apache's) is asked name by name, which gives the same
+rows and takes longer.
 """
 
 from collections.abc import Callable

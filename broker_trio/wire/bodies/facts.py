@@ -33,7 +33,7 @@ class ProxyView(msgspec.Struct, frozen=True, rename="camel"):
     version: str = ""
     silent_ms: int = 0  # the age of its last heartbeat
     tls_expiries_s: dict[str, int] = {}  # as in `HostFacts`
-    http_address: str = ""  # as bound; empty without a listener, and before 0.12.0
+    http_address: str = ""  # as bound; empty without a listener
 
     @property
     def is_silent(self) -> bool:

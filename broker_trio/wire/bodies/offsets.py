@@ -42,9 +42,9 @@ class OffsetWrapper(msgspec.Struct, frozen=True, rename="camel"):
     skipped_at_ms: int | None = None  # ours: when the group last skipped deleted messages
     in_flight: int | None = None  # ours, as the next: popped messages without an ack; else None
     waiting: int | None = None  # popped messages that wait for a retry
-    lag: int | None = None  # ours, since 0.9.0: the messages that the group has still to consume
+    lag: int | None = None  # ours: the messages that the group has still to consume
     missed: int | None = None  # ours: an upper bound of the messages of unselected tags
-    undelivered: list[UndeliveredRange] | None = None  # ours, since 0.13.0, if one topic is named
+    undelivered: list[UndeliveredRange] | None = None  # ours, if one topic is named
 
     @property
     def is_popped(self) -> bool:
@@ -79,10 +79,10 @@ class ConsumeStats(msgspec.Struct, frozen=True, rename="camel"):
 
     offset_table: dict[MessageQueue, OffsetWrapper] = {}
     consume_tps: float = 0.0
-    # ours, since 0.9.0: for each topic, this broker's messages by state, such as waiting or dead
+    # ours: for each topic, this broker's messages by state, such as waiting or dead
     balances: list[Balance] | None = None
-    is_paused: bool | None = None  # ours, since 0.9.0
-    lite_parent: str | None = None  # ours, since 0.9.0: the parent of the group's lite topics
+    is_paused: bool | None = None  # ours
+    lite_parent: str | None = None  # ours: the parent of the group's lite topics
     is_locked: bool | None = None  # ours, since 0.14.0: an orderly consumer holds a queue's lock
 
 

@@ -1,4 +1,4 @@
-"""Measures the Python client beside those of two earlier releases, against the same broker."""
+"""Measures the Python client beside that of the previous release, against the same broker."""
 
 import json
 import os
@@ -14,7 +14,6 @@ from tests.bench.harness.servers import OURS, PREVIOUS, OurCluster, environment_
 from tests.bench.harness.turns import Figures
 
 PROGRAM = Path(__file__).with_name("client_load.py")
-EARLIER = (PREVIOUS, "0.11.0")  # Two, so that small losses cannot add up unseen.
 LOADS = {
     "serial": "`send`, one at a time",
     "concurrent": "`send`, 64 in flight",
@@ -36,12 +35,13 @@ def measure(run: Run) -> Table:
 
     cluster = run.start(OurCluster)
     run.isolate(cluster, cluster.master)
-    sides, rows = {OURS: __version__} | {version: version for version in EARLIER}, []
+    sides = {OURS: __version__, PREVIOUS: PREVIOUS}
+    rows = []
     for backend in ("asyncio", "Trio"):
         rounds = run.take_turns(backend, sides, partial(take_turn, backend))
         for load, title in LOADS.items():
             rate = rounds.median(OURS, f"{load}_per_s")
-            ratios = [rounds.ratio(OURS, version, f"{load}_us") for version in EARLIER]
-            rows.append([title, backend, rate, rounds.median(OURS, f"{load}_us"), *ratios])
+            ratio = rounds.ratio(OURS, PREVIOUS, f"{load}_us")
+            rows.append([title, backend, rate, rounds.median(OURS, f"{load}_us"), ratio])
     head = ["load", "on", "messages a second", "CPU time for a message, µs"]
-    return Table([*head, *(f"ours ÷ {version}" for version in EARLIER)], rows)
+    return Table([*head, f"ours ÷ {PREVIOUS}"], rows)

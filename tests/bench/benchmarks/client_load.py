@@ -2,7 +2,7 @@
 
     python client_load.py NAMESERVER trio|asyncio SCALE
 
-An earlier release runs this file too, so it imports only the package's public names.
+The previous release runs this file too, so it imports only the package's public names.
 """
 
 import json

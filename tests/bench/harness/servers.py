@@ -1,4 +1,4 @@
-"""Starts the servers of all benchmarks: ours, an earlier release's and Apache's.
+"""Starts the servers of all benchmarks: ours, the previous release's and Apache's.
 
 A cluster is a nameserver, a single broker or a synchronous pair, and a proxy on demand. Creating
 one only writes its settings. `start` starts it, and the end of its `with` block kills it.

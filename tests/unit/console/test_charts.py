@@ -76,13 +76,13 @@ async def test_broker_without_a_history_costs_the_page_only_its_charts(web, clus
     await cluster.topic("orders")
     ask = Calls.ask
 
-    def older(self, address, code, *arguments, **named):
+    def ask_like_apache(self, address, code, *arguments, **named):
         code = 26_999 if code == RequestCode.HISTORY else code
         return ask(self, address, code, *arguments, **named)
 
-    monkeypatch.setattr(Calls, "ask", older)
+    monkeypatch.setattr(Calls, "ask", ask_like_apache)
     text = (await web.get("/topics/orders")).text
-    assert "No charts from broker-a: brokers of Apache or before 0.9.0 record no history" in text
+    assert "No charts from broker-a: Apache's brokers record no history" in text
     assert "is incomplete" not in text
 
 

@@ -14,7 +14,7 @@ from broker_trio.ops.bundle import lock_of, manifest_of, read_bundle, tar_of, wh
 from tests.unit.playbooks.playbooks import plugin
 
 FILES = {
-    "broker_trio-0.3.0-py3-none-any.whl": b"ours",
+    "broker_trio-0.14.0-py3-none-any.whl": b"ours",
     "pip-26.0-py3-none-any.whl": b"pip",
     "typing_extensions-4.16.0-py3-none-any.whl": b"types",
     "cbor2-6.1.0-cp311-cp311-manylinux_2_28_x86_64.whl": b"native",
@@ -24,9 +24,9 @@ FILES = {
 def test_a_manifest_names_every_file_with_its_hash() -> None:
     """Version and pip are told apart, names are as indexes write them, hashes are of the bytes."""
     manifest = manifest_of(FILES, ["3.11"])
-    assert (manifest.version, manifest.python) == ("0.3.0", "3.11")
+    assert (manifest.version, manifest.python) == ("0.14.0", "3.11")
     assert manifest.pip == "pip-26.0-py3-none-any.whl"
-    assert manifest.tar == "broker-trio-0.3.0-py3.11.tar"
+    assert manifest.tar == "broker-trio-0.14.0-py3.11.tar"
     assert [wheel.name for wheel in manifest.wheels] == [
         "broker-trio", "cbor2", "pip", "typing-extensions",
     ]  # fmt: skip
@@ -38,7 +38,7 @@ def test_the_lock_pins_all_but_pip() -> None:
     """Each line is a requirement with one hash; pip installs itself from nowhere."""
     lines = lock_of(manifest_of(FILES, ["3.11"])).splitlines()
     assert [line.split(" ")[0] for line in lines] == [
-        "broker-trio==0.3.0", "cbor2==6.1.0", "typing-extensions==4.16.0",
+        "broker-trio==0.14.0", "cbor2==6.1.0", "typing-extensions==4.16.0",
     ]  # fmt: skip
     assert lines[0].endswith("--hash=sha256:" + hashlib.sha256(b"ours").hexdigest())
 
@@ -110,8 +110,6 @@ def test_host_takes_the_wheels_of_its_cpu_for_all_pythons() -> None:
     assert bundles.served(read) == {"pythons": ("3.11", "3.13"), "cpus": ["aarch64", "x86_64"]}
     tags = [file.split("-")[2] for file in bundles.wheels_for(read, "x86_64")]
     assert tags == ["py3", "cp311", "cp313", "py3"]
-    del read["pythons"]  # as the bundles of 0.7
-    assert bundles.served(read)["pythons"] == ["3.11"]
 
 
 def test_damaged_bundle_is_not_extended(tmp_path) -> None:

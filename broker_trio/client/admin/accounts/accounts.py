@@ -321,7 +321,7 @@ class Accounts:
 
 
 def is_foreign(problem: ClientError) -> bool:
-    """Whether a server does not know the request: it is Apache's, or an older release."""
+    """Whether a server does not know the request: it is Apache's."""
     unknown = ResponseCode.REQUEST_CODE_NOT_SUPPORTED
     return isinstance(problem, BrokerRefused) and problem.code == unknown
 

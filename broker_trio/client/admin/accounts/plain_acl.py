@@ -20,7 +20,7 @@ from broker_trio.client.admin.accounts.documents import entry_key, entry_text
 from broker_trio.client.errors import InvalidArgument
 from broker_trio.model.access.account import ANONYMOUS, Account, check_account
 from broker_trio.model.access.policy import SOURCES_MAX, PolicyEntry, read_entry
-from broker_trio.model.access.secret import SECRET_CHARS_ADVISED, SECRET_CHARS_MIN, Secret
+from broker_trio.model.access.secret import SECRET_CHARS_ADVISED, Secret
 from broker_trio.model.parse.words import read_boolean
 
 _RANGE: Final = re.compile(r"((?:\d+\.){1,3})(?:\*|(\d+)-(\d+))((?:\.[^.]+)*)")
@@ -135,8 +135,6 @@ def _account(plain: _PlainAccount, notes: list[str]) -> Account:
     )
     if len(plain.secret_key) < SECRET_CHARS_ADVISED:
         own.append(f"has a weak secret: change it for {SECRET_CHARS_ADVISED} characters or more")
-    if len(plain.secret_key) == SECRET_CHARS_MIN:
-        own.append("has a secret that is too short for servers before 0.8.0: upgrade all first")
     if plain.white_remote_address:
         own.append(f"needs its secret and its rights also from {plain.white_remote_address}")
     if is_admin:

@@ -41,7 +41,7 @@ class PassInterrupted(ClientError):
 class Stores:
     """Verifies the store of one broker at a time, and reports its damage.
 
-    Apache's brokers and ours before 0.10.0 raise `BrokerRefused`.
+    Apache's brokers raise `BrokerRefused`.
     """
 
     def __init__(self, calls: Calls) -> None:

@@ -71,8 +71,8 @@ class LiteTopicReader:
         response = await self._calls.ask(address, code, header, accept=SUCCESS_OR_UNSUPPORTED)
         if response.code != ResponseCode.SUCCESS:
             raise ClientError(
-                f"{address} is Apache's broker or older than 0.10.0, and cannot read one lite "
-                "topic: read the whole parent, or upgrade it"
+                f"{address} is Apache's broker, and cannot read one lite topic: "
+                "read the whole parent"
             )
         return from_ext(response.ext, ReadLiteTopicResponseHeader), decode_records(response.body)
 

@@ -1,8 +1,8 @@
 """Asks brokers for their pending work: messages that they will deliver later, or again.
 
 Examples are delayed messages, timers and open transactions. They would be lost with their topic,
-group or broker, so the counts before a deletion include them. Apache's brokers and ours before
-0.8.0 do not know the request COUNT_PENDING.
+group or broker, so the counts before a deletion include them. Apache's brokers do not know the
+request COUNT_PENDING.
 """
 
 from collections.abc import Mapping
@@ -17,7 +17,7 @@ from broker_trio.client.admin.transactions import undecided_at
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
-from broker_trio.model.message import TIMERS_SINCE, TRANSACTIONS_SINCE, PendingCount, by_kind
+from broker_trio.model.message import PendingCount, by_kind
 from broker_trio.wire.bodies.coding.codec import decode_body
 from broker_trio.wire.bodies.route import decode_kv_table
 from broker_trio.wire.headers.admin import CountPendingRequestHeader, PendingResponse
@@ -37,7 +37,7 @@ def counts_in(info: Mapping[str, str]) -> list[PendingCount]:
             delayed += max(int(end) - int(at), 0)
     return [
         PendingCount("delay", delayed),
-        PendingCount("timer", sum(int(one) for one in timers if one.isdecimal()), TIMERS_SINCE),
+        PendingCount("timer", sum(int(one) for one in timers if one.isdecimal())),
     ]
 
 
@@ -70,7 +70,7 @@ class PendingCounts:
             response = await self._calls.ask(address, RequestCode.GET_BROKER_RUNTIME_INFO)
             counts = counts_in(decode_kv_table(response.body, response.serialize))
             count = sum(not one.given_up for one in await self.undecided(address))
-            counts.append(PendingCount("transaction", count, TRANSACTIONS_SINCE))
+            counts.append(PendingCount("transaction", count))
         return [one for one in counts if one.messages]
 
     async def undecided(self, address: str) -> list[UndecidedTransaction]:

@@ -76,7 +76,7 @@ def find_honoured_retention(present: Configs, retentions: Retentions) -> int:
     """Return the topic's retention: its longest `reserve.time` that is in effect on a broker.
 
     A value is in effect if that broker's own retention is at least as long.
-    Earlier releases stored any value without effect, and such a topic is placed like any other.
+    A broker may have stored a longer one, which has no effect: that topic is placed like any other.
     """
     topic_hours = {name: retention_hours_of(config.attributes) for name, config in present.items()}
     kept = [

@@ -57,7 +57,7 @@ async def list_addresses(brokers: Brokers, broker: str) -> list[str]:
 
 @final
 class SettingsPreviews:
-    """Previews and reloads live settings. A preview is None at Apache and before 0.11.0."""
+    """Previews and reloads live settings. A preview is None at Apache's brokers."""
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
@@ -104,7 +104,7 @@ async def find_lacking(
         lacking = reasons(asked.problems)
         for address, shown in asked.answers.items():
             if not wanted.keys() <= shown.keys():
-                lacking[address] = "its release changes these settings only at a start"
+                lacking[address] = "it does not have these settings"
             elif any(shown[key] != text for key, text in wanted.items()):
                 lacking[address] = "it has not got the change yet"
         if lacking.keys() <= asked.problems.keys():

@@ -24,7 +24,6 @@ from broker_trio.client.errors import ClientError
 from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.deletion import Deletion
-from broker_trio.model.settings.live import LIVE_SINCE
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.retention import (
     FreeingPlan,
@@ -47,7 +46,7 @@ class SpacePlan(msgspec.Struct, frozen=True, kw_only=True):
 
     `up_to` is the offset below which segments are deleted. `bytes` is what each address frees, with
     the master first. `kept_by` is the hold that ends the deletion, or None if the wanted size does.
-    `deletion` is what the master's segments hold; None if its release does not count that.
+    `deletion` is what the master's segments hold.
     """
 
     up_to: int
@@ -55,7 +54,7 @@ class SpacePlan(msgspec.Struct, frozen=True, kw_only=True):
     kept_by: RetentionHold | None
     ignored: list[str]
     problems: dict[str, str]
-    deletion: Deletion | None = None
+    deletion: Deletion = Deletion()
 
 
 class FreedReplica(msgspec.Struct, frozen=True, kw_only=True):
@@ -117,10 +116,13 @@ class SpaceFreer:
             deletion=await self.count(first, up_to),
         )
 
-    async def count(self, address: str, up_to: int) -> Deletion | None:
+    async def count(self, address: str, up_to: int) -> Deletion:
         """Ask a master what its segments before this offset hold."""
         request = FreeingRequest(up_to=up_to)
-        return (await self._ask(address, RequestCode.PLAN_FREEING, request)).deletion
+        plan = await self._ask(address, RequestCode.PLAN_FREEING, request)
+        if plan.deletion is None:
+            raise CannotFree(f"{address} did not count the messages that would be deleted")
+        return plan.deletion
 
     async def list_overdue(self, address: str) -> list[OverdueHold]:
         """Ask a master for whom it keeps expired segments."""
@@ -185,5 +187,5 @@ class SpaceFreer:
             longer_s=COUNTING_S,
         )
         if response.code != ResponseCode.SUCCESS:
-            raise CannotFree(f"{address} frees space only from broker_trio {LIVE_SINCE} on")
+            raise CannotFree(f"{address} is Apache's broker, and cannot free space on request")
         return decode_body(response.body, response.serialize, FreeingPlan)

@@ -531,9 +531,6 @@ def plan_classic(
         failed = [check for check in apache_checks(target, following) if not check.ok]
         notes += [f"overruled: {check.fact}" for check in failed]
         notes.append(f"logged: {risk.operator} accepted it: {risk.reason}")
-    # Only a slave of an earlier release reports these: the system topics of features that it lacks.
-    for topic, count in sorted(following.unserved.items()):
-        notes.append(f"{topic} holds {count} messages; those still pending are not delivered here")
     idle = following.promoted or not all(check.ok for check in checks)
     plan = PairPlan(
         command="promote",

@@ -1,9 +1,9 @@
 """Reads the output of `pair status --json` back into the view from which it was printed.
 
 The Ansible playbooks run that command on a host of the cluster, because only such a host can reach
-the pair. That host may have an older release, with older rules. But every release also prints the
-raw statuses of the replicas and nameservers (`witnesses`). `read_view` returns those as a
-`PairView`, which the playbooks then judge by the rules of their own release.
+the pair. During an upgrade that host has another release, whose rules may differ. But the command
+also prints the raw statuses of the replicas and nameservers (`witnesses`). `read_view` returns
+those as a `PairView`, which the playbooks then judge by the rules of their own release.
 """
 
 from collections.abc import Mapping
@@ -22,7 +22,8 @@ class _Report(msgspec.Struct):
 
     Each dict is keyed by host:port. `classic` has the slaves of an Apache master, and `integrity`
     the damage in each replica's store. `silent` says why an address gave no status, and
-    `tls_refused` and `timed_out` are subsets of its keys.
+    `tls_refused` and `timed_out` are subsets of its keys. Most keys are optional, because the
+    report on the slaves of an Apache master lacks them.
     """
 
     broker_name: str
@@ -30,13 +31,13 @@ class _Report(msgspec.Struct):
     witnesses: dict[str, MemberStatus] = {}
     classic: dict[str, MemberStatus] = {}
     silent: dict[str, str] = {}
-    integrity: dict[str, IntegrityReport] = {}  # since 0.10
-    tls_refused: frozenset[str] = frozenset()  # since 0.12, as are the keys below
+    integrity: dict[str, IntegrityReport] = {}
+    tls_refused: frozenset[str] = frozenset()
     timed_out: frozenset[str] = frozenset()
     nameserver_count: Annotated[int, msgspec.Meta(ge=0)] = 0
 
     def __post_init__(self) -> None:
-        """Refuse what no release prints. msgspec turns the `ValueError` into a `DecodeError`."""
+        """Refuse what is never printed. msgspec turns the `ValueError` into a `DecodeError`."""
         for address in self.replicas.keys() | self.integrity.keys():
             if address not in self.replicas or self.replicas[address].kept is None:
                 raise ValueError(f"the state of the replica at {address} is missing")
@@ -45,13 +46,12 @@ class _Report(msgspec.Struct):
 def read_view(text: str | bytes, hosts: Mapping[str, str] = MappingProxyType({})) -> PairView:
     """Return the view in this JSON, with these `hosts`. Raises `msgspec.DecodeError`."""
     report = msgspec.json.decode(text, type=_Report)
-    listed = {address for one in report.replicas.values() for address in one.witnesses}
     return PairView(
         broker_name=report.broker_name,
         replicas=report.replicas,
         witnesses=report.witnesses,
         silent=report.silent,
-        witness_count=report.nameserver_count or len(listed or report.witnesses),
+        witness_count=report.nameserver_count,
         classic=report.classic,
         integrity=report.integrity,
         tls_refused=report.tls_refused,

@@ -354,23 +354,19 @@ def _advise_on_changed_mode(view: PairView, master: MemberStatus) -> Instruction
     """Advise on a master whose epoch record of two members was made in the other mode."""
     copies = kept_of(master).settled.min
     if master.mode == "sync" and copies == 1:
-        if master.disk is not None:  # Releases before 0.10 report none, and need the command.
-            text = (
-                f'{view.describe(master)} is changing to replication.mode = "sync": it '
-                "acknowledges with one copy until its slave has kept up for "
-                "replication.restore_after_ms, and a majority of the nameservers responds"
-            )
-            return Instruction("apply", text)
-        effect = "acknowledges with one copy; degrade it"
-    elif master.mode == "async" and copies == 2:
-        effect = "needs two copies; degrade it"
-    else:
-        return None
-    text = (
-        f'{view.describe(master)} has replication.mode = "{master.mode}", but still {effect}, '
-        "and its slave rejoins in that mode"
-    )
-    return _advise("apply", text, "degrade", master)
+        text = (
+            f'{view.describe(master)} is changing to replication.mode = "sync": it '
+            "acknowledges with one copy until its slave has kept up for "
+            "replication.restore_after_ms, and a majority of the nameservers responds"
+        )
+        return Instruction("apply", text)
+    if master.mode == "async" and copies == 2:
+        text = (
+            f'{view.describe(master)} has replication.mode = "async", but still needs two copies; '
+            "degrade it, and its slave rejoins in that mode"
+        )
+        return _advise("apply", text, "degrade", master)
+    return None
 
 
 def _advise_on_missing_slave(view: PairView, master: MemberStatus) -> Instruction:

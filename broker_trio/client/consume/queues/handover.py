@@ -6,7 +6,7 @@
 A handover uses the brokers' queue locks, but unlike an ordered consumer it does not depend on them.
 A member continues without the lock after an error, when it is the only member, or after a timeout.
 Our brokers release the locks of a member that has vanished, so a crash stalls no queue. Apache's
-brokers and ours before 0.9.0 do not, so the remaining members release those locks.
+brokers do not, so the remaining members release those locks.
 """
 
 from collections.abc import Iterable

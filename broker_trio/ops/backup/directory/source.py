@@ -22,7 +22,7 @@ VERIFY_BYTES_PER_S: Final = 64 << 20  # limited, because the replica also serves
 
 @final
 class CopiedReplica(NamedTuple):
-    """A running broker of any release. Its pair may be unhealthy, if an operator has chosen it."""
+    """A running broker. Its pair may be unhealthy, if an operator has chosen it."""
 
     ask: AskCluster
     broker: str

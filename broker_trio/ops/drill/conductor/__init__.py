@@ -7,5 +7,5 @@ The conductor has two ways to inject faults, and reads the cluster's state from 
                  └─ marks.py ◀─▶ watchers.py, beside the ledger
 
 The conductor learns about the cluster only from the marks. That lets it work beside the ledger of
-an older release, so a playbook brings its own conductor along, packed by archive.py.
+another release, so a playbook brings its own conductor along, packed by archive.py.
 """

@@ -4,7 +4,7 @@ For a drill on real hosts, a playbook calls `pack_conductor` on the Ansible cont
 playbooks/plugins/plugin_utils/rmq_inventory/drills.py). It then runs the archive on the host that
 sends the drill's test messages.
 
-The hosts may run an older release than the controller. The archive takes the place of their package
+The hosts may run another release than the controller. The archive takes the place of their package
 `broker_trio`, and uses only their Python, Trio and msgspec.
 """
 

@@ -125,7 +125,7 @@ class WatchedFlood:
     async def _fetch_facts(self, who: str) -> HostFacts:
         response = await self._admin.hosts.facts(self._run.replicas[who], wall_ms)
         if response is None or response[0].load is None:
-            raise Failure(f"{who} is older than 0.11.0, and a flood could break it: upgrade it")
+            raise Failure(f"{who} does not report its load, so a flood could break it unnoticed")
         return response[0]
 
     async def _delete_topic(self) -> None:

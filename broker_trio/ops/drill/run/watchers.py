@@ -12,7 +12,7 @@ tasks report with these marks:
     quiet                sends have succeeded for long enough at the end
     served, given_up     whether a drilled operator made sends succeed again
 
-The playbooks of earlier releases wait for the same marks.
+The playbooks of 0.13.0 wait for the same marks.
 """
 
 from collections.abc import AsyncIterator

@@ -317,8 +317,7 @@ def test_import_takes_what_rocketmq_4_accepts_and_notes_what_is_weak():
     assert (account.type, anonymous.name) == ("Normal", "anonymous")
     assert [(one.resource, one.actions) for one in account.entries] == [("Topic:orders", ("Sub",))]
     for text in ("weak secret", "unknown key owner", "as DENY", "no patterns", "listed again",
-                 "with space is NOT imported", "192.168.100.0 to 192.168.200.255",
-                 "servers before 0.8.0"):  # fmt: skip
+                 "with space is NOT imported", "192.168.100.0 to 192.168.200.255"):  # fmt: skip
         assert [note for note in notes if text in note], text
     tree["globalWhiteRemoteAddresses"] = [f"10.0.{number}.1" for number in range(65)]
     accounts, notes = read_plain_acl(tree)

@@ -150,7 +150,7 @@ async def test_ordered_group_gets_its_dead_letters_while_it_runs(cluster: Runnin
     assert (await cluster.admin.dead_letters.of("billing")).waiting == 0
 
 
-async def test_ordered_group_is_detected_at_an_older_broker(
+async def test_ordered_group_is_detected_at_apaches_broker(
     cluster: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """That broker would make each a dead letter again: the first one says so."""

@@ -9,7 +9,9 @@ from hypothesis import strategies as st
 
 from broker_trio.broker.balance import dismissals
 from broker_trio.client.admin.dead_letters import cause_of
-from broker_trio.client.errors import BrokerRefused, NotAllowed
+from broker_trio.client.errors import BrokerRefused, ClientError, NotAllowed
+from broker_trio.client.routes.calls import Calls
+from broker_trio.model.codes import RequestCode
 from broker_trio.wire.dismissals import has_offset, merge_runs, subtract_runs
 from tests.unit.console.pages.dead_letters import dead_letters
 from tests.unit.console.served import ADMIN, SHOP, command_at, typed
@@ -91,6 +93,20 @@ async def test_future_offsets_and_too_many_runs_are_refused(cluster, mq, monkeyp
         with pytest.raises(BrokerRefused, match=cause):
             await mq.admin.dead_letters.dismiss(queue, runs)
     assert await mq.admin.dead_letters.dismiss(queue) == 4
+
+
+async def test_apaches_broker_is_named_as_unable_to_dismiss(cluster, mq, monkeypatch):
+    await dead_letters(cluster, CAUSES)
+    (queue,) = (await mq.admin.dead_letters.of("billing")).queues
+    ask = Calls.ask
+
+    def ask_like_apache(self, address, code, *arguments, **named):
+        code = 26_999 if code == RequestCode.DISMISS_DEAD_LETTERS else code
+        return ask(self, address, code, *arguments, **named)
+
+    monkeypatch.setattr(Calls, "ask", ask_like_apache)
+    with pytest.raises(ClientError, match="broker-a is Apache's broker, and cannot dismiss"):
+        await mq.admin.dead_letters.dismiss(queue)
 
 
 @pytest.mark.rocketmq(accounts=[ADMIN, SHOP])

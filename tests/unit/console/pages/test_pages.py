@@ -208,12 +208,12 @@ async def test_lists_work_with_a_broker_that_lacks_the_overview(web, cluster, mo
     paths = ("/topics", "/groups", "/dead-letters", "/clients")
     before, ask = [(await web.get(path)).text for path in paths], Calls.ask
 
-    def older(self, address, code, *arguments, **named):
+    def ask_like_apache(self, address, code, *arguments, **named):
         return ask(
             self, address, 26_999 if code == RequestCode.OVERVIEW else code, *arguments, **named
         )
 
-    monkeypatch.setattr(Calls, "ask", older)
+    monkeypatch.setattr(Calls, "ask", ask_like_apache)
     assert [(await web.get(path)).text for path in paths] == before
 
 

@@ -164,11 +164,11 @@ async def test_broker_without_pauses_is_named_with_the_alternative(web, cluster,
     await create_billing(cluster)
     ask = Calls.ask
 
-    def older(self, address, code, *arguments, **named):
+    def ask_like_apache(self, address, code, *arguments, **named):
         code = 26_999 if code == RequestCode.PAUSE_GROUP else code
         return ask(self, address, code, *arguments, **named)
 
-    monkeypatch.setattr(Calls, "ask", older)
+    monkeypatch.setattr(Calls, "ask", ask_like_apache)
     text = (await web.confirm(await web.plan("pause-group", group="billing"))).text
     assert "have no pause: broker-a; paused on: none" in text
     assert "group change billing --disable" in text

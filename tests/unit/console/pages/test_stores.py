@@ -7,7 +7,7 @@ from tests.unit.console.served import command_at
 
 
 @pytest.fixture
-def old_release(monkeypatch):
+def like_apache(monkeypatch):
     monkeypatch.setattr(IntegrityRequests, "routes", lambda _: ())
 
 
@@ -17,6 +17,6 @@ async def test_page_shows_the_last_verification(rocketmq, web):
     assert "s ago 0 0" in (await web.get("/")).text
 
 
-async def test_broker_without_the_requests_is_named_as_unable(old_release, rocketmq, web):
+async def test_broker_without_the_requests_is_named_as_unable(like_apache, rocketmq, web):
     assert "not reported" in (await web.get("/")).text
-    assert "older than 0.10.0" in (await command_at(rocketmq, "verify", code=5)).stdout
+    assert "it is Apache RocketMQ" in (await command_at(rocketmq, "verify", code=5)).stdout

@@ -78,7 +78,7 @@ def test_cpu_time_counts_all_workers_and_only_the_step():
     [
         ({"silent_ms": 60_000}, "no heartbeat for 60 s"),
         ({"address": "127.0.0.1:8081"}, "own host's loopback"),
-        ({"http_address": ""}, "older than 0.12.0"),
+        ({"http_address": ""}, "its http.address is empty"),
         ({"http_address": "127.0.0.1:8083"}, "cannot be read from here"),
     ],
 )

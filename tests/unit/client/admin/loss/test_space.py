@@ -7,6 +7,7 @@ import trio
 
 from broker_trio.client.admin.loss.space import CannotFree, FreedReplica, SpaceFreer
 from broker_trio.model.codes import RequestCode, ResponseCode
+from broker_trio.model.deletion import Deletion
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.frames.command import Command, Serialize
 from broker_trio.wire.retention import FreeingPlan, FreeingRequest, RetentionHold
@@ -17,6 +18,7 @@ class Replica:
 
     code = ResponseCode.SUCCESS
     step = 100
+    deletion = Deletion()
 
     def __init__(self, begin=100, **keeps):
         self.begin = self.goal = begin
@@ -43,6 +45,7 @@ class Pair:
             is_freeing=one.begin < one.goal,
             log_begin=one.begin,
             segment_bytes=100,
+            deletion=one.deletion,
             used_ratio=0.5,
             keeps=[RetentionHold(cause, offset, cause) for cause, offset in one.keeps.items()],
         )
@@ -80,17 +83,24 @@ async def test_nothing_is_planned_without_a_master():
         await Pair(slave=Replica()).freer.plan("b")
 
 
+async def test_nothing_is_planned_without_a_count_of_the_loss():
+    master = Replica()
+    master.deletion = None
+    with pytest.raises(CannotFree, match="did not count"):
+        await Pair(master=master).freer.plan("b")
+
+
 async def test_each_replica_reports_what_it_freed_and_why_not_more(autojump_clock):
-    held, late, old, failing = Replica(pending=250), Replica(pending=400), Replica(), Replica()
-    pair = Pair(master=Replica(group=400), failing=failing, held=held, late=late, old=old)
-    held.limit, late.limit, old.code = 200, 100, ResponseCode.REQUEST_CODE_NOT_SUPPORTED
+    held, late, apache, failing = Replica(pending=250), Replica(pending=400), Replica(), Replica()
+    pair = Pair(master=Replica(group=400), failing=failing, held=held, late=late, apache=apache)
+    held.limit, late.limit, apache.code = 200, 100, ResponseCode.REQUEST_CODE_NOT_SUPPORTED
     plan, progress = await pair.freer.plan("b", ignored=["slave"]), []
-    failing.code = old.code
+    failing.code = apache.code
     freed = await pair.freer.free(plan, lambda *step: progress.append(step))
     assert progress == [("master", 100), ("master", 200)]
     assert freed["master"] == FreedReplica(bytes=300, used_ratio=0.5)
     assert freed["held"] == FreedReplica(bytes=100, used_ratio=0.5, problem="pending")
-    for name, cause in (("late", "master"), ("old", "broker_trio"), ("failing", "broker_trio")):
+    for name, cause in (("late", "master"), ("apache", "Apache"), ("failing", "Apache")):
         assert (freed[name].bytes, cause in freed[name].problem) == (0, True)
 
 

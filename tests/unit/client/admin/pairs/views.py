@@ -108,11 +108,12 @@ def view(
 
 
 def printed(seen: PairView) -> str:
-    """The JSON of an older release: the keys of 0.4.0, with advice that nobody may repeat."""
+    """The JSON of `pair status` of another release, with advice that nobody may repeat."""
     document = {
         "broker_name": seen.broker_name,
         "replicas": seen.replicas,
         "witnesses": seen.witnesses,
+        "nameserver_count": seen.witness_count,
         "silent": seen.silent,
         "instruction": {"verb": "ok", "text": "old advice", "command": "old command"},
     }

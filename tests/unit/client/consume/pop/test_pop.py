@@ -154,7 +154,7 @@ async def test_leaving_gives_messages_back_uncounted(rocketmq, is_cancelled):
 
 
 async def test_a_pop_that_outlives_its_subscription_keeps_no_message(rocketmq):
-    rocketmq.parts().sessions.on_unregister.clear()  # as in 0.12.0, where the pop goes on waiting
+    rocketmq.parts().sessions.on_unregister.clear()  # as at Apache's, where the pop goes on waiting
     async with rocketmq.connect() as mq:
         async with mq.subscribe("jobs", **POP) as jobs:
             assert await next_within(jobs, 0.5) is None

@@ -88,7 +88,7 @@ async def test_nobody_waits_for_a_member_that_died_before_they_joined(rocketmq, 
     assert "not handed over" not in caplog.text
 
 
-async def test_members_release_the_locks_of_a_vanished_one_at_an_older_broker(
+async def test_members_release_the_locks_of_a_vanished_one_at_apaches_broker(
     rocketmq, nursery, caplog
 ):
     rocketmq.parts().locks.is_member = lambda _group, _client_id: True
@@ -118,7 +118,7 @@ async def test_a_lock_that_is_never_released_delays_a_queue_for_a_bounded_time(
 
 
 async def test_a_refused_send_back_makes_no_dead_letter(rocketmq, monkeypatch):
-    """Apache's and older brokers would make one of a plain send to the retry topic."""
+    """Apache's broker would make one of a plain send to the retry topic."""
 
     async def refuse(_self, address, *_, **__):
         raise BrokerRefused(address, 1, "not now")

@@ -323,7 +323,7 @@ def test_piece_from_before_a_repair_is_not_shared(
     if was_verified:
         replica.repairs = 0
     warned = getattr(backup(data, tmp_path / FIRST), "warned", [])
-    assert any("older than 0.10.0" in text for text in warned) is not was_verified
+    assert any("copied without being verified" in text for text in warned) is not was_verified
     first.write_bytes(good)
     replica.repairs = 1
     taken = backup(data, tmp_path / SECOND, base=latest(tmp_path).result["base"]).result
@@ -441,21 +441,6 @@ def test_check_that_crashed_does_not_count_as_passed() -> None:
     loss = filters().restore_loss({"rc": 1, "stdout": "", "stderr": "Traceback\nMemoryError"})
     assert not loss["is_checked"]
     assert loss["lines"] == ["the backup's records were not checked: MemoryError"]
-
-
-# -- hosts with an older release -------------------------------------------------------------------
-
-
-@pytest.mark.parametrize(
-    ("installed", "running", "expected"),
-    [
-        (["0.10.0-a", "current", "previous"], "0.10.0-a", ""),
-        (["0.10.0-a", "0.11.10-b", "0.11.9-c"], "0.10.0-a", "0.11.10-b"),
-        (["0.12.0-b"], "0.11.0-a", "0.11.0-a"),
-    ],
-)
-def test_backups_use_the_running_release_if_it_can(installed, running, expected) -> None:
-    assert expected == filters().backup_release(installed, running)
 
 
 # -- scheduled backups -----------------------------------------------------------------------------
