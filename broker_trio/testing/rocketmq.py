@@ -19,7 +19,6 @@ The same class serves clusters on real loopback sockets (embedded.py) and in a s
 """
 
 import math
-import warnings
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from datetime import UTC, datetime, timedelta
@@ -29,6 +28,7 @@ import trio
 
 from broker_trio.broker.app import BrokerApp
 from broker_trio.broker.assembly import BrokerParts
+from broker_trio.client.admin.problems import NoSuchGroup
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.connect import Client, connect
 from broker_trio.client.consume.received import Received
@@ -141,14 +141,13 @@ class RocketMQ:
     def dead_letters(self, group: str) -> list[Received]:
         """The group's dead letters: messages that its consumers rejected or gave up.
 
-        Warns if the group does not exist yet, because a test with a misspelt name would otherwise
-        pass with an empty list.
+        Raises `NoSuchGroup` until a consumer or an administrator has created the group, because a
+        test with a misspelt name would otherwise pass with an empty list.
         """
         letters = self.messages(dlq_topic(group))
         brokers = self.options.broker_names
         if not letters and all(self.parts(name).groups.get(group) is None for name in brokers):
-            text = f"no broker has the group {group!r} yet, so it has no dead letters"
-            warnings.warn(text, stacklevel=3)  # above the wrapper of `with_plain_arguments`
+            raise NoSuchGroup(group, len(brokers))
         return letters
 
     async def create_topic(self, topic: str, *, queues: int = 1, message_type: str = "") -> None:

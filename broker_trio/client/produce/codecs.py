@@ -9,7 +9,6 @@ happens to all other bodies.
 """
 
 import json
-import warnings
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import Field, is_dataclass
 from functools import partial
@@ -31,7 +30,7 @@ from typing import (
 import msgspec
 
 from broker_trio.client.causes import describe_decode_error, describe_error
-from broker_trio.client.errors import BodyUnreadable, MessageIllegal
+from broker_trio.client.errors import BodyUnreadable, InvalidArgument, MessageIllegal
 from broker_trio.client.produce.annotations import (
     BINARY,
     belongs_to_pydantic,
@@ -114,18 +113,19 @@ def _pydantic_from_builtins(kind: Any, value: object) -> object:
 
 
 def _make_pydantic_decoder(kind: Any, msgspec_types: Collection[object] = BINARY) -> Decode | None:
-    """None if the annotation is not for pydantic."""
+    """None if the annotation is not for pydantic. Raises `InvalidArgument` for wrong metadata."""
     if not belongs_to_pydantic(kind, msgspec_types):
         return None
     try:
         return Pydantic(kind).decode
     except TypeError as error:
-        if get_origin(kind) is not Annotated or not can_json_read(inner := get_args(kind)[0]):
+        if get_origin(kind) is not Annotated or not can_json_read(get_args(kind)[0]):
             return None  # msgspec knows other classes, such as those of attrs
-        # Such as a discriminator that a member lacks. Release 0.12.0 has accepted that.
-        name = name_annotation(kind)
-        warnings.warn(f"the metadata of {name} is ignored: {error}", stacklevel=2)
-        return Json(inner).decode
+        # Such as a discriminator that a member lacks. msgspec would silently ignore the metadata.
+        raise InvalidArgument(
+            f"pydantic cannot apply the metadata of {name_annotation(kind)}: {error}; "
+            "correct or remove that metadata"
+        ) from error
 
 
 def _make_msgspec_decoder(kind: Any, make: Callable[..., Any], format_name: str) -> Decode:

@@ -10,7 +10,6 @@ A message id is 32 hex digits in RocketMQ's layout, so that tools can read its t
     counter 2
 """
 
-import warnings
 import zlib
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
@@ -38,7 +37,7 @@ from broker_trio.model.message import (
     SysFlag,
 )
 from broker_trio.model.names import NOT_SENDABLE, check_topic
-from broker_trio.model.parse.times import describe_ambiguity, read_duration
+from broker_trio.model.parse.times import read_duration
 from broker_trio.wire.records.properties import format_properties
 
 if TYPE_CHECKING:
@@ -125,12 +124,9 @@ def seconds_of(delay: Delay) -> float:
     """Return a delay in seconds. Raises `UnsupportedDelay` for anything but a duration."""
     delay = plain(delay)
     try:
-        seconds = read_duration(delay)
+        return read_duration(delay)
     except (ValueError, OverflowError) as error:
         raise UnsupportedDelay(f"delay = {error}") from error
-    if isinstance(delay, str) and (warning := describe_ambiguity(delay)):
-        warnings.warn(f"delay = {warning}", stacklevel=2)
-    return seconds
 
 
 def level_of(delay: Delay | None) -> int:

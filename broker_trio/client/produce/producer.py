@@ -10,7 +10,6 @@ attempt, and `marks` and `carried` are properties that the client adds to the us
 timer's delay or the trace context.
 """
 
-import warnings
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from datetime import datetime
@@ -294,13 +293,13 @@ class Producer:
         if lite_topic is not None:
             lite_topic = read_lite_topic(lite_topic)
             marks = describe_lite_topic(lite_topic, ordering_key=ordering_key, queue=queue)
-        # Refuse one body given in place of the list, even an iterable one such as bytes or a
-        # pydantic model (`is_typed`).
-        is_one_message = isinstance(messages, str | bytes | bytearray | memoryview | Message)
+        # Refuse one body given in place of the list, even an iterable one such as bytes, a dict
+        # or a pydantic model (`is_typed`).
+        is_one_message = isinstance(
+            messages, str | bytes | bytearray | memoryview | Mapping | Message
+        )
         if is_one_message or is_typed(messages) or not isinstance(messages, Iterable):
             raise wrong("messages", messages, "a list of messages, or use send()")
-        if isinstance(messages, dict):  # Earlier releases have accepted it.
-            warnings.warn("messages is a dict, so only its keys are sent: use send()", stacklevel=3)
         given = [
             message if isinstance(message, Message) else Message(message) for message in messages
         ]

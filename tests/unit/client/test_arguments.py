@@ -142,6 +142,6 @@ async def test_one_key_needs_no_list(net: FakeNet) -> None:
     assert net.stored[0][3]["KEYS"] == "o-17"
 
 
-def test_a_delay_that_may_mean_months_is_taken_with_a_warning():
-    with pytest.warns(UserWarning, match="'1M' is read as minutes"):
-        assert seconds_of("1M") == 60
+def test_a_delay_that_may_mean_months_is_refused():
+    with pytest.raises(UnsupportedDelay, match=r"delay = '1M'.* months"):
+        seconds_of("1M")

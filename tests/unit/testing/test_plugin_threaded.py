@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from broker_trio.client.admin.problems import NoSuchGroup
 from broker_trio.client.errors import NoAnswer
 from broker_trio.model.errors import StoreFailed
 from broker_trio.remoting.client import Unreachable
@@ -88,8 +89,8 @@ def test_every_fault_is_a_plain_call(rocketmq_threaded: ThreadedRocketMQ) -> Non
     asyncio.run(main())
     found = [message.body for message in rocketmq.messages("orders", broker="broker-a")]
     assert found[:3] == [b"twice", b"twice", b"slow"]  # the fourth may have arrived
-    with pytest.warns(UserWarning, match="nobody"):
-        assert rocketmq.dead_letters("nobody") == []
+    with pytest.raises(NoSuchGroup, match="nobody"):
+        rocketmq.dead_letters("nobody")
 
 
 def test_raw_frames_are_answered(rocketmq_threaded: ThreadedRocketMQ) -> None:

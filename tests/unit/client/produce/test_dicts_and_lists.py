@@ -8,7 +8,7 @@ import anyio.to_thread
 import pytest
 from pydantic import BaseModel, Field
 
-from broker_trio import Client, Json, Message
+from broker_trio import Client, InvalidArgument, Json, Message
 from broker_trio.client.blocking import BlockingClient, connect
 from broker_trio.worker import Worker
 
@@ -105,8 +105,8 @@ async def test_a_handler_gets_the_dict_or_list_that_was_sent(rocketmq_simulated)
     ] == bodies
 
 
-async def test_a_dict_in_place_of_a_batch_warns_that_only_its_keys_are_sent(rocketmq_simulated):
+async def test_a_dict_in_place_of_a_batch_is_refused(rocketmq_simulated):
     async with rocketmq_simulated.connect() as mq:
-        with pytest.warns(UserWarning, match=r"only its keys are sent: use send\(\)"):
+        with pytest.raises(InvalidArgument, match=r"\{'id': 1\} is of type dict.* use send\(\)"):
             await mq.send_batch("orders", {"id": 1})
-    assert [message.body for message in rocketmq_simulated.messages("orders")] == [b"id"]
+    assert rocketmq_simulated.messages("orders") == []

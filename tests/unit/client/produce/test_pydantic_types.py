@@ -70,12 +70,14 @@ def test_a_body_without_its_discriminator_is_refused(kind):
         decode_as_handler(kind, b'{"iban":"x"}')
 
 
-def test_a_discriminator_that_a_member_lacks_is_ignored_with_a_warning():
-    kind = Annotated[Card | Deleted, Field(discriminator="type")]
-    with pytest.warns(UserWarning, match=r"is ignored: .*'Deleted' needs a discriminator field"):
-        assert decode_as_handler(kind, b'{"id":1}') == Deleted(id=1)
-    with pytest.warns(UserWarning, match="is ignored"):
-        assert decode_as_handler(kind | Sepa, b'{"id":1}') == Deleted(id=1)
+WithoutDiscriminator = Annotated[Card | Deleted, Field(discriminator="type")]
+
+
+@pytest.mark.parametrize("kind", [WithoutDiscriminator, WithoutDiscriminator | Sepa])
+@pytest.mark.parametrize("declare", [Json, Msgpack, lambda kind: decode_as_handler(kind, b"{}")])
+def test_a_discriminator_that_a_member_lacks_is_refused_at_the_declaration(kind, declare):
+    with pytest.raises(InvalidArgument, match=r"'Deleted' needs a discriminator field.*correct or"):
+        declare(kind)
 
 
 class Unknown:
