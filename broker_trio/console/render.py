@@ -2,6 +2,7 @@
 
 import shlex
 from datetime import datetime
+from functools import partial
 from typing import Final
 from urllib.parse import quote, urlencode
 
@@ -9,6 +10,7 @@ import jinja2
 
 from broker_trio import __version__
 from broker_trio.model.parse.sizes import bytes_text
+from broker_trio.model.plurals import counted
 from broker_trio.ops.text import age_text, now_ms, span_text, time_text
 
 
@@ -26,10 +28,6 @@ def number(value: float | None) -> str:
     return f"{value:.1f}" if type(value) is float and 0 < value < 100 else f"{value:,.0f}"
 
 
-def counted(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
-
-
 TEMPLATES: Final = jinja2.Environment(
     loader=jinja2.PackageLoader("broker_trio.console"),
     autoescape=True,
@@ -43,7 +41,7 @@ TEMPLATES.globals.update(
 )
 TEMPLATES.filters.update(
     number=number,
-    counted=counted,
+    counted=partial(counted, thousands_separator=","),
     quoted=shlex.quote,
     size=bytes_text,
     time=time_text,

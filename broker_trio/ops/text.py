@@ -62,11 +62,6 @@ def span_text(seconds: float) -> str:
     return f"{whole} s"
 
 
-def counted(number: int, noun: str) -> str:
-    """Write a count, as in `1 message`, `2 messages`."""
-    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
-
-
 def one_line(text: str) -> str:
     """Replace unprintable characters with spaces, so a peer's text cannot control a terminal."""
     if text.isprintable():

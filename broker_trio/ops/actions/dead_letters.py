@@ -14,8 +14,9 @@ from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.dead_letters import DeadGroup, cause_of, classify_cause, origin_topic
 from broker_trio.client.causes import mask_cause
 from broker_trio.model.message import MessageExt
+from broker_trio.model.plurals import counted
 from broker_trio.ops.errors import Failure, after_partial_work
-from broker_trio.ops.text import counted, span_text
+from broker_trio.ops.text import span_text
 from broker_trio.ops.views.messages import message_to_json
 
 

@@ -11,6 +11,7 @@ import math
 from dataclasses import asdict, dataclass
 from typing import Any
 
+from broker_trio.model.plurals import counted
 from broker_trio.ops.capacity.report import (
     PairCapacity,
     describe_findings,
@@ -94,7 +95,7 @@ def describe_proxy(result: ProxyCapacity, p99_ms_max: float) -> list[str]:
     sizing = result.sizing
     if sizing is None:
         return [f"{name}: {'no rate passed' if has_steps else 'not measured'}", *findings]
-    needed = f"{sizing.workers_needed} worker{'s' * (sizing.workers_needed > 1)}"
+    needed = counted(sizing.workers_needed, "worker")
     cost = f"  a send, its receive and its ack took {sizing.cpu_us_per_message:,} µs of CPU time"
     if sizing.is_extrapolated:
         needed = f"about {needed}"

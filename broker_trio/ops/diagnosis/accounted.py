@@ -15,10 +15,11 @@ from typing import Final, Literal
 
 from broker_trio.client.admin.problems import listed
 from broker_trio.model.names import is_retry
+from broker_trio.model.plurals import counted
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.diagnosis.causes import GroupCause, command, queue_text, some
 from broker_trio.ops.diagnosis.facts import GroupFacts
-from broker_trio.ops.text import age_text, counted, span_text
+from broker_trio.ops.text import age_text, span_text
 
 RECENT_MS: Final = 3_600_000  # an older loss or dead letter weighs less
 # From this share of the handled messages on, even old dead letters are a failure.

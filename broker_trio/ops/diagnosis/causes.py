@@ -8,8 +8,8 @@ import shlex
 from collections.abc import Iterable
 from typing import Any, Final, Literal, NamedTuple
 
+from broker_trio.model.plurals import counted
 from broker_trio.model.route import MessageQueue
-from broker_trio.ops.text import counted
 from broker_trio.ops.views.balances import balance_to_json
 from broker_trio.wire.balance import Balance
 

@@ -27,6 +27,7 @@ from broker_trio.client.routes.nameservers import read_queues
 from broker_trio.model.addresses import host_of
 from broker_trio.model.group import is_paused
 from broker_trio.model.names import is_retry, retry_topic
+from broker_trio.model.plurals import counted
 from broker_trio.model.subscription import SQL92
 from broker_trio.ops.diagnosis.accounted import (
     damaged_messages,
@@ -58,7 +59,7 @@ from broker_trio.ops.diagnosis.stalls import (
     stuck_queues,
     too_slow,
 )
-from broker_trio.ops.text import age_text, counted
+from broker_trio.ops.text import age_text
 from broker_trio.ops.views.balances import shown_balances
 from broker_trio.wire.access.reports import WouldBeDenial
 

@@ -15,10 +15,11 @@ from typing import Final, Literal
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.admin.problems import listed
 from broker_trio.model.lite import is_lite_parent
+from broker_trio.model.plurals import counted
 from broker_trio.ops.diagnosis.accounted import level_of_loss
 from broker_trio.ops.diagnosis.causes import GroupCause, command, some
 from broker_trio.ops.diagnosis.facts import GroupFacts, LiteFacts, LiteSample
-from broker_trio.ops.text import age_text, counted, span_text
+from broker_trio.ops.text import age_text, span_text
 from broker_trio.ops.views.lite import LiteTopicState, state_of, state_text
 from broker_trio.wire.bodies.heartbeat import CONSUME_POP
 

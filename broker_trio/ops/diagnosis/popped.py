@@ -11,11 +11,12 @@ level, a sentence, lines of evidence and the next command.
 
 from collections.abc import Iterator
 
+from broker_trio.model.plurals import counted
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.diagnosis.causes import GroupCause, command, queue_text, some
 from broker_trio.ops.diagnosis.facts import GroupFacts
 from broker_trio.ops.diagnosis.stalls import LATE_S
-from broker_trio.ops.text import counted, span_text
+from broker_trio.ops.text import span_text
 
 
 def popped_queues(facts: GroupFacts) -> Iterator[GroupCause]:

@@ -19,10 +19,11 @@ from typing import Final
 
 from broker_trio.client.admin.connections import Member
 from broker_trio.model.addresses import host_of
+from broker_trio.model.plurals import counted
 from broker_trio.model.route import MessageQueue
 from broker_trio.ops.diagnosis.causes import BlockingMessage, GroupCause, command, queue_text, some
 from broker_trio.ops.diagnosis.facts import CHECKPOINT_FACTOR, GroupFacts
-from broker_trio.ops.text import counted, span_text
+from broker_trio.ops.text import span_text
 
 LATE_S: Final = 300.0  # the limit of the alert ConsumerLagAge
 ORDERED: Final = "PROP_CONSUMEORDERLY"  # Java reports every queue as locked, ordered or not

@@ -14,6 +14,8 @@ from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from typing import Final, Literal, NamedTuple
 
+from broker_trio.model.plurals import counted
+
 Level = Literal["ok", "info", "warn", "fail"]
 WEIGHT: Final[dict[Level, int]] = {"ok": 0, "info": 1, "warn": 2, "fail": 3}
 ROLL_CALL: Final = "broker"
@@ -47,14 +49,10 @@ class FindingCounts(NamedTuple):
     def text(self) -> str:
         """Write the counts, as in `9 ok, 1 warning, 2 failures`."""
         parts = [f"{self.ok} ok"]
-        parts += [_count(self.info, "note")] if self.info else []
-        parts += [_count(self.warn, "warning")] if self.warn else []
-        parts += [_count(self.fail, "failure")] if self.fail else []
+        parts += [counted(self.info, "note")] if self.info else []
+        parts += [counted(self.warn, "warning")] if self.warn else []
+        parts += [counted(self.fail, "failure")] if self.fail else []
         return ", ".join(parts)
-
-
-def _count(number: int, what: str) -> str:
-    return f"{number} {what}" if number == 1 else f"{number} {what}s"
 
 
 class ReportLine(NamedTuple):

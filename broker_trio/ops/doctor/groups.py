@@ -11,12 +11,13 @@ from typing import Final
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.errors import ClientError
+from broker_trio.model.plurals import counted
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget
 from broker_trio.ops.diagnosis.causes import Diagnosis, command
 from broker_trio.ops.diagnosis.diagnose import diagnose_worst
 from broker_trio.ops.doctor.findings import Finding
-from broker_trio.ops.text import counted, one_line
+from broker_trio.ops.text import one_line
 
 CHECK: Final = "consumer group"
 

@@ -25,13 +25,14 @@ from broker_trio.client.admin.loss.placement import (
     list_too_short,
 )
 from broker_trio.client.errors import ClientError
+from broker_trio.model.plurals import counted
 from broker_trio.model.route import Perm
 from broker_trio.model.settings.placement import BrokerRetention, retention_hours_of, retention_text
 from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.diagnosis.causes import command
 from broker_trio.ops.doctor.cluster_facts import BrokerSeen
 from broker_trio.ops.doctor.findings import Finding
-from broker_trio.ops.text import counted, one_line
+from broker_trio.ops.text import one_line
 
 CHECK: Final = "topic retention"
 LETTERS_READ_MAX: Final = 256  # of one group on one broker, the oldest waiting ones

@@ -12,9 +12,10 @@ from typing import Final
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.client.errors import ClientError
+from broker_trio.model.plurals import counted
 from broker_trio.ops.diagnosis.causes import command
 from broker_trio.ops.doctor.findings import Finding
-from broker_trio.ops.text import counted, one_line, span_text
+from broker_trio.ops.text import one_line, span_text
 from broker_trio.wire.headers.transaction import UndecidedTransaction, UndecidedTransactions
 
 CHECK: Final = "transactions"

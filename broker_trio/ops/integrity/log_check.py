@@ -13,8 +13,9 @@ from typing import Final, Literal, Protocol, final
 
 import msgspec
 
+from broker_trio.model.plurals import counted
 from broker_trio.ops.errors import Failure
-from broker_trio.ops.integrity.texts import count_text, describe_amount
+from broker_trio.ops.integrity.texts import describe_amount
 from broker_trio.store.checksums.chunks import LogChunk
 from broker_trio.store.checksums.pages import PAGE_SPAN
 from broker_trio.store.entry import Entry
@@ -63,7 +64,7 @@ class DirectoryResult(msgspec.Struct, kw_only=True):
             amount = f"more than {amount}"
         elif any(finding.path.startswith("consumequeue/") for finding in self.damaged):
             amount = f"at least {amount}"  # Only the queues name the messages of a missing segment.
-        findings = count_text(self.damaged_count, "finding")
+        findings = counted(self.damaged_count, "finding")
         text = f"the {self.kind} has {findings} of damage, with {amount}"
         if self.kind == "backup":
             return Failure(text, "take a new backup if the broker still has its store")

@@ -4,15 +4,12 @@ from collections.abc import Sequence
 from typing import Final
 
 from broker_trio.model.parse.sizes import size_text
+from broker_trio.model.plurals import counted
 from broker_trio.ops.text import age_text, one_line, time_text
 from broker_trio.wire.integrity import DamageFinding, IntegrityReport
 
 RUNS_SHOWN_MAX: Final = 20
 NOT_REPORTED: Final = "no report"
-
-
-def count_text(count: int, noun: str) -> str:
-    return f"1 {noun}" if count == 1 else f"{count} {noun}s"
 
 
 def list_facts(report: IntegrityReport) -> list[str]:
@@ -30,10 +27,10 @@ def list_facts(report: IntegrityReport) -> list[str]:
         facts.append(f"damage in up to {describe_amount(report.damaged)}, with one copy at most")
     if report.lost_count:
         age = age_text(report.lost_ms, now_ms)
-        facts.append(f"{count_text(report.lost_count, 'message')} lost, last {age}")
+        facts.append(f"{counted(report.lost_count, 'message')} lost, last {age}")
     if report.repaired_count:
         age = age_text(report.repaired_ms, now_ms)
-        facts.append(f"{count_text(report.repaired_count, 'repair')}, last {age}")
+        facts.append(f"{counted(report.repaired_count, 'repair')}, last {age}")
     if report.behind_bytes:
         facts.append(f"only the other replica has the oldest {size_text(report.behind_bytes)}")
     return facts
@@ -47,7 +44,7 @@ def describe_amount(findings: Sequence[DamageFinding]) -> str:
     """Return how many messages these findings affect."""
     count = sum(finding.message_count for finding in findings)
     unnamed_bytes = sum(finding.unnamed_bytes for finding in findings)
-    parts = [count_text(count, "message")] if count else []
+    parts = [counted(count, "message")] if count else []
     if unnamed_bytes:
         parts.append(f"{size_text(unnamed_bytes)} of unknown messages")
     return " and ".join(parts) or "0 known messages"
@@ -68,7 +65,7 @@ def list_finding_lines(finding: DamageFinding) -> list[str]:
             offsets = f"offsets {run.first_offset} to {run.first_offset + run.count - 1}"
         lines.append(f"  topic {run.topic}, queue {run.queue_id}, {offsets}")
     if more := finding.message_count - sum(run.count for run in shown):
-        lines.append(f"  and {count_text(more, 'more message')}; --json lists more")
+        lines.append(f"  and {counted(more, 'more message')}; --json lists more")
     if finding.unnamed_bytes:
         lines.append(f"  {size_text(finding.unnamed_bytes)} of unknown messages")
     return [one_line(line) for line in lines]

@@ -16,12 +16,12 @@ import msgspec
 
 from broker_trio.client.admin.cluster import Cluster
 from broker_trio.model.parse.sizes import size_text
+from broker_trio.model.plurals import counted
 from broker_trio.model.route import MessageQueue
 from broker_trio.model.topic import TopicConfig
 from broker_trio.ops.backup.directory.listing import DirectoryBackups
 from broker_trio.ops.backup.reading import Backups, OtherCluster
 from broker_trio.ops.errors import Failure, SafetyRefusal
-from broker_trio.ops.integrity.texts import count_text
 from broker_trio.ops.replay import destination
 from broker_trio.ops.replay.copies import copy_message, fingerprint_message
 from broker_trio.ops.replay.groups import ReplayedGroups
@@ -65,7 +65,7 @@ class ReplayReport(msgspec.Struct, kw_only=True):
     def list_lines(self) -> list[str]:
         lines = [_describe_source(source) for source in self.sources]
         if self.undelivered:
-            held = ", ".join(count_text(count, kind) for kind, count in self.undelivered.items())
+            held = ", ".join(counted(count, kind) for kind, count in self.undelivered.items())
             lines.append(f"left out, as pending, cancelled or rolled back: {held}")
         lines += [f"warning: {warning}" for warning in self.warnings]
         if self.created_on:
@@ -75,9 +75,9 @@ class ReplayReport(msgspec.Struct, kw_only=True):
             verb = "get" if self.done else "would get"
             lines.append(f"groups that {verb} the messages: {', '.join(self.groups)}")
         for group, count in self.resumed.items():
-            lines.append(f"group {group} goes on behind {count_text(count, 'consumed message')}")
+            lines.append(f"group {group} goes on behind {counted(count, 'consumed message')}")
         verb = "sent" if self.done else "dry run: would send"
-        messages = count_text(self.sent if self.done else self.missing, "message")
+        messages = counted(self.sent if self.done else self.missing, "message")
         lines.append(
             f"{verb} {messages} ({size_text(self.missing_bytes)}) to {self.to_topic}, "
             f"which had {self.present:,} of the {self.found:,} already"
@@ -87,11 +87,11 @@ class ReplayReport(msgspec.Struct, kw_only=True):
 
 def _describe_source(source: SourceSurvey) -> str:
     text = f"{source.broker} of {source.cluster}, backed up at {time_text(source.backup_time_ms)}: "
-    text += count_text(source.found, "message")
+    text += counted(source.found, "message")
     if source.found:
         text += f" from {time_text(source.first_ms)} to {time_text(source.last_ms)}"
     if source.repeated:
-        text += f", without {count_text(source.repeated, 'duplicate')}"
+        text += f", without {counted(source.repeated, 'duplicate')}"
     return text
 
 
@@ -267,7 +267,7 @@ class _TopicReplay:
                 continue
             if broker not in running:
                 raise SafetyRefusal(
-                    f"{broker} has no master to take {count_text(source.found, 'message')}",
+                    f"{broker} has no master to take {counted(source.found, 'message')}",
                     "start it, or send them to another broker with --broker and --to-broker",
                 )
             destination.check_destination(configs[broker], broker, source)
@@ -317,6 +317,6 @@ def _list_holes(source: SourceSurvey, request: ReplayRequest) -> list[str]:
         size = size_text(source.missing_bytes)
         holes.append(f"retention deleted {size} of the log of {broker} between two backups")
     if source.lost:
-        records = count_text(source.lost, "damaged record")
+        records = counted(source.lost, "damaged record")
         holes.append(f"{broker} had given up {records} of this or an unknown topic")
     return holes

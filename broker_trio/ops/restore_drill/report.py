@@ -15,8 +15,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from broker_trio.metrics.catalogue import CATALOGUE
 from broker_trio.model.parse.files import read_limited
 from broker_trio.model.parse.sizes import size_text
+from broker_trio.model.plurals import counted
 from broker_trio.ops.errors import Failure
-from broker_trio.ops.integrity.texts import count_text
 from broker_trio.ops.restore_drill.read_back import LEFT_OUT_TEXTS
 from broker_trio.ops.text import span_text, time_text
 
@@ -52,12 +52,12 @@ class RestoreReport(msgspec.Struct, kw_only=True):
             lines.append(f"  data age   {span_text(self.data_age_s)}")
         if not self.passed:
             return lines
-        read = f"{count_text(self.messages, 'message')} of {count_text(self.topics, 'topic')}"
+        read = f"{counted(self.messages, 'message')} of {counted(self.topics, 'topic')}"
         if self.newest_message_ms:
             read += f", the newest from {time_text(self.newest_message_ms)}"
         lines.append(f"  read back  {read}")
         for cause, count in self.left_out.items():
-            lines.append(f"  not read   {count_text(count, 'record')} {LEFT_OUT_TEXTS[cause]}")
+            lines.append(f"  not read   {counted(count, 'record')} {LEFT_OUT_TEXTS[cause]}")
         lines.append(
             f"  took       {span_text(self.total_s)}: restore {span_text(self.restore_s)}, "
             f"start {span_text(self.start_s)}, read back {span_text(self.read_s)}"

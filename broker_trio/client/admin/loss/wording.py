@@ -7,6 +7,7 @@ from broker_trio.client.admin.problems import listed
 from broker_trio.model.deletion import Deletion, DeletionOfTopic
 from broker_trio.model.message import pending_text
 from broker_trio.model.names import DLQ_PREFIX, is_dlq
+from broker_trio.model.plurals import counted
 
 TOPICS_SHOWN_MAX: Final = 20
 
@@ -16,7 +17,7 @@ def describe_deletion(deletion: Deletion) -> list[str]:
     shown = deletion.topics[:TOPICS_SHOWN_MAX]
     lines = [describe_topic(one) for one in shown]
     if rest := deletion.messages - sum(one.messages for one in shown):
-        lines.append(f"{_count(rest, 'message')} of further topics, which --json lists")
+        lines.append(f"{counted(rest, 'message')} of further topics, which --json lists")
     if deletion.pending:
         lines.append(f"not delivered yet: {pending_text(deletion.pending)}")
     return lines + describe_new_groups(deletion)
@@ -34,7 +35,7 @@ def describe_new_groups(deletion: Deletion) -> list[str]:
 
 
 def describe_topic(one: DeletionOfTopic) -> str:
-    messages = f"{_count(one.messages, 'message')} of {one.topic}"
+    messages = f"{counted(one.messages, 'message')} of {one.topic}"
     unclaimed = f"{one.unclaimed} messages of {one.topic} wait for a lite subscriber"
     waiting = [
         f"{group} has not consumed {count}" for group, count in one.unread_by.items() if count
@@ -51,8 +52,4 @@ def describe_topic(one: DeletionOfTopic) -> str:
     if not one.dead_letters:
         return f"{messages}, sent back or dismissed"
     group = one.topic.removeprefix(DLQ_PREFIX)
-    return f"{_count(one.dead_letters, 'dead letter')} of group {group} ({one.topic})"
-
-
-def _count(number: int, noun: str) -> str:
-    return f"{number} {noun}{'' if number == 1 else 's'}"
+    return f"{counted(one.dead_letters, 'dead letter')} of group {group} ({one.topic})"
