@@ -12,7 +12,7 @@ import msgspec
 
 from broker_trio.client.admin.asking import Asked, ask_each, left_alone
 from broker_trio.client.admin.brokers import Brokers
-from broker_trio.client.admin.guard import Loss, must_count, refuse
+from broker_trio.client.admin.guard import Loss, find_confirmed_loss, must_count, refuse
 from broker_trio.client.admin.loss.pending import PendingCounts
 from broker_trio.client.admin.offsets import Offsets, count_waiting
 from broker_trio.client.admin.problems import NoSuchGroup
@@ -318,7 +318,7 @@ class Groups:
                 loss.with_uncounted(before.problems),
                 f"{loss.messages} messages wait for group {group}, which would no longer be "
                 "allowed to read",
-                confirmed=accept_loss,
+                confirmed=find_confirmed_loss(accept_loss),
             )
         stored = {name: _drop_markers(config) for name, config in after.items()}
         if dry_run:
@@ -370,7 +370,11 @@ class Groups:
                 group, {name: masters[name] for name in names}
             )
             held = f"{loss.messages} messages wait for group {group}"
-            refuse(loss.with_uncounted(found.problems), held, confirmed=accept_loss)
+            refuse(
+                loss.with_uncounted(found.problems),
+                held,
+                confirmed=find_confirmed_loss(accept_loss),
+            )
         if dry_run:
             return names
         header = DeleteSubscriptionGroupRequestHeader(group_name=group, clean_offset=offsets)
@@ -426,7 +430,11 @@ class Groups:
             if not any(topic in topics for topics in consumed.answers.values()):
                 loss = Loss(uncounted=loss.uncounted)
             held = f"{loss.messages} messages of {topic} wait for group {group}"
-            refuse(loss.with_uncounted(consumed.problems), held, confirmed=accept_loss)
+            refuse(
+                loss.with_uncounted(consumed.problems),
+                held,
+                confirmed=find_confirmed_loss(accept_loss),
+            )
         header = UpdateGroupForbiddenRequestHeader(
             group=group, topic=topic, readable=None if dry_run else readable
         )

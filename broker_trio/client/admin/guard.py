@@ -125,16 +125,21 @@ def must_count(accept_loss: bool | Loss) -> bool:
     return isinstance(accept_loss, Loss) or not accept_loss
 
 
-def refuse(loss: Loss, held: str, instead: str = "", *, confirmed: bool | Loss = False) -> None:
-    """Raises `LossRefused` if anything would be lost, or more than was `confirmed`.
+def find_confirmed_loss(accept_loss: bool | Loss) -> Loss | None:
+    """Return the counted loss that the caller has seen and confirmed, if this argument is one."""
+    return accept_loss if isinstance(accept_loss, Loss) else None
 
-    `confirmed` is the change's `accept_loss`. `instead` suggests a change without loss.
+
+def refuse(loss: Loss, held: str, instead: str = "", *, confirmed: Loss | None = None) -> None:
+    """Raise `LossRefused` if anything would be lost, or more than the `confirmed` loss.
+
+    Call it only if the change `must_count`. `instead` suggests a change without loss.
     """
     if isinstance(confirmed, Loss):
         if loss.exceeds(confirmed):
             cause = NOT_COUNTED if loss.uncounted else MORE_THAN_CONFIRMED
             raise LossRefused(f"{cause}: {loss.text(held)}", loss)
-    elif not (confirmed or loss.is_nothing):
+    elif not loss.is_nothing:
         text = loss.text(held)
         raise LossRefused(f"{text}; {instead}" if instead else text, loss)
 

@@ -21,7 +21,7 @@ from typing import Final, Literal, NamedTuple, final
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers, find_headless
-from broker_trio.client.admin.guard import Loss, must_count, refuse
+from broker_trio.client.admin.guard import Loss, find_confirmed_loss, must_count, refuse
 from broker_trio.client.admin.lite.pages import LitePage
 from broker_trio.client.admin.problems import BadPlace, NoSuchBroker, reasons
 from broker_trio.client.arguments import with_plain_arguments
@@ -413,7 +413,7 @@ class Offsets:
         if must_count(accept_loss):
             loss = await self._passed(source, target, topic)
             held = f"group {target} would skip {loss.messages} messages"
-            refuse(loss, held, confirmed=accept_loss)
+            refuse(loss, held, confirmed=find_confirmed_loss(accept_loss))
         header = CloneGroupOffsetRequestHeader(
             src_group=source, dest_group=target, topic=topic or None
         )
@@ -438,7 +438,7 @@ class Offsets:
         if must_count(accept_loss):
             loss = await count_waiting(self, self._brokers, group, topic)
             held = f"{loss.messages} messages of {topic} wait for group {group}"
-            refuse(loss, held, confirmed=accept_loss)
+            refuse(loss, held, confirmed=find_confirmed_loss(accept_loss))
         if dry_run:
             return list(masters)
         header = ForgetConsumerOffsetRequestHeader(group=group, topic=topic)

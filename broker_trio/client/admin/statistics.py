@@ -13,7 +13,7 @@ from typing import NamedTuple, final
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers
-from broker_trio.client.admin.guard import Loss, must_count, refuse
+from broker_trio.client.admin.guard import Loss, find_confirmed_loss, must_count, refuse
 from broker_trio.client.admin.loss.moved_keys import MovedKeys
 from broker_trio.client.arguments import with_plain_arguments
 from broker_trio.client.errors import BrokerRefused
@@ -152,7 +152,7 @@ class Statistics:
             moved = MovedKeys(self._calls, self._nameservers, self._brokers)
             topics = await moved.list_drained_topics(broker_name, is_undone=writable)
             loss = await moved.count(topics, waits=not dry_run)
-            refuse(loss, "", confirmed=accept_loss)
+            refuse(loss, "", confirmed=find_confirmed_loss(accept_loss))
         if dry_run:
             return {}
 

@@ -16,7 +16,7 @@ import msgspec
 
 from broker_trio.client.admin.asking import Asked, ask_each, left_alone
 from broker_trio.client.admin.brokers import Brokers, headless
-from broker_trio.client.admin.guard import Loss, must_count, refuse
+from broker_trio.client.admin.guard import Loss, find_confirmed_loss, must_count, refuse
 from broker_trio.client.admin.loss.counting import QueueCounter, ask_groups_of
 from broker_trio.client.admin.loss.moved_keys import MovedKeys
 from broker_trio.client.admin.loss.pending import PendingCounts
@@ -444,12 +444,16 @@ class Topics:
             present = await self._present(route, topic)
             loss = await self._losses.whole(topic, found, present.answers)
             held = f"topic {topic} holds {loss.messages} messages, which would be lost"
-            refuse(loss.with_uncounted(present.problems), held, confirmed=accept_loss)
+            refuse(
+                loss.with_uncounted(present.problems),
+                held,
+                confirmed=find_confirmed_loss(accept_loss),
+            )
             # Close the topic for writing and count again, so that no message arrives unnoticed
             # before the deletion.
             if not dry_run:
                 changer = self._changer(topic, found, present)
-                await changer.close(accept_loss)
+                await changer.close(find_confirmed_loss(accept_loss))
                 closing = changer.describe_closing(present.answers)
         if dry_run:
             return sorted(found)

@@ -25,6 +25,7 @@ from broker_trio.client.admin.guard import (
     Loss,
     closed_queues,
     expires_sooner,
+    find_confirmed_loss,
     hidden_queues,
     must_count,
     refuse,
@@ -118,6 +119,7 @@ class TopicChanger:
         topic that cannot be changed now. They fail only a change whose loss must be counted.
         `everywhere` has the topic on all its brokers, also on those that stay as they are.
         """
+        confirmed = find_confirmed_loss(accept_loss)
         had = self._before.answers
         pairs = {
             name: (had[name], _apply_attributes(had[name], config, attributes))
@@ -128,7 +130,7 @@ class TopicChanger:
             moved = Loss()
             if await self._moved_keys.would_move(self._topic, everywhere, after):
                 moved = await self._moved_keys.count([self._topic], waits=not dry_run)
-            await self._check(pairs, moved, accept_loss, {**left_out, **self._before.problems})
+            await self._check(pairs, moved, confirmed, {**left_out, **self._before.problems})
         if dry_run:
             return Asked(dict(after), self._before.problems).some()
         closed = {name: ids for name, pair in pairs.items() if (ids := closed_queues(*pair))}
@@ -141,7 +143,7 @@ class TopicChanger:
         asked = await self._put(after, attributes, _plan_queues(after) if is_new else None)
         if must_count(accept_loss):
             await self._undo_if_messages_arrived(
-                {name: ids for name, ids in closed.items() if name in asked.answers}, accept_loss
+                {name: ids for name, ids in closed.items() if name in asked.answers}, confirmed
             )
         problems = {**self._before.problems, **asked.problems}
         return Asked(asked.answers, problems).done(self.describe_closing(closed))
@@ -159,7 +161,7 @@ class TopicChanger:
         undo = " && ".join(commands)
         return f"queues were closed for writing first; to undo that: {undo}" if undo else ""
 
-    async def close(self, confirmed: bool | Loss) -> None:
+    async def close(self, confirmed: Loss | None) -> None:
         """Take the write permission away from a topic that is empty, or whose loss is confirmed.
 
         Raises `LossRefused` if the topic has more messages, or the problem of a broker that failed.
@@ -183,7 +185,7 @@ class TopicChanger:
         self,
         pairs: Mapping[str, tuple[TopicConfig, TopicConfig]],
         moved: Loss,
-        confirmed: bool | Loss,
+        confirmed: Loss | None,
         uncounted: Mapping[str, ClientError],
     ) -> None:
         """Raise `LossRefused` if the change would lose stored messages, or hide future ones.
@@ -216,14 +218,14 @@ class TopicChanger:
         refuse(loss, held, instead, confirmed=confirmed)
 
     async def _undo_if_messages_arrived(
-        self, closed: Mapping[str, range], confirmed: bool | Loss
+        self, closed: Mapping[str, range], confirmed: Loss | None
     ) -> None:
         """Count closed queues again. With further messages in them, undo and raise `LossRefused`.
 
         The groups are not compared, because brokers report no offsets of hidden queues.
         """
         loss = await self._losses.of(self._topic, self._masters, closed)
-        planned = confirmed if isinstance(confirmed, Loss) else Loss()
+        planned = Loss() if confirmed is None else confirmed
         arrived = _count_all(loss) - _count_all(planned)
         if arrived > 0 or loss.uncounted:
             (await self._put({name: self._before.answers[name] for name in closed})).done()

@@ -3,7 +3,7 @@
 import pytest
 
 from broker_trio.client.admin import guard
-from broker_trio.client.admin.guard import Loss, LossRefused, refuse
+from broker_trio.client.admin.guard import Loss, LossRefused, must_count, refuse
 from broker_trio.model.lite import LITE_EXPIRATION
 from broker_trio.model.topic import TopicConfig
 
@@ -37,7 +37,8 @@ def test_confirmation_covers_only_what_was_counted(loss):
 
 def test_only_consent_to_any_loss_covers_a_broker_that_was_not_counted():
     loss = Loss(uncounted={"b": "down"})
-    refuse(loss, "", confirmed=True)
+    assert not must_count(accept_loss=True)
+    assert must_count(accept_loss=loss)
     with pytest.raises(LossRefused, match=guard.NOT_COUNTED):
         refuse(loss, "", confirmed=loss)
 
