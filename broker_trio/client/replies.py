@@ -71,9 +71,9 @@ class Reply:
 
 @dataclass(slots=True)
 class _OpenRequest:
-    """A request that waits. The other fields are its reply's, once `answered` is set."""
+    """A request that waits. The other fields are its reply's, once `replied` is set."""
 
-    answered: anyio.Event = field(default_factory=anyio.Event)
+    replied: anyio.Event = field(default_factory=anyio.Event)
     body: bytes = b""
     sys_flag: int = 0
     properties: Mapping[str, str] = field(default_factory=dict[str, str])
@@ -115,11 +115,11 @@ class Requester:
         try:
             receipt = await self._producer.send_request(topic, body, marks, self._register, **named)
             with anyio.CancelScope(deadline=deadline):
-                await waiting.answered.wait()
-            if not waiting.answered.is_set():
+                await waiting.replied.wait()
+            if not waiting.replied.is_set():
                 raise NoReply(topic, receipt.message_id, timeout_s)
         except ClientError:
-            if not waiting.answered.is_set():  # else only the receipt was lost
+            if not waiting.replied.is_set():  # else only the receipt was lost
                 raise
         finally:
             self._open.pop(key, None)
@@ -155,7 +155,7 @@ class Requester:
             waiting.body = command.body
             waiting.sys_flag = header.sys_flag
             waiting.properties = properties
-            waiting.answered.set()
+            waiting.replied.set()
         return Command(ResponseCode.SUCCESS)
 
 

@@ -74,7 +74,7 @@ class Console:
         self.changes = PlannedChanges(nursery)
         self.pages = trio.CapacityLimiter(PAGES_AT_ONCE_MAX)
         self.readers = trio.CapacityLimiter(READERS_MAX)
-        self._answered = config.nameservers[0]
+        self._last_responder = config.nameservers[0]
         self._seen_ms: dict[str, int] = {}
 
     def target_of(self, session: ConsoleSession) -> ClusterTarget:
@@ -103,10 +103,12 @@ class Console:
         async with RemotingClient(connect) as client:
             credentials = self.target_of(session).identity.credentials()
             calls = Calls(client, timeout_s=timeout_s, credentials=credentials)
-            preferred_first = sorted(self.config.nameservers, key=lambda one: one != self._answered)
+            preferred_first = sorted(
+                self.config.nameservers, key=lambda one: one != self._last_responder
+            )
             nameservers = Nameservers(calls, preferred_first)
             yield Cluster(calls, nameservers)
-            self._answered = nameservers.answered
+            self._last_responder = nameservers.answered
 
     def missing_brokers(self, info: ClusterInfo) -> dict[str, str]:
         """The brokers without a master, and those that have gone: nameservers forget them."""

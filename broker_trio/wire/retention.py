@@ -116,7 +116,7 @@ class FreeingPlan(msgspec.Struct, frozen=True, kw_only=True):
     """A broker's response to PLAN_FREEING and FREE_SPACE, which `cluster free` sends.
 
     `keeps` has the holds. It is empty while the broker is still deleting segments (`is_freeing`).
-    `deletion` answers a PLAN_FREEING that has a `FreeingRequest`.
+    `deletion` is set in response to a PLAN_FREEING that has a `FreeingRequest`.
     `overdue` comes with the holds.
     """
 

@@ -83,7 +83,7 @@ class Watchdog:
 
         def pulse() -> None:
             limit_s = self._find_limit_s(self._list_messages())
-            self._tell_supervisor(limit_s)
+            self._notify_supervisor(limit_s)
             # Nobody else would ask for the stacks. This timer counts the CPU time of all threads,
             # which a suspended process does not use, and a healthy one not that fast.
             if has_timer:
@@ -104,11 +104,11 @@ class Watchdog:
         finally:
             ended.set()
             thread.join()
-            self._tell_supervisor(float("inf"))
+            self._notify_supervisor(float("inf"))
             if has_timer:
                 signal.setitimer(signal.ITIMER_VIRTUAL, 0)
 
-    def _tell_supervisor(self, limit_s: float) -> None:
+    def _notify_supervisor(self, limit_s: float) -> None:
         if self._report_fd is not None:
             with suppress(BrokenPipeError):  # the task that reports notices that, and stops
                 os.write(self._report_fd, b"%s%f\n" % (PULSE, limit_s))

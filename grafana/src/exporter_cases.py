@@ -1,7 +1,7 @@
 """Writes the promtool case of rocketmq-exporter's names, and the page that lists them.
 
 exporter.py defines recording rules that provide the metric names of Apache's rocketmq-exporter. The
-case feeds them `SERIES` and expects the values in `SAYS`. The names there are copied from Apache's
+case feeds them `SERIES` and expects the values in `EXPECTED`. The names there are copied from Apache's
 source instead of being imported, so that a misspelled name in exporter.py fails the test.
 
 promtool's series have a sample every 15 s: "70x20" stays at 70, and "0+30x20" grows by 30, which is
@@ -55,7 +55,7 @@ BUCKETS: Final = (
     "0.001", "0.01", "0.05", "0.1", "0.2", "0.5", "1.0", "2.0", "3.0", "4.0", "5.0", "10.0", "+Inf",
 )  # fmt: skip
 """As a broker writes them. The n-th class gets n sends in 15 s, 4n in a minute."""
-SAYS: Final = {
+EXPECTED: Final = {
     "rocketmq_broker_tps": 3, "rocketmq_broker_qps": 1, "rocketmq_broker_commitlog_diff": 5,
     "rocketmq_producer_count": 3, "rocketmq_producer_tps": 2, "rocketmq_producer_message_size": 20,
     "rocketmq_producer_offset": 70, "rocketmq_topic_retry_offset": 7, "rocketmq_topic_dlq_offset": 3,
@@ -99,7 +99,7 @@ def puts() -> list[tuple[str, str]]:
 def cases() -> list[str]:
     """The case of rules_test/compat_exporter.yml."""
     responses = [
-        ExpectedSamples(f"sum({name})", "4m", {"{}": value}) for name, value in SAYS.items()
+        ExpectedSamples(f"sum({name})", "4m", {"{}": value}) for name, value in EXPECTED.items()
     ]
     return [case("each name has its value", (*SERIES, *puts()), responses)]
 

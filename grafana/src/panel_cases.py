@@ -27,9 +27,9 @@ LIVES, ENDS, GONE = "1x12", "1x3 stale", "1x3 0x9"
 
 @dataclass(frozen=True)
 class PanelCase:
-    """Series at intervals of 15 s, and what the panel's query says of them after two minutes."""
+    """Series at intervals of 15 s, and what the panel's query returns for them after two minutes."""
 
-    says: str  # the test's name
+    name: str  # of the test
     board: str  # a dashboard's uid
     panel: str  # a panel's title
     series: Series
@@ -66,14 +66,14 @@ def pair(name: str, *, gone: tuple[int, ...] = (), lease: bool = True) -> Series
 
 
 def learner(name: str, *, is_ready: bool) -> Series:
-    """A third replica, and what its master (1) says of it."""
+    """A third replica, and what its master (1) reports of it."""
     ready = f"brokertrio_learner_ready{{{labels(name, 1)}}}"
     return (*broker(name, 3, "slave"), (ready, LIVES if is_ready else "0x12"))
 
 
-def overview(panel: str, says: str, series: Series, value: float) -> PanelCase:
+def overview(panel: str, name: str, series: Series, value: float) -> PanelCase:
     """Return a case for a single value on the overview dashboard."""
-    return PanelCase(says, "bt-overview", panel, series, (("{}", value),))
+    return PanelCase(name, "bt-overview", panel, series, (("{}", value),))
 
 
 def groups(metric: str, a1: str, a2: str, b1: str) -> Series:
@@ -89,10 +89,10 @@ def groups(metric: str, a1: str, a2: str, b1: str) -> Series:
     )
 
 
-def lag(panel: str, says: str, series: Series, value: float, **more: Any) -> PanelCase:
+def lag(panel: str, name: str, series: Series, value: float, **more: Any) -> PanelCase:
     """Return a case for the value of group `g` on the dashboard of topics and groups."""
     return PanelCase(
-        says, "bt-lag", panel, series, (('{consumer_group="g",topic="t"}', value),), **more
+        name, "bt-lag", panel, series, (('{consumer_group="g",topic="t"}', value),), **more
     )
 
 
@@ -190,4 +190,4 @@ def cases(boards: Iterable[Dashboard]) -> Iterator[str]:
     found = {board.uid: board.to_json() for board in boards}
     for one in CASES:
         response = ExpectedSamples(asked(found[one.board], one), AT, dict(one.expected))
-        yield case(f"{one.panel}: {one.says}", one.series, [response])
+        yield case(f"{one.panel}: {one.name}", one.series, [response])

@@ -125,7 +125,7 @@ def _attribute_changes(present: Mapping[str, str], wanted: Mapping[str, str]) ->
 
 
 # Requests to several masters give an `Asked`: their `answers` and their errors (`problems`), by
-# broker name. Its `some()` returns the answers, and raises only if all masters failed. Its `done()`
+# broker name. Its `some()` returns the results, and raises only if all masters failed. Its `done()`
 # raises if any failed. `with_plain_arguments` turns arguments such as enums into builtin values.
 @final
 @with_plain_arguments

@@ -102,7 +102,7 @@ class Hosts:
         )
 
 
-def clock_of(asked_ms: int, theirs_ms: int, answered_ms: int) -> ClockDifference:
+def clock_of(asked_ms: int, theirs_ms: int, responded_ms: int) -> ClockDifference:
     """Estimate the skew from our times of request and response, and the server's in between."""
-    middle = (asked_ms + answered_ms) // 2
-    return ClockDifference(theirs_ms - middle, (answered_ms - asked_ms + 1) // 2)
+    middle = (asked_ms + responded_ms) // 2
+    return ClockDifference(theirs_ms - middle, (responded_ms - asked_ms + 1) // 2)

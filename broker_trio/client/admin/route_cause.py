@@ -2,7 +2,7 @@
 
     asked of each nameserver              the topic's route, its brokers, its list of topics
                                           │
-    no nameserver answered ───────────────┤
+    no nameserver responded ──────────────┤
     no broker at all is registered ───────┤
     unknown to n of n nameservers ────────┤   the first cause that applies, from top to bottom
     no write / read permission ───────────┤
@@ -67,23 +67,23 @@ class Why(NamedTuple):
 
 def explain(topic: str, want: Want, heard: list[Heard]) -> Why:
     """The first cause that the nameservers' responses show."""
-    answered = [each for each in heard if not each.error]
-    if not answered:
+    responded = [each for each in heard if not each.error]
+    if not responded:
         errors = "; ".join(each.error for each in heard)
         return Why("no nameserver", f"no nameserver responded: {errors}", "broker-trio doctor")
-    routes = [each.route for each in answered if each.route is not None]
-    if not any(each.brokers for each in answered):
-        where = _join_names([each.address for each in answered])
+    routes = [each.route for each in responded if each.route is not None]
+    if not any(each.brokers for each in responded):
+        where = _join_names([each.address for each in responded])
         return Why("no broker", f"no broker is registered at {where}", "broker-trio doctor")
     if not routes:
-        return _explain_unknown_topic(topic, want, heard, answered)
+        return _explain_unknown_topic(topic, want, heard, responded)
     return _explain_unusable_routes(topic, want, routes)
 
 
 def _explain_unknown_topic(
-    topic: str, want: Want, heard: list[Heard], answered: list[Heard]
+    topic: str, want: Want, heard: list[Heard], responded: list[Heard]
 ) -> Why:
-    listed = [each.address for each in answered if each.listed]
+    listed = [each.address for each in responded if each.listed]
     if listed:
         return Why(
             "broker gone",
@@ -91,12 +91,12 @@ def _explain_unknown_topic(
             f"the topic is in the list of {_join_names(listed)}",
             "broker-trio cluster list",
         )
-    text = f"topic unknown to {len(answered)} of {len(heard)} nameservers"
+    text = f"topic unknown to {len(responded)} of {len(heard)} nameservers"
     silent = [each.error for each in heard if each.error]
     if silent:
         text += f"; no response from the others: {'; '.join(silent)}"
     # Nameservers may lack the topics of a broker that has no master, as after a restore.
-    without_master = sorted({name for each in answered for name in each.without_master})
+    without_master = sorted({name for each in responded for name in each.without_master})
     if without_master:
         text += f"; it may be on a broker that has no master: {_join_names(without_master)}"
         advice = f"broker-trio pair status {shlex.quote(without_master[0])}"

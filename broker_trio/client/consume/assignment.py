@@ -49,7 +49,7 @@ class Assignment:
         self._first: dict[str, frozenset[MessageQueue]] = {}
         # Topics without a route. The value is True if the lookup failed with `NoRoute`.
         self._missing: dict[str, bool] = {}
-        self._silent = False  # whether no nameserver answered the last request
+        self._silent = False  # whether no nameserver responded to the last request
         self._disagreement: str | None = None  # How the members' subscriptions differ, if they do.
 
     def is_late(self, queue: MessageQueue) -> bool:

@@ -1,4 +1,4 @@
-"""Holds a client's subscriptions by consumer group, and answers the brokers' requests about them.
+"""Holds a client's subscriptions by consumer group, and serves the brokers' requests about them.
 
     NOTIFY_CONSUMER_IDS_CHANGED      members joined or left: share the queues anew
     RESET_CONSUMER_CLIENT_OFFSET     an operator reset the group: go on at the new offsets

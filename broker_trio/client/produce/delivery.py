@@ -156,7 +156,7 @@ def _is_away(error: ClientError) -> bool:
     return error.retriable or error.unknown
 
 
-def _add_whole_wait(error: ClientError, timeout_s: float) -> None:
+def _add_total_wait(error: ClientError, timeout_s: float) -> None:
     """Append "gave up after N s" to an error, only once even if several sends share it."""
     error.args = (f"{str(error).partition(GAVE_UP)[0]}{GAVE_UP}{timeout_s:.3g} s",)
 
@@ -482,5 +482,5 @@ class Deliveries:
             if error is not raised:
                 raised.add_note(f"attempt {number}: {error}")
         if failed.count and self._now() >= deadline:
-            _add_whole_wait(raised, timeout_s)
+            _add_total_wait(raised, timeout_s)
         return raised

@@ -215,7 +215,7 @@ class Producer:
             async def carry(
                 address: str, queue: MessageQueue, within_s: float, _attempt: int, _is_repeat: bool
             ) -> None:
-                await self._session.calls.tell(
+                await self._session.calls.send_one_way(
                     address,
                     _SEND,
                     self._make_header(queue, message.properties, message.sys_flag),

@@ -19,7 +19,7 @@ from broker_trio.wire.sends.reply import LATE_CODES
 INCOMPLETE: Final = frozenset(LATE_CODES.values())
 """The codes of a write that the broker stored, but not as durably as it is configured for."""
 STORED: Final = INCOMPLETE | {ResponseCode.SUCCESS}
-"""The codes with which a broker answers the send of a message that it stored."""
+"""The codes with which a broker responds to the send of a message that it stored."""
 
 
 class Durability(StrEnum):

@@ -301,7 +301,9 @@ class ClientTransactions:
                 if isinstance(verdict, bool):
                     await self._decide(address, header, commit=verdict)
                 elif verdict is None:  # The header says "unknown", so that the check counts.
-                    await self._session.calls.tell(address, RequestCode.END_TRANSACTION, header)
+                    await self._session.calls.send_one_way(
+                        address, RequestCode.END_TRANSACTION, header
+                    )
                 else:
                     self._report(
                         header.msg_id,

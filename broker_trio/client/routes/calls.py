@@ -1,7 +1,7 @@
 """Sends typed requests to one address, and returns the response or raises a typed error.
 
 Producers, consumers and the admin client all send through `Calls`, which encodes and signs each
-request. `ask` waits for the response, and `tell` is one-way.
+request. `ask` waits for the response, and `send_one_way` does not.
 
 Our brokers and nameservers get requests in CBOR, Apache's in JSON. `RemotingClient.serialize_of`
 finds out which with a request that does nothing, so that no real request is ever sent twice for it.
@@ -153,7 +153,7 @@ class Calls:
             raise Unreachable(address, NO_NAMESERVER, sent=False)
         raise refusal_of(address, response, str(self.credentials or ""))
 
-    async def tell(
+    async def send_one_way(
         self,
         address: str,
         code: RequestCode,

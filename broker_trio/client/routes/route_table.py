@@ -93,7 +93,7 @@ class KnownRoutes:
         self._watchers: dict[str, list[Watcher]] = {}
         self._requests: dict[tuple[str, bool], _Request] = {}
         self.on_change: Callable[[], None] = lambda: None  # after any route changed
-        self._lost = False  # whether no nameserver answered the last request
+        self._lost = False  # whether no nameserver responded to the last request
         self._doubted_until = float("-inf")  # until then, nameservers may lack some brokers
         self._wake = anyio.Event()
 
@@ -124,7 +124,7 @@ class KnownRoutes:
     async def get_new(self, topic: str) -> TopicRouteData:
         """As `get`, but waits up to `NEW_TOPIC_S` for a topic that a message has just created.
 
-        The broker answers that message before it registers the topic at the nameservers.
+        The broker responds to that send before it registers the topic at the nameservers.
         """
         until = anyio.current_time() + NEW_TOPIC_S
         while True:

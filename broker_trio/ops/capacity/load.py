@@ -227,10 +227,10 @@ class PacedLoad:
         await stream.send(b"".join(map(self._encode_pull, range(QUEUES))))
         async with aclosing(receive_responses(stream)) as reads:
             async for responses in reads:
-                if pulls := b"".join(map(self._answer_pull, responses)):
+                if pulls := b"".join(map(self._make_next_pull, responses)):
                     await stream.send(pulls)
 
-    def _answer_pull(self, response: Command) -> bytes:
+    def _make_next_pull(self, response: Command) -> bytes:
         """Return the next pull of the response's queue."""
         if response.code in PULL_RESULTS:
             self._offsets[response.opaque] = int(response.ext["nextBeginOffset"])

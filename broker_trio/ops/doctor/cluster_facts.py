@@ -249,8 +249,8 @@ async def _fetch_recorded_pairs(
         table = await records_of(cluster.calls, address)
         return frozenset() if isinstance(table, str) else frozenset(table.records)
 
-    answering = {each.address: each.address for each in nameservers if not each.error}
-    asked = await ask_each(answering, one)
+    responding = {each.address: each.address for each in nameservers if not each.error}
+    asked = await ask_each(responding, one)
     return frozenset[str]().union(*asked.answers.values())
 
 

@@ -41,19 +41,19 @@ BEHIND_WARN: Final = 64 << 20  # Bytes of the log that the consume queues do not
 
 def judge(seen: ClusterSeen) -> list[Finding]:
     """Run all checks, and return their findings in the order of the report."""
-    answering = [each for each in seen.brokers if not each.error]
+    responding = [each for each in seen.brokers if not each.error]
     findings = [*nameservers(seen), *brokers(seen), *proxies(seen)]
     if len(seen.nameservers) > 1:
         findings += agreement(seen.nameservers)
-    findings += [*ways_back(answering), *addresses(seen), *masters(seen.brokers), *pairs(seen)]
-    findings += [*drained(seen), *subscriptions(answering), *ignored_attributes(seen)]
-    findings += [*clocks(seen), *disks(answering), *files(seen), *page_cache(answering)]
-    findings += judge_store_times(answering)
-    findings += judge_stores(answering)
-    findings += judge_loads(answering)
-    findings += native_modules(answering)
+    findings += [*ways_back(responding), *addresses(seen), *masters(seen.brokers), *pairs(seen)]
+    findings += [*drained(seen), *subscriptions(responding), *ignored_attributes(seen)]
+    findings += [*clocks(seen), *disks(responding), *files(seen), *page_cache(responding)]
+    findings += judge_store_times(responding)
+    findings += judge_stores(responding)
+    findings += judge_loads(responding)
+    findings += native_modules(responding)
     findings += certificates(seen)
-    return [*findings, *behind(answering), *versions(answering), *insecure(seen)]
+    return [*findings, *behind(responding), *versions(responding), *insecure(seen)]
 
 
 # -- responses ------------------------------------------------------------------------------------
@@ -67,7 +67,7 @@ def nameservers(seen: ClusterSeen) -> Iterator[Finding]:
             advice = f"on its host: systemctl status broker-trio-nameserver; ss -ltn | grep {port}"
             yield Finding("fail", "nameserver", each.address, f"no response: {each.error}", advice)
             continue
-        assert each.table is not None, "a nameserver that answered has a table"
+        assert each.table is not None, "a nameserver that responded has a table"
         topics = topics_text(len(each.table.topics), len(system_of(each.table)))
         count = f"{len(each.table.replicas)} brokers, {topics} topics"
         yield Finding("ok", "nameserver", each.address, count)

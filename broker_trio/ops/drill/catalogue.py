@@ -165,7 +165,7 @@ def _failover(fault: Do, *, hold_s: float) -> tuple[Step, ...]:
     return first, Step("promote", "slave"), *rest
 
 
-_LOOK: Final = "broker-trio pair status NAME shows which replicas respond and what to do next."
+_STATUS: Final = "broker-trio pair status NAME shows which replicas respond and what to do next."
 _PROMOTE: Final = "broker-trio promote NAME/ID --one-copy makes the other replica the master."
 
 DRILLS: Final = (
@@ -176,7 +176,7 @@ DRILLS: Final = (
         harm="sends to this pair fail for a few seconds, until the slave is promoted",
         revert="the old master is restarted and becomes the slave",
         steps=_failover("kill", hold_s=6), automatic="takeover",
-        rto_max_s=15, moved=True, hints=("A process has died.", _LOOK, _PROMOTE),
+        rto_max_s=15, moved=True, hints=("A process has died.", _STATUS, _PROMOTE),
     ),
     Drill(
         name="power_off",
@@ -186,7 +186,7 @@ DRILLS: Final = (
         revert="the host boots again (drill_poweron_command of the inventory, or by hand)",
         steps=_failover("poweroff", hold_s=10), automatic="takeover",
         rto_max_s=30, moved=True, needs_root=True,
-        hints=("A whole machine is down, not only a process.", _LOOK, _PROMOTE),
+        hints=("A whole machine is down, not only a process.", _STATUS, _PROMOTE),
     ),
     Drill(
         name="cut_pair",
@@ -196,7 +196,7 @@ DRILLS: Final = (
         revert="the host's firewall rules are removed",
         steps=_outage("cut", "slave", hold_s=15), automatic="degrade", learner=False,
         after_heal_max_s=30, reads=True, needs_root=True,
-        hints=("All servers are up.", "The two replicas cannot reach each other.", _LOOK),
+        hints=("All servers are up.", "The two replicas cannot reach each other.", _STATUS),
     ),
     Drill(
         name="isolate_master",
@@ -206,7 +206,7 @@ DRILLS: Final = (
         revert="the host's firewall rules are removed",
         steps=_failover("isolate", hold_s=10), automatic="takeover",
         rto_max_s=30, moved=True, needs_root=True,
-        hints=("No connection was closed.", _LOOK, _PROMOTE),
+        hints=("No connection was closed.", _STATUS, _PROMOTE),
     ),
     Drill(
         name="block_master",
@@ -216,7 +216,7 @@ DRILLS: Final = (
         revert="the host's firewall rules are removed",
         steps=_failover("shut", hold_s=10), automatic="takeover",
         rto_max_s=30, moved=True, needs_root=True,
-        hints=("All servers are up, and the nameservers hear the master.", _LOOK, _PROMOTE),
+        hints=("All servers are up, and the nameservers hear the master.", _STATUS, _PROMOTE),
     ),
     Drill(
         name="cut_from_nameservers",
@@ -230,7 +230,7 @@ DRILLS: Final = (
             Step("heal"), Step("whole"),
         ),
         automatic="handover", gap_max_s=10, errors_max=0, attempts=3, moved=True, needs_root=True,
-        hints=("All servers are up, and the replicas reach each other.", _LOOK),
+        hints=("All servers are up, and the replicas reach each other.", _STATUS),
     ),
     Drill(
         name="block_clients",
@@ -311,7 +311,7 @@ DRILLS: Final = (
         revert="the unit's I/O limit is removed",
         steps=_outage("slow", "slave", hold_s=20),
         after_heal_max_s=30, reads=True, needs_root=True,
-        hints=("Nothing is refused, but latency is high.", _LOOK),
+        hints=("Nothing is refused, but latency is high.", _STATUS),
     ),
     Drill(
         name="disk_hangs",
@@ -321,7 +321,7 @@ DRILLS: Final = (
         revert="the volume's file system is thawed",
         steps=_failover("hang", hold_s=8), automatic="takeover",
         rto_max_s=30, moved=True, needs_root=True,
-        hints=("Every process runs, and one waits for its disk.", _LOOK, _PROMOTE),
+        hints=("Every process runs, and one waits for its disk.", _STATUS, _PROMOTE),
     ),
     Drill(
         name="disk_read_only",
@@ -331,7 +331,7 @@ DRILLS: Final = (
         revert="the read-only mount is removed, and the old master is started",
         steps=_failover("readonly", hold_s=10), automatic="takeover",
         rto_max_s=15, moved=True, needs_root=True,
-        hints=("A broker cannot start: run broker-trio doctor --host there.", _LOOK, _PROMOTE),
+        hints=("A broker cannot start: run broker-trio doctor --host there.", _STATUS, _PROMOTE),
     ),
     Drill(
         name="corrupt_disk",
@@ -361,7 +361,7 @@ DRILLS: Final = (
         harm="sends to this pair fail until the slave is promoted and clients time out",
         revert="the process is resumed (SIGCONT)",
         steps=_failover("stall", hold_s=8), automatic="takeover",
-        rto_max_s=30, moved=True, hints=("Its port still accepts connections.", _LOOK, _PROMOTE),
+        rto_max_s=30, moved=True, hints=("Its port still accepts connections.", _STATUS, _PROMOTE),
     ),
     Drill(
         name="slave_behind",
@@ -396,7 +396,7 @@ DRILLS: Final = (
         harm="sends to this pair fail until the slave is promoted; then one copy for a minute",
         revert="the old master is restarted and becomes the slave",
         steps=_failover("kill", hold_s=60), automatic="takeover",
-        rto_max_s=15, moved=True, hints=("A process has died.", _LOOK, _PROMOTE),
+        rto_max_s=15, moved=True, hints=("A process has died.", _STATUS, _PROMOTE),
     ),
     Drill(
         name="wrong_key",

@@ -36,7 +36,7 @@ def page(
         drill=drill_of(run),
         outcome=outcome,
         setting=story.describe_setting(run),
-        story=story.tell_story(run, outcome),
+        story=story.write_story(run, outcome),
         figures=story.list_figures(outcome),
         origin=story.describe_origin(outcome),
         svg="" if series is None else Plot(series, outcome.shown_moments).svg(),

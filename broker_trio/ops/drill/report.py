@@ -27,7 +27,7 @@ from broker_trio.ops.drill.story import (
     list_events,
     list_figures,
     sort_checks,
-    tell_story,
+    write_story,
 )
 from broker_trio.ops.drill.verdict import DrillOutcome
 from broker_trio.ops.drill.wording import seconds_text
@@ -85,7 +85,7 @@ def fault_text(run: DrillRun) -> str:
 
 def summary(run: DrillRun, outcome: DrillOutcome) -> list[str]:
     """Lines for a terminal: the test, what happened, and the result."""
-    story = tell_story(run, outcome)
+    story = write_story(run, outcome)
     first, *rest = story.happened
     return [
         f"Test:           {story.test}",
@@ -110,7 +110,7 @@ def annotation(run: DrillRun, outcome: DrillOutcome) -> dict[str, Any]:
 
 def markdown(run: DrillRun, outcome: DrillOutcome, changes: Sequence[FigureChange]) -> str:
     """The report without its plot and settings, for a ticket or a wiki."""
-    story = tell_story(run, outcome)
+    story = write_story(run, outcome)
     blocks = [
         f"# {outcome.verdict.upper()}: {drill_of(run).title}",
         f"**Test:** {story.test}",

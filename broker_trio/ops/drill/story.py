@@ -66,7 +66,7 @@ class DrillEvent(NamedTuple):
     text: str
 
 
-def tell_story(run: DrillRun, outcome: DrillOutcome) -> Story:
+def write_story(run: DrillRun, outcome: DrillOutcome) -> Story:
     faults = ", then ".join(step_text(step, run) for step in drill_of(run).faults)
     test = f"{capitalize(faults)}, while a test client sends {run.rate:g} messages a second."
     if run.human:

@@ -223,7 +223,7 @@ class _TopicReplay:
             self._logs[broker] = log
             source = await survey_log(log, request, self._selection, self._show_progress)
             report.sources.append(source)
-            report.warnings += _list_holes(source, request)
+            report.warnings += _describe_missing(source, request)
             # In a bucket, each recovery of a broker begins a new lineage of backups.
             if log.entries[0].lineage != log.newest.lineage:
                 report.warnings.append(
@@ -307,16 +307,16 @@ class _TopicReplay:
         self._show_progress(f"sent {self._report.sent:,} of {self._report.missing:,} messages")
 
 
-def _list_holes(source: SourceSurvey, request: ReplayRequest) -> list[str]:
+def _describe_missing(source: SourceSurvey, request: ReplayRequest) -> list[str]:
     """Describe where the time range may have had messages that the backups lack."""
     broker = source.broker
-    holes = []
+    missing = []
     if source.log_begins_ms > request.since_ms:
-        holes.append(f"the backups of {broker} begin at {time_text(source.log_begins_ms)}")
+        missing.append(f"the backups of {broker} begin at {time_text(source.log_begins_ms)}")
     if source.missing_bytes:
         size = size_text(source.missing_bytes)
-        holes.append(f"retention deleted {size} of the log of {broker} between two backups")
+        missing.append(f"retention deleted {size} of the log of {broker} between two backups")
     if source.lost:
         records = counted(source.lost, "damaged record")
-        holes.append(f"{broker} had given up {records} of this or an unknown topic")
-    return holes
+        missing.append(f"{broker} had given up {records} of this or an unknown topic")
+    return missing

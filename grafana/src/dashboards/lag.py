@@ -37,9 +37,9 @@ BY = "(topic, consumer_group)"
 BEHIND = f"sum by {BY} (broker:rocketmq_consumer_lag:messages{{{GROUPS}}})"
 AGE = f"max by {BY} (broker:rocketmq_consumer_lag:seconds{{{GROUPS}}})"
 GROWS = f"sum by {BY} (deriv(broker:rocketmq_consumer_lag:messages{{{GROUPS}}}[5m]))"
-LEVEL_S = 5
+CAUGHT_UP_S = 5
 """A group counts as caught up while its oldest unacknowledged message is younger than this."""
-LEVEL_IN = f"0 * ({AGE} < {LEVEL_S}) or {BEHIND} / (-{GROWS} > 0) or 0 * {BEHIND} - 1"
+CAUGHT_UP_IN = f"0 * ({AGE} < {CAUGHT_UP_S}) or {BEHIND} / (-{GROWS} > 0) or 0 * {BEHIND} - 1"
 """Seconds until a group has caught up: 0 if it has, and -1 if its lag does not shrink."""
 MASTERS = 'brokertrio_broker_info{[n],role="master"}'
 
@@ -67,7 +67,7 @@ def _groups(board: Dashboard) -> None:
     board.table(
         "All groups",
         "Lag, age of the oldest message, delivery rate, and time to catch up at the rate of the last five minutes.",
-        q(BEHIND), q(AGE), q(f"{out} or {none}"), q(LEVEL_IN),
+        q(BEHIND), q(AGE), q(f"{out} or {none}"), q(CAUGHT_UP_IN),
         sort=("-Age",),
         names={"consumer_group": "Group", "topic": "Topic", "Value #A": "Lag", "Value #B": "Age", "Value #C": "Out", "Value #D": "Catches up in"},
         units={"Age": "s", "Out": "mps", "Catches up in": "s"}, words={"Catches up in": states(never=(-1, RED))},

@@ -62,7 +62,7 @@ class SettingsPreviews:
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
 
-    async def preview(self, address: str, question: SettingsQuestion) -> SettingsPreview | None:
+    async def preview(self, address: str, request: SettingsQuestion) -> SettingsPreview | None:
         """Ask a broker what a change of its settings would delete.
 
         Raises `BrokerRefused` for a change that the broker would refuse.
@@ -70,7 +70,7 @@ class SettingsPreviews:
         response = await self._calls.ask(
             address,
             RequestCode.PREVIEW_SETTINGS,
-            body=partial(encode_body, question),
+            body=partial(encode_body, request),
             accept=SUCCESS_OR_UNSUPPORTED,
             longer_s=COUNTING_S,
         )

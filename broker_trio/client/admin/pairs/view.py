@@ -174,7 +174,7 @@ def role_text(status: MemberStatus) -> str:
 
 def kept_of(status: MemberStatus) -> DurableState:
     """Return what a replica has on disk: its store id, epoch records and fence."""
-    assert status.kept is not None, "a replica always tells what it keeps"
+    assert status.kept is not None, "a replica always reports what it keeps"
     return status.kept
 
 

@@ -151,7 +151,7 @@ class CrashGuard:
         """Close the gate and wait for all handlers; returns whether the message may run now.
 
         It first waits until no other suspect holds the gate. Each wait ends early, with False, if
-        the subscription closes, is paused or loses the message. The broker is told last that the
+        the subscription closes, is paused or loses the message. The broker learns last that the
         message runs alone, so that a crash from then on is blamed on it.
         """
         gate = self._gate

@@ -50,7 +50,7 @@ class LockKeeper:
                 tasks.start_soon(self._renew, broker_name, queues)
 
     async def _renew(self, broker_name: str, queues: list[MessageQueue]) -> None:
-        """Repeat the request until it is answered, or all of these locks have expired."""
+        """Repeat the request until it gets a response, or all of these locks have expired."""
         member = self._member
         while any(member.locks.holds(queue, anyio.current_time()) for queue in queues):
             asked = anyio.current_time()

@@ -187,7 +187,7 @@ class Conductor:
             case _:
                 await self._wait_for_page()
 
-    def _tell(self, text: str, at_ms: int | None = None) -> None:
+    def _report_step(self, text: str, at_ms: int | None = None) -> None:
         """Print an event with the time that the report will give it; by default, now.
 
         A playbook may take many seconds to inject a fault and to reply. So the origin is the
@@ -254,12 +254,12 @@ class Conductor:
         marked_ms = self._marks.add("fault", f"{step.do} {step.whom}")
         self._fault_ms = self._fault_ms or marked_ms
         if not self._run.human:
-            self._tell(step_text(step, self._run), marked_ms)
+            self._report_step(step_text(step, self._run), marked_ms)
         if step.do == "corrupt":
             assert self._verified_position is not None, "the other copy is verified first"
             await self._faults.corrupt(step, self._verified_position)
         elif step.do == "flood":
-            self._tell(await self._ask_watchers("flood", "flooded", "the master"))
+            self._report_step(await self._ask_watchers("flood", "flooded", "the master"))
         else:
             hit_ms = await self._faults.inject(step)
             if is_first and hit_ms is not None and self._is_timed_from_the_hit():
@@ -281,7 +281,7 @@ class Conductor:
     async def _verify_message(self, step: Step) -> None:
         """Have the watchers check the message of `corrupt`: before the damage, or its repair."""
         if step.do == "repair":
-            self._tell(await self._ask_watchers("repair", "repaired"))
+            self._report_step(await self._ask_watchers("repair", "repaired"))
         else:
             self._verified_position = int(await self._ask_watchers("verify", "verified"))
             self._say(f"both replicas have a good copy of the message at {self._verified_position}")
@@ -312,12 +312,12 @@ class Conductor:
         with trio.move_on_after(2 * PAGE_MAX_S):
             await until(lambda: self._marks.latest("paged", "beyond"))
         if paged := self._marks.latest("paged"):
-            self._tell(f"the alert {CANARY_ALERT} fired", paged.at_ms)
+            self._report_step(f"the alert {CANARY_ALERT} fired", paged.at_ms)
         elif beyond := self._marks.latest("beyond"):
             raise Failure(beyond.text)
         else:
             self._marks.add("not_paged")
-            self._tell(f"{CANARY_ALERT} has not fired: is a canary deployed and scraped?")
+            self._report_step(f"{CANARY_ALERT} has not fired: is a canary deployed and scraped?")
 
     async def _keep_down_until(self, condition: Callable[[], object], limit_s: float) -> None:
         with trio.move_on_after(limit_s):
@@ -340,7 +340,7 @@ class Conductor:
             self._marks.add("not_decided")
             raise Failure(f"{who} took no automatic action within {TRY_S:g} s")
         why = self._reasons.get(action.cause, action.cause)
-        self._tell(automatic_action_text(who, action.text, why, self._run), action.at_ms)
+        self._report_step(automatic_action_text(who, action.text, why, self._run), action.at_ms)
 
     async def _wait_for_learner(self) -> None:
         """Wait until the learner could take over. Raises `Failure` if it cannot in time."""
@@ -350,7 +350,7 @@ class Conductor:
         if stepped_in is None:
             self._marks.add("not_decided")
             raise Failure(f"{learner} was not ready to take over within {TRY_S:g} s")
-        self._tell(f"{learner} is in sync, and could take over", stepped_in.at_ms)
+        self._report_step(f"{learner} is in sync, and could take over", stepped_in.at_ms)
 
     def _find_automatic_action(self, who: str) -> DrillMark | None:
         """Return this replica's first automatic action after the fault."""
@@ -377,7 +377,7 @@ class Conductor:
         words = command_of(step, self._run)
         text = " ".join(words)
         done = "promoted" if step.do == "promote" else step.do
-        self._tell(f"broker-trio {text}", self._marks.add("decided", text))
+        self._report_step(f"broker-trio {text}", self._marks.add("decided", text))
         result = CommandResult(-1, "")
         with trio.move_on_after(TRY_S):
             result = await self._run_command(words)
@@ -387,7 +387,7 @@ class Conductor:
         if result.code != 0:
             self._marks.add(f"not_{done}", result.stderr)
             raise Failure(f"{text} did not finish within {TRY_S:g} s: {result.stderr}")
-        self._tell("the command has finished", self._marks.add(done, text))
+        self._report_step("the command has finished", self._marks.add(done, text))
 
     async def _run_refused_command(self, step: Step) -> None:
         """Run once what a safety check must refuse. Raises `Failure` if none does."""
@@ -400,7 +400,7 @@ class Conductor:
             self._marks.add("not_refused", reply)
             raise Failure(f"{text} was not refused: {reply}")
         refused_ms = self._marks.add("refused", reply)
-        self._tell(f"broker-trio {text}: {reply.splitlines()[0]}", refused_ms)
+        self._report_step(f"broker-trio {text}: {reply.splitlines()[0]}", refused_ms)
 
     async def _run_command(self, words: Sequence[str]) -> CommandResult:
         command = [*self._program, *words]
@@ -415,20 +415,20 @@ class Conductor:
     # -- the recovery ----------------------------------------------------------------------------
 
     async def _heal(self) -> None:
-        self._tell("reverting the fault")
+        self._report_step("reverting the fault")
         await self._faults.heal()
         self._is_healed = True
-        self._tell("the fault was reverted", self._marks.add("healed"))
+        self._report_step("the fault was reverted", self._marks.add("healed"))
 
     async def _require_health(self) -> None:
         """Wait until both replicas are in sync. Raises `Failure` with the reason if they aren't."""
         problem = await self._find_out_health()
         if problem:
-            self._tell(f"not healthy: {problem}")
+            self._report_step(f"not healthy: {problem}")
             raise Failure(f"not healthy after {HEALTHY_S:g} s: {problem}")
         in_sync = self._marks.latest("whole")
         assert in_sync is not None, "it is the watchers' reply"
-        self._tell("healthy: both replicas are in sync", in_sync.at_ms)
+        self._report_step("healthy: both replicas are in sync", in_sync.at_ms)
 
     async def _find_out_health(self) -> str:
         """Ask the watchers, who wait for the pair. Returns why it is not healthy, or ""."""

@@ -297,12 +297,12 @@ class Observer:
         the canary's alert begins after the fault, that is marked as `paged`.
         """
         known: dict[str, str] | None = None  # the firing alerts of the last response
-        answered = True
+        responded = True
         while True:
             now = await firing(self._prometheus, self.run.cluster)
-            if now is None and answered:
+            if now is None and responded:
                 self.mark("alerts_unknown", f"{self._prometheus} does not respond")
-            answered = now is not None
+            responded = now is not None
             if known is None:
                 known = now
             elif now is not None:

@@ -9,7 +9,7 @@ from broker_trio.ops.drill.checks import CHECK_TEXTS
 from broker_trio.ops.drill.compare import compare
 from broker_trio.ops.drill.records import DrillMark
 from broker_trio.ops.drill.report import document, markdown, summary
-from broker_trio.ops.drill.story import list_events, list_figures, tell_story
+from broker_trio.ops.drill.story import list_events, list_figures, write_story
 from broker_trio.ops.drill.verdict import Directory, outcome_of
 from broker_trio.ops.drill.wording import STEP_TEXTS
 from tests.unit.ops.drill.drills import FAULT_S, HEALED_S, ONE, TWO, Made, run_of
@@ -49,7 +49,7 @@ def test_messages_that_were_not_read_back_are_not_called_safe():
     directory = made.directory()
     directory.evidence.readers.clear()
     outcome = outcome_of(directory)
-    happened = " ".join(tell_story(made.run, outcome).happened)
+    happened = " ".join(write_story(made.run, outcome).happened)
     assert "a loss cannot be ruled out" in happened
     assert list_figures(outcome)[0][1:] == ("not proved", None)
 
@@ -57,7 +57,7 @@ def test_messages_that_were_not_read_back_are_not_called_safe():
 def test_pair_that_was_healthy_only_for_a_while_is_not_called_in_sync():
     made = Made()
     made.marks.append(DrillMark(at_ms=wall(44), name="not_whole", text="it fell behind"))
-    happened = tell_story(made.run, made.outcome()).happened
+    happened = write_story(made.run, made.outcome()).happened
     assert happened[-1] == "The pair was not seen healthy at the end."
 
 
