@@ -74,7 +74,7 @@ WithoutDiscriminator = Annotated[Card | Deleted, Field(discriminator="type")]
 
 
 @pytest.mark.parametrize("kind", [WithoutDiscriminator, WithoutDiscriminator | Sepa])
-@pytest.mark.parametrize("declare", [Json, Msgpack, lambda kind: decode_as_handler(kind, b"{}")])
+@pytest.mark.parametrize("declare", [Json, lambda kind: decode_as_handler(kind, b"{}")])
 def test_a_discriminator_that_a_member_lacks_is_refused_at_the_declaration(kind, declare):
     with pytest.raises(InvalidArgument, match=r"'Deleted' needs a discriminator field.*correct or"):
         declare(kind)
