@@ -37,6 +37,7 @@ from broker_trio.client.admin.dead_letters import By, DeadGroup, cause_of, origi
 from broker_trio.client.admin.loss.wording import describe_uncounted
 from broker_trio.client.admin.problems import NoSuchBroker, reasons
 from broker_trio.model.message import PROPERTY_LITE_TOPIC, MessageExt
+from broker_trio.model.plurals import counted
 from broker_trio.ops.actions.dead_letters import (
     LetterFilter,
     SendBackRequest,
@@ -53,7 +54,7 @@ from broker_trio.ops.actions.dismissals import (
 )
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure
-from broker_trio.ops.text import age_text, counted, escape_controls, now_ms, time_text
+from broker_trio.ops.text import age_text, escape_controls, now_ms, time_text
 from broker_trio.ops.views.groups import dead_group_to_json
 from broker_trio.ops.views.messages import preview
 

@@ -12,7 +12,13 @@ from broker_trio.cli.common.confirmation import Confirmation, deleting_command, 
 from broker_trio.cli.common.names import BrokerName, GroupName, TopicName
 from broker_trio.cli.common.output import print_result, print_table
 from broker_trio.client.admin.cluster import Cluster
-from broker_trio.client.admin.guard import Loss, LossRefused, must_count, refuse
+from broker_trio.client.admin.guard import (
+    Loss,
+    LossRefused,
+    find_confirmed_loss,
+    must_count,
+    refuse,
+)
 from broker_trio.model.group import FILTER_WAIT, FILTER_WAIT_MAX_S
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.ops.actions.attributes import compare_attributes, read_wanted
@@ -270,7 +276,7 @@ async def delete_unused(
     refuse(
         loss,
         f"group {name} has {loss.members} members online and {loss.messages} unconsumed messages",
-        confirmed=consent["accept_loss"],
+        confirmed=find_confirmed_loss(consent["accept_loss"]),
     )
     return await admin.groups.delete(name, offsets=not keep_offsets, **consent)
 

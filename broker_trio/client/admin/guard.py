@@ -135,7 +135,7 @@ def refuse(loss: Loss, held: str, instead: str = "", *, confirmed: Loss | None =
 
     Call it only if the change `must_count`. `instead` suggests a change without loss.
     """
-    if isinstance(confirmed, Loss):
+    if confirmed is not None:
         if loss.exceeds(confirmed):
             cause = NOT_COUNTED if loss.uncounted else MORE_THAN_CONFIRMED
             raise LossRefused(f"{cause}: {loss.text(held)}", loss)

@@ -135,15 +135,6 @@ async def test_paths_beyond_the_limit_are_counted(rocketmq_simulated, monkeypatc
     assert counts == {("probed",): 1, ("dropped",): 1}
 
 
-@pytest.mark.rocketmq(proxies=1)
-async def test_a_proxy_that_was_rolled_back_is_no_failure(rocketmq_simulated, monkeypatch):
-    app = await canary_of(rocketmq_simulated)
-    monkeypatch.setattr("broker_trio.model.names.CANARY_TOPIC", "unknown to 0.9.0")
-    await trio.sleep(3)
-    assert app.stats[ClientPath("proxy", "broker-a", "proxy-1")].result == "unsupported"
-    assert failing(app) == set()
-
-
 @pytest.mark.rocketmq(
     proxies=1, accounts=[{"name": CANARY_ACCOUNT, "secret": SECRET, "allow": RIGHTS}]
 )

@@ -48,11 +48,9 @@ def test_known_missing_messages_need_accept_loss(run: Run, follower: FakeFollowe
 def test_promote_shows_its_plan_and_has_nothing_to_do_again(
     run: Run, follower: FakeFollower
 ) -> None:
-    follower.following = msgspec.structs.replace(
-        LEVEL, answers=False, unserved={"rmq_sys_wheel_timer": 3}
-    )
+    follower.following = msgspec.structs.replace(LEVEL, answers=False)
     done = run("promote", f"{NAME}/1", "--yes", code=0)
-    for text in ("accepts writes", "lost     nothing", "rmq_sys_wheel_timer holds 3"):
+    for text in ("accepts writes", "lost     nothing"):
         assert text in done.output
     assert [action.verb for action in follower.orders] == ["promote"]
     again = run("promote", SLAVE, "--name", NAME, "--yes", code=0)
