@@ -14,7 +14,6 @@ from broker_trio.model.deletion import Deletion
 from broker_trio.model.errors import RemoteProtocolError
 
 BACKUP_KINDS: Final = ("bucket", "directory")
-UNREAD_ROWS_MAX: Final = 100  # The largest counts are listed, and `DeletionLoss.unread` has all.
 
 
 class HoldCause:
@@ -39,26 +38,16 @@ IGNORABLE: Final = (
 """An operator may free space despite holds with these causes."""
 
 
-class UnreadCount(msgspec.Struct, frozen=True):
-    """Messages of a topic that a group has not consumed, with those that its filter would skip."""
-
-    group: str
-    topic: str
-    messages: int
-
-
 class DeletionLoss(msgspec.Struct, frozen=True, kw_only=True):
     """What deleting the oldest segments would lose.
 
-    0.11.0 neither sends nor reads `deletion`, so the three fields before it repeat a part of it.
-    Its commands and those of 0.12.0 ask for confirmation if `unread` or `dead_letters` is above 0.
+    `unread` repeats `deletion.unread` for the commands of 0.13.0. They read it if `deletion` has no
+    topics, as when only given-up transactions would be lost.
     """
 
     segments: int = 0
     bytes: int = 0
     unread: int = 0
-    by_group: list[UnreadCount] = []
-    dead_letters: int = 0  # neither sent back nor dismissed
     deletion: Deletion = Deletion()
 
 

@@ -36,7 +36,6 @@ from broker_trio.wire.retention import (
     SettingChange,
     SettingsPreview,
     SettingsQuestion,
-    UnreadCount,
 )
 from tests.fuzz.mutate import forge, hunt, mutate, survives
 from tests.seeds import short_and_long
@@ -59,8 +58,7 @@ DELETION = add_up_deletion(
     pending={"timers": 1},
     new_groups=["audit"],
 )
-UNREAD = [UnreadCount("billing", "orders", 3)]
-LOSS = DeletionLoss(segments=1, bytes=9, unread=3, by_group=UNREAD, deletion=DELETION)
+LOSS = DeletionLoss(segments=1, bytes=9, unread=3, deletion=DELETION)
 BODIES = [
     SettingsQuestion(changes={"retention_hours": "7d"}, file_text="[store]\n"),
     SettingsPreview(changes=[SettingChange("k", "1", "2")], needs_restart=["port"], deletes=LOSS),

@@ -24,7 +24,6 @@ from broker_trio.client.admin.loss.settings import (
     SettingsPreviews,
     find_lacking,
     list_addresses,
-    read_deletion,
 )
 from broker_trio.client.admin.loss.wording import describe_deletion
 from broker_trio.model.deletion import Deletion
@@ -263,7 +262,7 @@ def compare_file(broker: str, file: BinaryIO, confirmation: Confirmation) -> Non
 
 
 def read_deletions(previews: Previews) -> dict[str, Deletion]:
-    return {address: read_deletion(preview.deletes) for address, preview in previews.items()}
+    return {address: preview.deletes.deletion for address, preview in previews.items()}
 
 
 def count_unread(previews: Previews) -> int:

@@ -18,7 +18,7 @@ from broker_trio.model.deletion import Deletion, DeletionOfTopic, add_up_deletio
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.store import Store
 from broker_trio.wire.dismissals import count_offsets, subtract_runs
-from broker_trio.wire.retention import UNREAD_ROWS_MAX, DeletionLoss, UnreadCount
+from broker_trio.wire.retention import DeletionLoss
 
 TRANSACTIONS_MAX: Final = 1_000  # that are counted, since each costs a search of the key index
 NAMES_MAX: Final = 1_000  # topics, and new groups, in a response
@@ -80,19 +80,10 @@ class DeletionLosses:
         """
         segments = [one for one in self._store.log.segments.all if one.end <= log_end]
         deletion = await self._count(log_end, moves_forward=moves_forward)
-        rows = [
-            UnreadCount(group, one.topic, count)
-            for one in deletion.topics
-            for group, count in one.unread_by.items()
-            if count
-        ]
-        dead_letters = sum(one.dead_letters for one in deletion.topics)
         return DeletionLoss(
             segments=len(segments),
             bytes=log_end - segments[0].base if segments else 0,
-            unread=deletion.unread - dead_letters,
-            by_group=sorted(rows, key=lambda row: -row.messages)[:UNREAD_ROWS_MAX],
-            dead_letters=dead_letters,
+            unread=deletion.unread,
             deletion=msgspec.structs.replace(
                 deletion,
                 topics=deletion.topics[:NAMES_MAX],

@@ -9,7 +9,6 @@ from functools import partial
 from typing import Final, final
 
 import anyio
-import msgspec
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.brokers import Brokers
@@ -17,31 +16,12 @@ from broker_trio.client.admin.problems import NoSuchBroker, reasons
 from broker_trio.client.admin.statistics import Statistics
 from broker_trio.client.routes.calls import SUCCESS_OR_UNSUPPORTED, Calls
 from broker_trio.model.codes import RequestCode, ResponseCode
-from broker_trio.model.deletion import Deletion, DeletionOfTopic, add_up_deletion
-from broker_trio.model.names import dlq_topic
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
-from broker_trio.wire.frames.command import Serialize
-from broker_trio.wire.retention import DeletionLoss, SettingsPreview, SettingsQuestion
+from broker_trio.wire.retention import SettingsPreview, SettingsQuestion
 
 COUNTING_S: Final = 30.0  # The broker searches each queue in which a group is behind.
 SPREAD_POLLS: Final = 10  # An asynchronous pair responds before its slave has the change.
 SPREAD_POLL_S: Final = 0.2
-
-
-def read_deletion(loss: DeletionLoss) -> Deletion:
-    """Return what a broker would delete. For 0.11.0, only unread messages can be counted."""
-    if loss.deletion.topics:
-        return loss.deletion
-    by_topic: dict[str, dict[str, int]] = {}
-    for row in loss.by_group:
-        by_topic.setdefault(row.topic, {})[row.group] = row.messages
-    topics = [
-        DeletionOfTopic(topic=topic, messages=max(unread.values()), unread_by=unread)
-        for topic, unread in by_topic.items()
-    ]
-    letters = loss.dead_letters  # Their groups are not reported either.
-    topics.append(DeletionOfTopic(topic=dlq_topic("*"), messages=letters, dead_letters=letters))
-    return msgspec.structs.replace(add_up_deletion(topics), unread=loss.unread + letters)
 
 
 async def list_addresses(brokers: Brokers, broker: str) -> list[str]:
@@ -77,14 +57,6 @@ class SettingsPreviews:
         if response.code != ResponseCode.SUCCESS:
             return None
         return decode_body(response.body, response.serialize, SettingsPreview)
-
-    async def is_apache(self, address: str) -> bool:
-        """Whether a broker is Apache's, which changes its retention without offering a preview.
-
-        Our releases without previews refuse such a change.
-        """
-        response = await self._calls.ask(address, RequestCode.GET_BROKER_CONFIG)
-        return response.serialize is not Serialize.CBOR
 
     async def reload(self, address: str) -> SettingsPreview:
         """Have one replica take its live settings from its file."""

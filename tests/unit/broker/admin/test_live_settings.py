@@ -14,7 +14,7 @@ from broker_trio.model.errors import Refused, RemoteProtocolError
 from broker_trio.model.settings.live import RATIO_KEYS
 from broker_trio.wire.bodies.coding.codec import decode_body, encode_body
 from broker_trio.wire.frames.command import Serialize
-from broker_trio.wire.retention import SettingsPreview, SettingsQuestion, UnreadCount
+from broker_trio.wire.retention import SettingsPreview, SettingsQuestion
 from tests.unit.broker.admin.aged_segments import STORE, fill
 from tests.unit.broker.fakes import SMALL, running
 
@@ -139,7 +139,8 @@ async def test_shorter_retention_deletes_what_the_preview_has_counted(autojump_c
         await fill(broker, [50, 30, 10])
         broker.parts.offsets.commit("G", "T", 0, 1)
         deletes = (await preview(broker, changes={"retention_hours": "1d"})).deletes
-        assert (deletes.segments, deletes.by_group) == (2, [UnreadCount("G", "T", 3)])
+        (topic,) = deletes.deletion.topics
+        assert (deletes.segments, topic.topic, topic.unread_by) == (2, "T", {"G": 3})
         assert not (await preview(broker, changes={"retention_hours": "60"})).deletes.segments
         await trio.sleep(30)
         assert broker.store.log.min_offset == 0, "a preview deletes nothing"
@@ -168,10 +169,11 @@ async def test_preview_counts_dead_letters_and_a_lower_disk_limit(autojump_clock
         broker.disk.capacity_bytes = int(broker.disk.used_bytes / 0.7)
         limits = {"disk_used_ratio_delete": "60%", "disk_used_ratio_force": "65%"}
         deletes = (await preview(broker, changes=limits)).deletes
-        assert (deletes.segments, deletes.unread, deletes.dead_letters) == (1, 0, 1)
+        letters = sum(one.dead_letters for one in deletes.deletion.topics)
+        assert (deletes.segments, deletes.unread, letters) == (1, 1, 1)
         keeping = {**limits, "when_disk_full": "refuse"}
         deletes = (await preview(broker, changes=keeping)).deletes
-        assert (deletes.segments, deletes.dead_letters) == (1, 0), "the letter is copied forward"
+        assert (deletes.segments, deletes.unread) == (1, 0), "the letter is copied forward"
 
 
 async def test_lower_disk_limit_deletes_nothing_unread_where_sends_are_refused(autojump_clock):

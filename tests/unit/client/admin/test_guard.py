@@ -16,7 +16,6 @@ from broker_trio.client.admin.guard import (
     hidden_queues,
     unreadable_queues,
 )
-from broker_trio.client.admin.loss.settings import SettingsPreviews
 from broker_trio.client.admin.loss.topic_loss import TopicLosses
 from broker_trio.client.admin.problems import BadPlace, DoneInPart, NoSuchBroker
 from broker_trio.client.errors import NoAnswer, Unreachable
@@ -279,10 +278,6 @@ async def test_later_message_voids_only_a_reset_of_lite_topics_that_would_skip_i
     await refuse_if_more_skipped(known, back)
     with pytest.raises(SafetyRefusal, match="would now skip 2 messages"):
         await refuse_if_more_skipped(known, ahead)
-
-
-async def test_our_broker_is_not_taken_for_apache(cluster: Running) -> None:
-    assert not await SettingsPreviews(cluster.calls).is_apache(cluster.rocketmq.address)
 
 
 @pytest.mark.rocketmq(brokers=2)

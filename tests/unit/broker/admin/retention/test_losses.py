@@ -5,7 +5,7 @@ import trio
 from broker_trio.broker.balance.dismissals import DismissalRecord
 from broker_trio.model.codes import RequestCode
 from broker_trio.store.retention import Freeing
-from broker_trio.wire.retention import DeletionLoss, SettingsPreview, SettingsQuestion, UnreadCount
+from broker_trio.wire.retention import DeletionLoss, SettingsPreview, SettingsQuestion
 from tests.unit.broker.admin.retention.small_log import SEGMENT, ask, holding
 
 
@@ -24,8 +24,9 @@ async def test_loss_has_only_what_is_still_there_and_would_go(autojump_clock):
         await trio.sleep(2)
         assert await predict(broker, 1) == DeletionLoss()
         loss = await predict(broker, 0)
-        assert (loss.segments, loss.bytes, loss.unread, loss.dead_letters) == (4, 4 * SEGMENT, 3, 1)
-        assert loss.by_group == [UnreadCount("behind", "T", 2), UnreadCount("ahead", "T", 1)]
+        assert (loss.segments, loss.bytes, loss.unread) == (4, 4 * SEGMENT, 4)
+        unread, letters = loss.deletion.topics
+        assert (unread.unread_by, letters.dead_letters) == ({"behind": 2, "ahead": 1, "done": 0}, 1)
         assert {one.topic: one.messages for one in loss.deletion.topics} == {"T": 2, "%DLQ%G": 1}
 
 
@@ -33,7 +34,7 @@ async def test_dismissed_dead_letters_are_no_loss_and_keep_nothing(autojump_cloc
     async with holding("%DLQ%G", "%DLQ%G", "T") as broker:
         broker.parts.dismissals.append(DismissalRecord("%DLQ%G", 0, [(0, 1)]))
         broker.store.write_out()
-        assert (await predict(broker, 0)).dead_letters == 1
+        assert sum(one.dead_letters for one in (await predict(broker, 0)).deletion.topics) == 1
         broker.parts.dismissals.append(DismissalRecord("%DLQ%G", 0, [(1, 2)]))
         broker.store.write_out()
         holds = await broker.parts.holds.list_all(is_master=True)
