@@ -275,7 +275,7 @@ def describe_deletions(previews: Previews, label: Label) -> dict[str, str]:
     return {
         address: f"{label(address)} would delete up to {'; '.join(describe_deletion(deletion))}"
         for address, deletion in read_deletions(previews).items()
-        if deletion.topics
+        if deletion.topics or deletion.pending
     }
 
 

@@ -10,7 +10,9 @@ import pytest
 from broker_trio.cli.cluster import config
 from broker_trio.cli.common import confirmation
 from broker_trio.client.admin.loss.settings import SettingsPreviews
+from broker_trio.model.deletion import add_up_deletion
 from broker_trio.model.group import SubscriptionGroupConfig
+from broker_trio.wire.retention import DeletionLoss, SettingsPreview
 from tests.unit.cli.live import Live
 from tests.unit.cli.small_segments import SEGMENT, add_segment, live_with_small_segments
 from tests.unit.client.admin.cluster import Running
@@ -192,3 +194,10 @@ def test_broker_of_apache_is_named_when_it_cannot_reload_or_lacks_a_setting(
     assert "is Apache's broker, which reads its file only at a start" in refusal
     refusal = cluster.run(*SHORTEN[:4], "topic_messages_per_s=5", code=1).stderr
     assert "is Apache's broker, and has no setting topic_messages_per_s" in refusal
+
+
+def test_loss_of_pending_work_alone_is_described() -> None:
+    deletion = add_up_deletion([], pending={"timer": 2})
+    previews = {"a:1": SettingsPreview(deletes=DeletionLoss(deletion=deletion))}
+    (loss,) = config.list_losses(previews, str)
+    assert "not delivered yet" in loss
