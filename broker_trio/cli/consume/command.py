@@ -24,6 +24,7 @@ from broker_trio.client.consume.sql_filter import sql
 from broker_trio.client.consume.tag_filter import Filter, TagFilter
 from broker_trio.model.errors import ClientError
 from broker_trio.model.names import CONSUME_GROUP
+from broker_trio.model.plurals import counted
 from broker_trio.ops.connection.advice import next_command
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.errors import Failure, SafetyRefusal, sole_error
@@ -142,7 +143,7 @@ def confirm_beside_members(target: ClusterTarget, topic: str, group: str) -> Non
         return
     advice = next_command(typed_again("--no-commit"), target)
     click.echo(
-        f"warning: group {group} has {count} member{'s' * (count > 1)} online, and this command "
+        f"warning: group {group} has {counted(count, 'member')} online, and this command "
         f"commits its offsets: they may miss what it prints\n   or: {advice}",
         err=True,
     )

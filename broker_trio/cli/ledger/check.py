@@ -24,6 +24,7 @@ from broker_trio.cli.common.amounts import Amount
 from broker_trio.cli.common.output import console, json_option, print_result
 from broker_trio.cli.common.times import When
 from broker_trio.model.parse.quantities import Quantity
+from broker_trio.model.plurals import counted
 from broker_trio.ops.ledger.file import load_paths
 from broker_trio.ops.ledger.judge import judge
 from broker_trio.ops.ledger.report import Demands, Report
@@ -121,7 +122,7 @@ def sums(report: Report) -> RenderableType:
     table.add_row(
         "attempts",
         f"{report.attempts:,}",
-        f"by {report.writers} writer{'s' * (report.writers != 1)}",
+        f"by {counted(report.writers, 'writer')}",
     )
     table.add_row("acknowledged", f"{report.acknowledged:,}", kinds)
     stored = f"{report.unknown_stored:,} of them stored"
