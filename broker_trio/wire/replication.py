@@ -117,6 +117,7 @@ class Hello(_Body, frozen=True):
     store_id: str
     nonce: bytes
     proof: bytes
+    release: str = ""  # of broker_trio; 0.13.0 sends none
 
 
 class Welcome(_Body, frozen=True):
@@ -124,6 +125,7 @@ class Welcome(_Body, frozen=True):
 
     proof: bytes
     serves_repairs: bool = False  # A release before 0.10.0 would refuse `FetchLog`.
+    release: str = ""  # as in `Hello`
 
 
 class Attach(_Body, frozen=True):

@@ -15,6 +15,7 @@ slave_attach.py    attaches, and cuts what has diverged
 common_point.py    finds where two logs diverge
 connection.py      frames and authenticates a connection
 keys.py            reads the keys of the pair
+releases.py        refuses a peer whose release is too old
 refusals.py        counts the refused peers
 limits.py          has the limits and counters of both sides
 table_sync.py      replicates topics, groups, consumer offsets and delay offsets

@@ -20,6 +20,7 @@ from typing import Final, NamedTuple, TypeVar, final
 import msgspec
 import trio
 
+from broker_trio import __version__
 from broker_trio.broker.pair.stream.keys import PairKeys
 from broker_trio.broker.pair.stream.refusals import RefusedPeerError
 from broker_trio.model.errors import RemoteProtocolError
@@ -208,7 +209,8 @@ async def greet_slave(
             f"this is {who.cluster}/{who.broker_name}"
         )
         raise RefusedPeerError("cluster", text)
-    welcome = Welcome(wire.master_proof(key, challenge, hello), serves_repairs=True)
+    proof = wire.master_proof(key, challenge, hello)
+    welcome = Welcome(proof, serves_repairs=True, release=__version__)
     await connection.send(wire.encode(welcome))
     connection.trust()
     return hello
@@ -229,6 +231,7 @@ async def greet_master(
         who.store_id,
         own_nonce,
         bytes(wire.PROOF_BYTES),
+        release=__version__,
     )
     hello = msgspec.structs.replace(unsigned, proof=wire.slave_proof(key, challenge, unsigned))
     await connection.send(wire.encode(hello))

@@ -2,7 +2,7 @@
 
 Once a slave has attached, its stream carries the log and the tables:
 
-    accept, authenticate (port.py) ─▶ check the slave (master_attach.py) ─▶ ATTACHED
+    accept, authenticate (port.py) ─▶ check the slave (releases.py, master_attach.py) ─▶ ATTACHED
 
     log, tables ─▶ LogStream (log_stream.py) ─▶ slave
     handle_ack ◀── _receive_acks ◀────────────────┘
@@ -140,6 +140,7 @@ class Master:
         self, connection: ReplicationConnection, hello: Hello, attach: Attach
     ) -> None:
         """Serve an authenticated slave until its connection ends. Raises `RefusedPeerError`."""
+        await self._shared.releases.check_slave(hello)
         self._admission.check_slave(hello, attach)
         self._replace_silent_slave(hello)
         attached = await self._admission.build_attached(attach)

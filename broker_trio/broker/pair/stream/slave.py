@@ -102,6 +102,7 @@ class Slave:
         self._keys = shared.keys
         self._streaming = shared.streaming
         self._refusals = shared.refusals
+        self._releases = shared.releases
         self._stats = shared.stats
         self._saver = shared.saver
         self._unflushed_bytes_max = UNDISPATCHED_BYTES_MAX if store.is_sync else UNFLUSHED_BYTES_MAX
@@ -276,7 +277,8 @@ class Slave:
 
     async def _attach_and_follow(self, connection: ReplicationConnection, peer: str) -> None:
         with trio.fail_after(HANDSHAKE_S):
-            await greet_master(connection, self._keys.in_use, self._who, self._entropy)
+            welcome = await greet_master(connection, self._keys.in_use, self._who, self._entropy)
+        await self._releases.check_master(neighbour(peer, -HA_OFFSET), welcome)
         with trio.fail_after(ATTACH_S):
             attached = await self._attachment.request_attach(connection)
         epoch = Epoch(*attached.epoch)
