@@ -28,12 +28,6 @@ COMMITS: Final = {
     "0.13.0": "ab63a1b3",
 }
 PREVIOUS_VERSION: Final = "0.13.0"
-WITHOUT_MODE_KEYS: Final = ("0.4.0", "0.7.0", "0.8.0")
-FIXED_MODES: Final = {
-    "BROKER_TRIO__REPLICATION__TAKEOVER": "manual",
-    "BROKER_TRIO__STORE__WHEN_DISK_FULL": "delete",
-}
-"""Those releases behave like this by default, and refuse one of these keys or both."""
 
 
 @cache
@@ -70,12 +64,6 @@ def switch_to(version: str, server: ServerProcess) -> None:
     """Let a server run this version from its next start on."""
     server.command[0] = python_with(version)
     server.environment |= ALONE
-    if version in WITHOUT_MODE_KEYS:
-        server.environment = {
-            name: value
-            for name, value in server.environment.items()
-            if FIXED_MODES.get(name) != value
-        }
 
 
 @contextmanager

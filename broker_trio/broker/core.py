@@ -139,14 +139,13 @@ class BrokerCore:
         self.sessions = Sessions(self.topics, self.groups, self.held, clock)
         self._reservations = ReservationTable(clock)
         persist_s = config.pull.offsets_persist_interval_ms / 1_000
-        stored = OffsetTable(disk, clock, persist_interval_s=persist_s)
         self.offsets = self._add_table(
             ConsumerOffsets(
-                stored,
+                OffsetTable(disk, clock, persist_interval_s=persist_s),
                 queues=self.store.queues,
                 members=self.sessions,
                 pulls=self.held,
-                popped=PoppedReservations(self._reservations, stored),
+                popped=PoppedReservations(self._reservations),
                 clock=clock,
             )
         )

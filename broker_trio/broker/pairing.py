@@ -20,7 +20,6 @@ from broker_trio.broker.failover.autopilot import Autopilot
 from broker_trio.broker.failover.rules import FailoverSettings
 from broker_trio.broker.failover.survey import ask_log_range
 from broker_trio.broker.integrity.other_replica import OtherReplica
-from broker_trio.broker.pair.expired_queues import OlderMasterEnds
 from broker_trio.broker.pair.lease import Lease
 from broker_trio.broker.pair.machine import Machine, Timing
 from broker_trio.broker.pair.registration import PairRegistration
@@ -103,7 +102,6 @@ class Pairing:
     requests: PairRequests
     clock: Clock
     autopilot: Autopilot | None
-    tables: Tables
     client: RemotingClient
     registration: PairRegistration
 
@@ -184,9 +182,7 @@ class Pairing:
             list_work=list_work,
         )
         registration = PairRegistration(role, replication.slave, clock)
-        return cls(
-            role, replication, service, requests, clock, autopilot, tables, client, registration
-        )
+        return cls(role, replication, service, requests, clock, autopilot, client, registration)
 
     def join(self, role: BrokerRole, registrar: Registrar, held: HeldPulls) -> None:
         """Make the broker's features, its held pulls and its registration follow the role."""
@@ -249,7 +245,6 @@ class Pairing:
         always = (
             *self.replication.services(),
             Lease(self.replica, self.client, self.clock).run,
-            OlderMasterEnds(self.replication.slave, self.tables, self.client).run,
             self.registration.run,
         )
         return always if self.autopilot is None else (*always, self.autopilot.run)

@@ -14,7 +14,8 @@ PATH: Final = "path broker_name proxy"
 CANARY_FAMILIES: Final = table(
     counter("brokertrio_canary_probes_total",
         "Probes by `path` (`nameservers`, `direct`, `pair_address`, `proxy`) and `result`: `ok`, "
-        "`failed`, or `unsupported` by an older server.", f"{PATH} result"),
+        "`failed`, or `unsupported` while no broker of broker_trio is registered.",
+        f"{PATH} result"),
     histogram("brokertrio_canary_latency_seconds",
         "Time for a successful probe to send a message and consume it.",
         PATH, buckets=PROBE_SECONDS),

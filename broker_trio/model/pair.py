@@ -237,8 +237,7 @@ class Following(msgspec.Struct, frozen=True, kw_only=True):
 
     `still_ms` is how long the master's log had not grown when the master last responded. `heard_ms`
     is the age of the last log bytes or heartbeat from the master. `closed_ms` is how long the
-    master's client port has refused connections. Only earlier releases report `unserved`: the
-    messages in the system topics of features that they lack.
+    master's client port has refused connections.
     """
 
     master: str  # its address
@@ -249,7 +248,6 @@ class Following(msgspec.Struct, frozen=True, kw_only=True):
     answered_ms: int = -1  # age of the master's last response
     still_ms: int = 0
     tables_ms: int = -1  # age of the copy of its topics, groups and offsets
-    unserved: dict[str, int] = {}
     problem: str = ""
     heard_ms: int = -1
     settings: tuple[SettingDifference, ...] = ()  # those in which the two brokers differ
@@ -374,7 +372,6 @@ class ProbeReport(msgspec.Struct, frozen=True, kw_only=True):
     """Holds the results of a nameserver's probes of both replicas (namesrv/pairs/probing.py).
 
     It is a part of the nameserver's `MemberStatus`, also for a pair without automatic failover.
-    Masters before release 0.13 read it in the response to their lease requests.
     """
 
     master: Reach
@@ -438,7 +435,6 @@ class FailoverStatus(msgspec.Struct, frozen=True, kw_only=True):
     stopping: bool = False
     passing: bool = False  # after a switchover, this replica still forwards clients' sends
     orders: tuple[AutomaticAction, ...] = ()
-    is_due: bool = False  # the replica will fail over as soon as the pause and the cooldown end
     fitness: Fitness = Fitness.UNKNOWN
     is_cut_off: bool = False  # the network would keep it from going on without the other replica
     unanswered: dict[str, str] = {}  # why its peer or a nameserver has not responded for seconds
@@ -473,7 +469,7 @@ def why_other_should_lead(own: DiskStatus | None, other: DiskStatus | None) -> s
 
     The first case that applies decides:
 
-    1. A replica reports no disk, as releases before 0.10 do: no reason.
+    1. The disk of a replica is unknown, as that of a silent one is: no reason.
     2. This one would refuse sends, and the other would not: the other should lead.
     3. The other had to delete messages that this one has: no reason, as groups would skip them.
     4. This one is short of space, and the other is not: the other should lead.
@@ -547,7 +543,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     replica_id: int = 0
     address: str = ""  # of this replica
     peer: str = ""  # the address of a master's slave, or of another replica's master
-    # A replica of a mere pair leaves this out, and so does a release before 0.13.
+    # A replica of a mere pair leaves this out.
     replica_set: ReplicaSet | msgspec.UnsetType = msgspec.UNSET
     witnesses: tuple[str, ...] = ()  # the nameservers that it asks, host:port
     mode: str = ""  # its setting replication.mode: "sync" or "async"

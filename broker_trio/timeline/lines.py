@@ -1,6 +1,6 @@
 """Turns events into lines with a checksum, and finds the intact lines in any bytes.
 
-    8f0c21aa [17,{"at_ms":1798734884000,"kind":"start","text":"started version 0.10.0"}]
+    8f0c21aa [17,{"at_ms":1798734884000,"kind":"start","text":"started version 0.14.0"}]
 
 This is the format of the files in which a server keeps its events (files.py).
 

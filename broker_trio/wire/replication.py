@@ -10,7 +10,7 @@
       │ ◀─────────────────── WELCOME proof ─── │   both have proved that they know the pair's key
       │ ── ATTACH log's state, epochs, crc ──▶ │
       │ ◀── ATTACHED record, common, crc ───── │   or REFUSED reason, and the connection ends
-      │ ◀── QUEUE_STARTS … ─────────────────── │   if ATTACH asked and ATTACHED announced them
+      │ ◀── QUEUE_STARTS … ─────────────────── │   if ATTACHED announced them
       │ ◀── CHUNK … METADATA … MARKER … ────── │
       │ ── ACK … METADATA … MARKER … ────────▶ │
 
@@ -124,7 +124,7 @@ class Welcome(_Body, frozen=True):
     """The master's response to a valid `Hello`: its own proof that it knows the pair's key."""
 
     proof: bytes
-    serves_repairs: bool = False  # A release before 0.10.0 would refuse `FetchLog`.
+    serves_repairs: bool = True  # Always true. Without it, 0.13.0 would ask for no repair.
     release: str = ""  # as in `Hello`
 
 
@@ -143,8 +143,9 @@ class Attach(_Body, frozen=True):
     segment_bytes: int
     crc_from: int
     crc: int
-    wants_starts: bool = False  # A slave before 0.10.0 would refuse `QueueStarts`.
-    wants_markers: bool = False  # A slave before 0.10.0 would refuse `TableMarker` too.
+    # Both are always true. Without them, 0.13.0 would send no `QueueStarts` and no `TableMarker`.
+    wants_starts: bool = True
+    wants_markers: bool = True
     # Recently deleted topics, each with the log's end at that time.
     deleted: dict[str, LogOffset] = {}
 
@@ -167,11 +168,11 @@ class Attached(_Body, frozen=True):
     crc_from: int
     crc: int
     sends_starts: bool = False  # `QueueStarts` come next.
-    sends_markers: bool = False  # The master will send `TableMarker`s.
+    sends_markers: bool = True  # Always true. Without it, 0.13.0 would not wait for the tables.
     # Topics of `Attach.deleted` whose messages the master still has, each with the log offset from
     # which the slave must show them again.
     undeleted: dict[str, LogOffset] = {}
-    freed_to: LogOffset = 0  # An operator has freed the log up to here. Not sent by 0.11.0.
+    freed_to: LogOffset = 0  # An operator has freed the log up to here.
 
 
 class TableMarker(_Body, frozen=True):
@@ -222,7 +223,7 @@ class LogPart(_Body, frozen=True):
     log_begin: LogOffset
     log_end: LogOffset
     modified_ms: LogOffset  # When the segment was last written; 0 without one.
-    is_gone: bool = False  # The segment's file was deleted. A release before 0.11.0 does not say.
+    is_gone: bool = False  # The segment's file was deleted.
 
 
 class FetchFile(_Body, frozen=True):
@@ -282,7 +283,7 @@ class Metadata(_Body, frozen=True):
 
     The `last` part of a full table replaces the receiver's table. `log_end`: the end of the
     sender's log when it read the table. `epoch`: the one in which a slave's offsets were committed.
-    `locks`: queue locks, in a slave's part of the offsets, since older masters refuse other tables.
+    `locks`: queue locks, in a slave's part of the offsets, the only table that a master takes.
     """
 
     table: str

@@ -1,33 +1,27 @@
-"""The stores, backups and accounts of every release work in this version, as do its programs."""
+"""The stores, backups and accounts of every release work in this version."""
 
 import json
 import os
 import re
 import subprocess
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-import trio
 
 from broker_trio import __version__
 from broker_trio.client import blocking
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.ops.backup.locations import open_backups
 from broker_trio.ops.backup.recovery import choose_backup
-from broker_trio.runtime.disk import RealDisk
-from broker_trio.store.config import StoreConfig
-from broker_trio.store.index import repair
-from tests.bench import large_log
 from tests.bench.harness.servers import AS_DEPLOYED, OurCluster
 from tests.fleet.controller import export
 from tests.install.environments import ALONE
 from tests.install.release_program import ORDERS
 from tests.interop.clusters import Cluster
 from tests.releases import COMMITS, PREVIOUS_VERSION, python_with, running, switch_to
-from tests.sim.store import store_workload
 from tests.unit.ops.backup.directory.backup_host import run_backup, run_restore
-from tests.waiting import until, wait_for
+from tests.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 FORMATS = {
@@ -119,6 +113,11 @@ def begin_work(release, cluster):
     python(release, PROGRAM, "begin", cluster.nameserver, str(FORMATS[release]))
 
 
+def choose_client(release):
+    """Return the release itself if its client and commands work with our servers, else ours."""
+    return release if release == PREVIOUS_VERSION else __version__
+
+
 def check_live_settings(release, cluster):
     settings = json.loads(command(__version__, cluster, "cluster config broker-a --json"))
     assert settings["fileReservedTime"] == ("168" if FORMATS[release] >= 6 else "72")
@@ -126,15 +125,15 @@ def check_live_settings(release, cluster):
 
 @pytest.mark.parametrize("release", COMMITS)
 def test_work_that_a_release_began_is_finished_after_the_upgrade(release, tmp_path):
-    """The servers are upgraded first, so the release's client and commands meet ours."""
-    store_format = FORMATS[release]
+    """The servers are upgraded first, so the previous release's client and commands meet ours."""
+    store_format, client = FORMATS[release], choose_client(release)
     with running(release, tmp_path, pair=True) as old:
         begin_work(release, old)
     with running(__version__, tmp_path, pair=True) as new:
-        received = python(release, PROGRAM, "finish", new.nameserver, str(store_format))
+        received = python(client, PROGRAM, "finish", new.nameserver, str(store_format))
         assert json.loads(received) == expected_of(store_format)
         check_live_settings(release, new)
-        for version in (release, __version__):
+        for version in {client, __version__}:
             assert "order 7" in command(version, new, "message query orders order-7 --json")
             assert "nonsense" in command(version, new, "dlq peek cashiers --json")
             assert "orders-readers" in command(version, new, "group lag --json")
@@ -145,18 +144,18 @@ def test_work_in_the_backup_of_a_release_is_finished_after_a_restore(release, tm
     with running(release, tmp_path / "lost", pair=True) as old:
         begin_work(release, old)
         arguments = take_backup(release, old, tmp_path)
-        # Before an upgrade, it is this version that backs up the release's broker.
-        taken = run_backup(**arguments | {"folder": str(tmp_path / "ours")}).result
-        assert taken.get("copied_bytes"), taken
+        if release == PREVIOUS_VERSION:  # Before an upgrade, this version backs up its broker.
+            taken = run_backup(**arguments | {"folder": str(tmp_path / "ours")}).result
+            assert taken.get("copied_bytes"), taken
     backup = tmp_path / "backup"
     python(__version__, "-m", "broker_trio", "verify", "--dir", backup)
     assert choose_backup(open_backups(backup), "broker-a", at_ms=None).manifest.pieces
     store = tmp_path / "restored/broker-a-1/store"
     restored = run_restore(backup, store)
     assert restored.get("changed"), restored
-    store_format = FORMATS[release]
+    store_format, client = FORMATS[release], choose_client(release)
     with running(__version__, tmp_path / "restored", pair=True) as new:
-        received = python(release, PROGRAM, "finish-restored", new.nameserver, str(store_format))
+        received = python(client, PROGRAM, "finish-restored", new.nameserver, str(store_format))
         assert json.loads(received) == expected_of(store_format)
         check_live_settings(release, new)
         assert "order 7" in command(__version__, new, "message query orders order-7 --json")
@@ -177,32 +176,10 @@ def test_accounts_of_a_release_keep_their_secrets_and_rights(release, tmp_path):
         ):
             command(release, old, f"{line} {admin}")
     with running(__version__, tmp_path, "--secure", pair=True) as new:
-        for version in (release, __version__):
+        for version in {choose_client(release), __version__}:
             command(version, new, f"message send orders allowed {shop}")
         with pytest.raises(AssertionError, match="Topic:salaries"):
             command(__version__, new, f"message send salaries denied {shop}")
-
-
-@pytest.mark.parametrize("is_clean", [True, False])
-def test_rollback_completes_a_key_index_that_was_being_built(tmp_path, monkeypatch, is_clean):
-    async def build_a_part(disk):
-        async with store_workload.running(disk, StoreConfig(), stop=is_clean) as store:
-            await until(lambda: store.index.key_count, pause_s=0.05)
-            await store.index.flush()
-            assert store.index.rebuild.position < store.log.max_offset
-
-    monkeypatch.setattr(repair, "REBUILT_BYTES_PER_S", 1)
-    directory = tmp_path / "broker-a-1" / "store"
-    large_log.write_log(directory, 1_025)
-    (directory / "config").mkdir()
-    (directory / "config" / "topics.json").write_text('{"topicConfigTable": {}}')
-    with closing(RealDisk(str(directory))) as disk:
-        trio.run(build_a_part, disk)
-    with running("0.9.0", tmp_path) as old:
-        for number in (0, 1_024):
-            topic, _ = large_log.find_queue(number)
-            key = large_log.make_key(number).decode()
-            assert key in command("0.9.0", old, f"message query {topic} {key} --json")
 
 
 def test_program_written_for_the_releases_works_with_this_client(tmp_path):

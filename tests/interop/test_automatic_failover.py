@@ -1,4 +1,4 @@
-"""Real pairs under automatic failover: with a stock Java producer, and beside an older release."""
+"""Real pairs under automatic failover: with a stock Java producer, and beside a manual replica."""
 
 import os
 import signal
@@ -14,7 +14,7 @@ from tests.interop.clusters import ServerProcess
 from tests.interop.command_runs import run_command
 from tests.interop.driver import Driver
 from tests.interop.pairs import NAME, Pair, Probe, logs_agree, tell
-from tests.releases import switch_to
+from tests.releases import PREVIOUS_VERSION, switch_to
 from tests.waiting import leave_time_for, wait_for
 
 pytestmark = pytest.mark.parametrize(
@@ -86,13 +86,13 @@ def test_a_killed_master_is_replaced_without_a_command(pair, driver, topic) -> N
     assert logs_agree(pair, pair.b)
 
 
-def test_beside_an_older_release_the_pair_is_a_manual_one(pair: Pair) -> None:
+def test_beside_a_manual_replica_the_pair_is_a_manual_one(pair: Pair) -> None:
     """It starts on a store that ran under auto. In either role, only commands change the pair."""
     new, old = pair.a, pair.b
     wait_for(lambda: Probe(old.address).once() == "0", "a send that is passed on")
     old.stop(kill=True)
-    del old.environment[FAILOVER]
-    switch_to("0.4.0", old)  # the last release without automatic failover
+    old.environment[FAILOVER] = "manual"
+    switch_to(PREVIOUS_VERSION, old)
     old.start()
     pair.wait_healthy(new)
     wait_for(lambda: not is_armed(pair, new), "the end of automatic takeover")

@@ -1,4 +1,4 @@
-"""Real processes repair real files, and work beside a replica of 0.9.0 and after a rollback."""
+"""Real processes repair real files."""
 
 import os
 from concurrent.futures import ThreadPoolExecutor
@@ -7,7 +7,6 @@ from typing import Final
 
 import pytest
 
-from broker_trio import __version__
 from broker_trio.model.codes import RequestCode
 from broker_trio.wire.integrity import (
     IntegrityReport,
@@ -18,9 +17,7 @@ from broker_trio.wire.integrity import (
 from broker_trio.wire.records.record import decode_records
 from tests.interop import raw
 from tests.interop.clusters import ServerProcess
-from tests.interop.command_runs import run_command
-from tests.interop.pairs import NAME, PROBE, Pair
-from tests.releases import switch_to
+from tests.interop.pairs import PROBE, Pair
 from tests.waiting import wait_for
 
 SMALL_SEGMENTS: Final = {
@@ -87,13 +84,6 @@ def verify(server: ServerProcess) -> IntegrityReport:
     return ask(RequestCode.INTEGRITY)
 
 
-def restart_slave_as(version: str, pair: Pair) -> None:
-    pair.b.stop()
-    switch_to(version, pair.b)
-    pair.b.start()
-    pair.wait_healthy()
-
-
 def test_running_replicas_repair_different_damage_from_each_other(pair: Pair) -> None:
     send(pair.a, range(MESSAGES))
     written = read_log(pair.a)
@@ -121,35 +111,3 @@ def test_killed_replicas_whose_starts_need_each_other_lose_nothing(pair: Pair) -
     assert verify(pair.b).lost_count == 0
     assert written == read_log(pair.a) == read_log(pair.b)
     assert not (pair.b.directory / "store/divergent").exists()
-
-
-def test_log_that_an_older_release_has_cut_and_extended_is_not_damaged(pair: Pair) -> None:
-    send(pair.a, range(40))
-    pair.b.stop(kill=True)
-    raw.ask(pair.a.address, RequestCode.SEND_MESSAGE, PROBE, body=b"only here " * 2_000)
-    pair.a.stop()
-    pair.b.start()
-    run_command(pair, "promote", f"{NAME}/2", "--one-copy")
-    send(pair.b, range(40, 70))
-    switch_to("0.9.0", pair.a)
-    pair.a.start()
-    pair.wait_healthy(pair.b)
-    assert (pair.a.directory / "store/divergent").exists()
-    assert "only from 0.10.0 on" in verify(pair.b).last.compare_problem
-    pair.a.stop()
-    switch_to(__version__, pair.a)
-    pair.a.start()
-    pair.wait_healthy(pair.b)
-    report = verify(pair.a)
-    assert (report.findings, report.last.compared_bytes) == ((), pair.log_end(pair.b))
-
-
-def test_damage_beside_an_older_slave_is_skipped_until_its_upgrade(pair: Pair) -> None:
-    restart_slave_as("0.9.0", pair)
-    send(pair.a, range(MESSAGES))
-    flip_bit(list_segments(pair.a)[0], 5_000)
-    assert verify(pair.a).damaged
-    wait_for(lambda: len(read_bodies(pair.a, MESSAGES)) == MESSAGES - 1, "a read from the file")
-    restart_slave_as(__version__, pair)
-    assert verify(pair.a).damaged == ()
-    assert list(map(make_body, range(MESSAGES))) == read_bodies(pair.a, MESSAGES)

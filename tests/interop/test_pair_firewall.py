@@ -1,4 +1,4 @@
-"""A real pair behind packet filters, also beside earlier releases."""
+"""A real pair behind packet filters, also beside the previous release."""
 
 import os
 import signal
@@ -11,8 +11,8 @@ import pytest
 from broker_trio.model.pair import PairState
 from tests.interop.networks import Network, network
 from tests.interop.pair_load import Load
-from tests.interop.pairs import NAME, Pair, Probe, logs_agree, tell
-from tests.releases import switch_to
+from tests.interop.pairs import NAME, Pair, Probe, tell
+from tests.releases import PREVIOUS_VERSION, switch_to
 from tests.waiting import leave_time_for, let_last, wait_for
 
 pytestmark = pytest.mark.slow
@@ -114,14 +114,14 @@ def test_status_names_a_fault_that_spares_handshakes(
     wait_for(lambda: Probe(pair.b.address).once() == "0", "SEND_OK of the new master")
 
 
-def roll_back(pair: Pair, older: str, version: str) -> None:
-    """Restart one server with an earlier release, and keep the roles."""
+def roll_back(pair: Pair, older: str) -> None:
+    """Restart one server with the previous release, and keep the roles."""
     assert pair.command("pair", "pause", NAME, "--for", "1h").returncode == 0
     server = getattr(pair, older)
     server.stop()
     at = len(pair.hosts.inside[0]) if older != "nameserver" else 0
     prefix, server.command = server.command[:at], server.command[at:]
-    switch_to(version, server)
+    switch_to(PREVIOUS_VERSION, server)
     server.command = prefix + server.command
     server.start()
     pair.wait_healthy()
@@ -132,37 +132,13 @@ def roll_back(pair: Pair, older: str, version: str) -> None:
 
 
 @pytest.mark.parametrize("older", ["a", "b", "nameserver"])
-def test_beside_a_release_without_verdicts_nothing_is_lost(
+def test_beside_the_previous_release_a_blocked_master_is_replaced(
     cables: Network, pair: Pair, load: Load, older: str
 ) -> None:
-    """An older master waits for its slave to take over. Otherwise either replica may go on."""
-    roll_back(pair, older, "0.12.0")
+    roll_back(pair, older)
     wait_until_probed(pair)
     cables.close_ports("a")
-    if older == "a":
-        wait_for(lambda: pair.state(pair.b) == PairState.MASTER, "the failover")
-    else:
-        leave_time_for("an automatic failover", 15.0)
+    wait_for(lambda: pair.state(pair.b) == PairState.MASTER, "the failover")
     cables.heal()
-    wait_for(
-        lambda: pair.is_healthy(pair.a, pair.b) or pair.is_healthy(pair.b, pair.a), "two copies"
-    )
+    pair.wait_healthy(pair.b)
     load.finish()
-
-
-@pytest.mark.parametrize("older", ["a", "b", "nameserver"])
-def test_beside_a_release_without_probes_the_master_stays(
-    cables: Network, pair: Pair, older: str
-) -> None:
-    """An older master would degrade during the failover, and other older servers cannot vote."""
-    roll_back(pair, older, "0.11.0")
-    cables.close_ports("a")
-    leave_time_for("an automatic failover", 15.0)
-    assert pair.state(pair.b) in {PairState.SLAVE, PairState.DETACHED}
-    cables.heal()
-    pair.wait_healthy()
-    wait_for(lambda: Probe(pair.a.address).once() == "0", "SEND_OK")
-    assert logs_agree(pair, pair.a)
-
-    pair.a.stop(kill=True)
-    wait_for(lambda: Probe(pair.b.address).once() == "0", "the failover after a crash")

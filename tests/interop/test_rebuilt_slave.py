@@ -1,4 +1,4 @@
-"""A slave that 0.9.0 rebuilt works beside this version, and its upgrade corrects its offsets."""
+"""The store of a slave that 0.9.0 rebuilt lacks offsets, which its upgrade corrects."""
 
 import shutil
 from typing import Final
@@ -10,7 +10,7 @@ from broker_trio.model.codes import RequestCode
 from tests.interop import raw
 from tests.interop.clusters import ServerProcess
 from tests.interop.command_runs import run_command
-from tests.interop.pairs import NAME, PROBE, Pair
+from tests.interop.pairs import NAME, PROBE, Pair, Probe
 from tests.releases import switch_to
 from tests.waiting import wait_for
 
@@ -37,28 +37,30 @@ def first_idle_offset(server: ServerProcess) -> int:
     return int(response.ext["offset"])
 
 
+def restart_pair_as(version: str, pair: Pair) -> None:
+    for server in (pair.b, pair.a):
+        server.stop()
+        switch_to(version, server)
+    pair.a.start()
+    pair.b.start()
+    pair.wait_healthy()
+    wait_for(lambda: Probe(pair.a.address).once() == "0", "two copies")
+
+
 @pytest.mark.parametrize("pair", [{"settings": QUICK_RETENTION}], indirect=True, ids=["expiring"])
 def test_expired_queue_goes_on_after_the_upgrade_of_a_rebuilt_slave(pair: Pair) -> None:
+    restart_pair_as("0.9.0", pair)
     for topic in ["idle"] * 5 + ["busy"] * 10:
         send(pair.a, topic)
     wait_for(lambda: first_idle_offset(pair.a) == 5, "retention")
     pair.b.stop(kill=True)
     run_command(pair, "degrade", f"{NAME}/1")
     shutil.rmtree(pair.b.directory / "store")
-    switch_to("0.9.0", pair.b)
     pair.b.start()
     pair.wait_healthy()
+    assert first_idle_offset(pair.b) == 0
 
-    run_command(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
-    pair.wait_healthy(pair.b)
-    assert (send(pair.b, "busy"), first_idle_offset(pair.b)) == (10, 0)
-    run_command(pair, "switchover", f"{NAME}/2", f"{NAME}/1")
-    pair.wait_healthy()
-
-    pair.b.stop()
-    switch_to(__version__, pair.b)
-    pair.b.start()
-    pair.wait_healthy()
+    restart_pair_as(__version__, pair)
     run_command(pair, "switchover", f"{NAME}/1", f"{NAME}/2")
     pair.wait_healthy(pair.b)
     assert send(pair.b, "idle") == 5

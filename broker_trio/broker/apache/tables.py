@@ -21,8 +21,8 @@ import structlog
 import trio
 
 from broker_trio.broker.apache.deleted import DeletedQueues
+from broker_trio.broker.apache.expired_queues import ExpiredQueues
 from broker_trio.broker.apache.start import MasterFacts, ends_of, facts_of
-from broker_trio.broker.pair.expired_queues import ExpiredQueues
 from broker_trio.broker.pair.stream.table_sync import TABLE_ENTRIES_MAX, Tables, check_name
 from broker_trio.model.addresses import HA_OFFSET, port_of
 from broker_trio.model.codes import RequestCode, ResponseCode

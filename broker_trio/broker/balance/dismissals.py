@@ -8,7 +8,6 @@ stores each dismissal as a message in a system topic, so that it is replicated l
 The table is in memory, and every replica builds it from the commit log. A dismissal's record comes
 later in the log than the letters that it names. So retention deletes the letters first, and a
 truncation that removes the letters removes the record too.
-An older release copies the records without reading them, and shows the letters as waiting.
 
 The same kind of record says which letters were *moved*: replaced by copies at the end of their
 queue (broker/keeping/letters.py). These count neither as waiting nor as dead. 0.13.0 takes them for

@@ -58,9 +58,9 @@ class LossCauses:
         - An operator forced the promotion, accepting a loss: every queue gets a point.
         - The last master acknowledged sends without this replica (`record.wait`), and the change
           was no switchover (`record.handover`): every queue gets a point.
-        - The ends of empty queues are *unchecked*: only those queues get a point. A master before
-          0.10.0 does not tell its slave where the queues end whose messages have all expired, so
-          the slave's may end too early.
+        - The ends of empty queues are *unchecked*: only those queues get a point. A slave's store
+          from before 0.10.0 lacks the ends of the queues whose messages had all expired, so they
+          may end too early until it attaches to a master.
         """
         record = machine.current
         if self._is_new_release:

@@ -277,9 +277,6 @@ class Autopilot:
         self._count_established_action()
         self._news.set()
 
-    def _may_take_over(self) -> bool:
-        return not self._machine.leads or rules.is_failover(self._machine.state)
-
     def _update_situation(self, now: float) -> Situation:
         """Advance the timers, and tell the other parts of the broker what follows from them."""
         machine = self._machine
@@ -738,7 +735,6 @@ class Autopilot:
             stopping=self.is_stopping,
             passing=self._machine.has_switched_over and self._forwarding.is_needed(),
             orders=tuple(self._actions),
-            is_due=self._may_take_over() and rules.is_due(situation),
             fitness=rules.judge_fitness(situation),
             is_cut_off=rules.is_cut_off(situation),
             unanswered=self._survey.list_unanswered(now),

@@ -52,7 +52,7 @@ def judge_network(store_id: StoreId, responses: Sequence[AgedStatus], count: int
 def _reaches(nameserver: MemberStatus, store_id: StoreId) -> bool | None:
     """Return whether a nameserver can connect to a replica, or None while it does not know."""
     sighting = nameserver.sightings.get(store_id)
-    if sighting is None:  # A release before 0.13 takes no reports, which is no evidence.
+    if sighting is None:  # It has no report of this replica yet, which is no evidence against it.
         return True
     reach = sighting.reach
     if reach.failing_ms >= 0:

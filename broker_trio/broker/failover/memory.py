@@ -4,8 +4,7 @@ The rules decide when a slave replaces its master, or a master drops its slave, 
 autopilot.py sets the facts as attributes of `FailoverMemory`, whose task saves their changes.
 
 The file stands apart from `pair.cbor`, which has the replica's role. Sends stop while that one is
-written, and releases without automatic failover should not meet these facts. Without this file, a
-replica takes no action until it has heard from the other one.
+written. Without this file, a replica takes no action until it has heard from the other one.
 """
 
 from typing import Final, final

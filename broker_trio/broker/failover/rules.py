@@ -238,23 +238,10 @@ def is_behind(situation: Situation) -> bool:
 
 
 def is_ahead(situation: Situation) -> bool:
-    """T3: return whether this replica can serve, while its rivals are cut off.
-
-    A master that gives no verdict, as before release 0.13, is judged by the nameservers' findings.
-    """
+    """T3: return whether this replica can serve, while its rivals are cut off."""
     if not situation.rivals or judge_fitness(situation) is not Fitness.ABLE:
         return False
-    if all(one.fitness in CUT_OFF for one in situation.rivals):
-        return True
-    if any(one.fitness is not Fitness.UNKNOWN for one in situation.rivals):
-        return False
-    count = sum(_has_lost_touch(one, situation) for one in situation.nameservers)
-    return count >= majority(situation.nameserver_count)
-
-
-def _has_lost_touch(nameserver: MemberStatus, situation: Situation) -> bool:
-    reach = _find_master_reach(nameserver, situation)
-    return hears_master(nameserver, situation) is False or (reach is not None and reach.is_lost)
+    return all(one.fitness in CUT_OFF for one in situation.rivals)
 
 
 def _find_master_reach(nameserver: MemberStatus, situation: Situation) -> Reach | None:
@@ -545,14 +532,6 @@ def _is_last_resort(situation: Situation) -> bool:
     return situation.network in CUT_OFF and _rival_able_s(situation) < inf
 
 
-def is_due(situation: Situation) -> bool:
-    """Return whether only a cooldown (T7) or a pause (T9) keeps this slave from taking over.
-
-    A master of a release before 0.13 does not degrade while its slave says so.
-    """
-    return _has_stayed_ahead(situation) and not against_failover(situation)
-
-
 # -- a learner steps in ---------------------------------------------------------------------------
 
 
@@ -567,7 +546,7 @@ def against_member(status: MemberStatus, settings: FailoverSettings, who: str) -
     # Such a third replica would count as a copy, but would never replace its master.
     is_passive = status.takeover is None or len(status.peers) == 1
     if is_passive and status.replica_id > PAIR_IDS_MAX:
-        return f'{who} needs release 0.13, replication.others and takeover = "auto"'
+        return f'{who} needs replication.others and takeover = "auto"'
     return ""
 
 

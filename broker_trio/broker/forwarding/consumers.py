@@ -11,10 +11,9 @@ arrives:
 The former master brings its offsets and locks when it attaches (`table_sync.contribution`). So no
 queue is locked twice, and a member that gets a queue begins where the previous one stopped.
 
-A slave responds by itself if it has no master, or if the master's release does not know the
-forwarding request, PAIR_PASS_CONSUMERS.
-If it cannot reach an attached master, it responds to all requests but those for a lock. It never
-grants an orderly consumer's lock by itself, of which the master would not know.
+A slave responds by itself if it has no master. If it cannot reach an attached master, it responds
+to all requests but those for a lock. It never grants an orderly consumer's lock by itself, of which
+the master would not know.
 """
 
 from typing import Final, NamedTuple, final
@@ -139,7 +138,7 @@ class ConsumerForwarder:
     def check_local_handling(self, request: Request) -> None:
         """Raise `Refused` for a lock request while a master exists but cannot be reached."""
         is_lock = request.command.code == RequestCode.LOCK_BATCH_MQ
-        if is_lock and self._has_master() and self._link.is_supported:
+        if is_lock and self._has_master():
             text = f"only the master locks queues, and it is not reached: {self._link.problem}"
             raise Refused(ResponseCode.SERVICE_NOT_AVAILABLE, text)
 

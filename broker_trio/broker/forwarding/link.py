@@ -27,7 +27,7 @@ TRUST_S: Final = 1.0  # A round within this time of the last success needs no pr
 ROUND_S: Final = 10.0  # longer than the master's own timeouts for its disk and its slave
 DEPOSED_S: Final = 0.5  # how long a new master still waits for the former master's response
 # With these codes the master refuses a round before it handles any of its requests: the proof is
-# wrong, it may not write now, or its release does not know the request.
+# wrong, it may not write now, or it has manual failover, and so takes no forwarded sends.
 NOTHING_STORED: Final = frozenset(
     {
         ResponseCode.NO_PERMISSION,
@@ -66,7 +66,6 @@ class ForwardingLink:
         self._code = code
         self._round_s = round_s
         self.problem = ""
-        self.is_supported = True  # The peer's release knows the code, judging by its last response.
         self._challenge = ""
         self._trusted_until = float("-inf")
         self._scope = trio.CancelScope()
@@ -112,7 +111,6 @@ class ForwardingLink:
         return RoundFailure.UNKNOWN
 
     def _unpack_round(self, response: Command, count: int) -> list[Command] | RoundFailure:
-        self.is_supported = response.code != ResponseCode.REQUEST_CODE_NOT_SUPPORTED
         if CHALLENGE in response.ext:
             self._challenge = str(response.ext[CHALLENGE])
         if response.code != ResponseCode.SUCCESS:

@@ -281,8 +281,8 @@ class PeerStarts:
         """Send one request to each other broker of the topic.
 
         A broker counts in `silent` if it is unreachable, late or responds with an error, and so do
-        the nameservers if they give no route. Apache's broker and older releases do not know the
-        request. They count as neither successful nor silent, since asking again would not help.
+        the nameservers if they give no route. Apache's broker does not know the request. It counts
+        as neither successful nor silent, since asking again would not help.
         """
         responses = PeerResponses()
         route = await self._lookup.find(topic, ROUTE_S)

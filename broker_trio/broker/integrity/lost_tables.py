@@ -25,7 +25,7 @@ from broker_trio.broker.tables.catalogue import TABLE_RANKS, TABLES, TableRepair
 from broker_trio.model.errors import RemoteProtocolError
 from broker_trio.model.pair import DurableState
 from broker_trio.store import snapshot
-from broker_trio.store.integrity.peer import PeerUnavailableError, PeerUnsupportedError
+from broker_trio.store.integrity.peer import PeerUnavailableError
 from broker_trio.store.integrity.repair import ACCEPTED_AFTER_S
 from broker_trio.store.recovery.damage import wait_for_peer
 from broker_trio.store.replica import NO_BOUND
@@ -100,7 +100,7 @@ class LostTables:
         while True:
             try:
                 return await self._fetch_copy(address, path, has_backup=has_backup)
-            except (PeerUnsupportedError, RemoteProtocolError) as error:
+            except RemoteProtocolError as error:
                 log.warning("metadata.not_fetched", path=path, problem=str(error))
                 return None
             except PeerUnavailableError as error:

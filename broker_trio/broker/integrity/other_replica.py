@@ -43,7 +43,6 @@ from broker_trio.store.checksums.pages import PAGE_SPAN, decode_pages
 from broker_trio.store.integrity.peer import (
     PeerChunk,
     PeerUnavailableError,
-    PeerUnsupportedError,
     join_copies,
 )
 from broker_trio.store.replica import NO_BOUND
@@ -227,11 +226,7 @@ class OtherReplica:
                 stream = await self._network.connect(neighbour(address, HA_OFFSET))
                 try:
                     connection = ReplicationConnection(stream)
-                    welcome = await greet_master(
-                        connection, self._keys.in_use, self._who, self._entropy
-                    )
-                    if not welcome.serves_repairs:
-                        raise PeerUnsupportedError(f"{name} serves repairs only from 0.10.0 on")
+                    await greet_master(connection, self._keys.in_use, self._who, self._entropy)
                     limit.deadline += REQUEST_S
                     await connection.send(wire.encode(request))
                     yield connection

@@ -243,8 +243,8 @@ class LiteCursors:
     async def log_busy(self, parent: str, group: str) -> None:
         """Log the cursors that are new or have moved in names with reservations. Raises `Refused`.
 
-        If the reservations are lost, as under an older release, a name goes on from the index. One
-        that never falls idle would repeat all its messages.
+        If the reservations are lost, a name goes on from the index. One that never falls idle
+        would repeat all its messages.
         """
         reservations = self._table.lite.get((parent, group))
         busy = (

@@ -26,5 +26,4 @@ lease.py        asks for leases and announces records; requests.py: answers, and
 stream/         copies the commit log and the tables; role.py: what it asks of the replica
 acks.py         lets sends wait for their copies; broker/produce/receipts.py responds to them
 confirmed.py    saves how much consumers may read; slave_reads.py: serves them on a slave
-expired_queues.py  asks a master where the queues go on whose messages have all expired
 """

@@ -56,9 +56,6 @@ class SentMarkers:
         self.expects_degrade = False  # Automatic failover sets this and the next.
         self.may_be_replaced = False
         self._confirmed = 0
-        # The last marker meant for a slave before 0.10.0, which confirms none. Changes up to it do
-        # not start to wait when that slave detaches.
-        self._sent_to_old_slave = 0
         self._progress_at = 0.0
         self._waiting = trio.lowlevel.ParkingLot()
 
@@ -92,30 +89,24 @@ class SentMarkers:
         slave = self._followers.counted()
         if role.min_copies == 1 and role.may_write(self._clock.monotonic()) is None:
             self._confirmed = self.requested
-        elif slave is not None and slave.saved_marker is not None:
+        elif slave is not None:
             self._confirmed = max(self._confirmed, slave.saved_marker)
 
     @property
     def saved_by_slave(self) -> int:
         """The last marker that the other member has saved, or 0. A degrade does not count."""
         slave = self._followers.counted()
-        if slave is None or slave.saved_marker is None:
-            return 0
-        return max(slave.saved_marker, 0)
-
-    def _has_old_slave(self) -> bool:
-        slave = self._followers.counted()
-        return slave is not None and slave.saved_marker is None
+        return 0 if slave is None else max(slave.saved_marker, 0)
 
     def is_change_waiting(self) -> bool:
         """Return whether a change lacks a copy, even if its request has had a response.
 
         Automatic failover then degrades a master whose slave is lost, as for a waiting send.
         """
-        if self.requested in {self._confirmed, self._sent_to_old_slave}:
+        if self.requested == self._confirmed:
             return False
         self._update()
-        return self._confirmed < self.requested and not self._has_old_slave()
+        return self._confirmed < self.requested
 
     def stalled_s(self, now: float) -> float:
         """Return for how long a slave that acknowledges the log has let a change wait."""
@@ -131,7 +122,6 @@ class SentMarkers:
         value before the change. Raises `Refused` if another master may undo the change:
 
             the slave echoes, or this master may write with one copy      True
-            the slave runs a release before 0.10.0, which never echoes    False
             time is up, and this is surely a master that needs its slave  False
             time is up otherwise, or this replica has stepped down        `Refused`
 
@@ -143,9 +133,6 @@ class SentMarkers:
             self._update()
             if self._confirmed >= number:
                 return True
-            if self._has_old_slave():
-                self._sent_to_old_slave = max(self._sent_to_old_slave, number)
-                return False
             if self._is_late(began):
                 if self._role.min_copies > 1 and self._role.is_master and not self.may_be_replaced:
                     return False
@@ -173,7 +160,7 @@ class SentMarkers:
             return
         number = self.requested
         with trio.move_on_after(DRAIN_S):
-            while any(_lacks(slave, number) for slave in self._followers.candidates()):
+            while any(slave.saved_marker < number for slave in self._followers.candidates()):
                 await self._waiting.park()
             return
         raise Refused(
@@ -181,10 +168,6 @@ class SentMarkers:
             f"the slave has not saved the last changes of topics and groups within {DRAIN_S:g} s: "
             "try again, or check its disk",
         )
-
-
-def _lacks(slave: Follower, number: int) -> bool:
-    return slave.saved_marker is not None and slave.saved_marker < number
 
 
 @final

@@ -8,14 +8,13 @@ records name their topics. Unlike a timer, such a message is never copied to the
 log, because that would change its offset in the queue: it keeps its segment until it is due.
 """
 
-from collections import Counter
 from typing import Final, final
 
 import trio
 
 from broker_trio.broker.produce.delays import DelayedDelivery, real_queue
 from broker_trio.model.errors import RemoteProtocolError
-from broker_trio.model.message import DELAY_LEVELS_S, PROPERTY_REAL_TOPIC, PendingCount
+from broker_trio.model.message import PROPERTY_REAL_TOPIC, PendingCount
 from broker_trio.model.names import SCHEDULE_TOPIC
 from broker_trio.store.log.reader import GetResult
 from broker_trio.store.queues.units import decode_unit
@@ -24,7 +23,6 @@ from broker_trio.store.store import Store
 from broker_trio.wire.records.record import decode_record
 
 READ_AT_ONCE: Final = 256
-OTHER_LEVELS_SINCE: Final = "0.8"
 
 
 @final
@@ -48,17 +46,12 @@ class DelayedWork:
         return found
 
     def counts(self) -> list[PendingCount]:
-        """Count the waiting messages, by the oldest release that can deliver them on time.
+        """Count the waiting messages.
 
         A cancelled message counts until those before it in its level are delivered.
         """
-        delays_s = self._store.queues.delay_levels.seconds
-        by_release = Counter[str]()
-        for at, offsets in self._find_waiting_offsets().items():
-            is_default = at < min(len(delays_s), len(DELAY_LEVELS_S))
-            is_default = is_default and delays_s[at] == DELAY_LEVELS_S[at]
-            by_release["" if is_default else OTHER_LEVELS_SINCE] += len(offsets)
-        return [PendingCount(self.kind, count, since) for since, count in by_release.items()]
+        waiting = self._find_waiting_offsets().values()
+        return [PendingCount(self.kind, sum(map(len, waiting)))] if waiting else []
 
     async def count_of(self, topic: str, queues: range | None) -> int:
         count = 0

@@ -332,7 +332,7 @@ class AckRequests:
         ended already, as when the request is repeated, nothing is stored and the request succeeds.
         """
         state = self._state
-        target, offset = _read_target(header, header.pop_time or 0)
+        target, offset = _read_target(header, header.pop_time)
         state.check_leads()
         self._find_delivered(target, offset)
 

@@ -12,7 +12,7 @@ The task `ReservationJournal.run` does the following. The table `is_logged` on t
     slave    follows the records
 
 The table of consumer offsets gets the lowest unacknowledged offset of each queue. So a pull
-consumer, an older release and Apache's broker repeat messages, and never skip one.
+consumer and Apache's broker repeat messages, and never skip one.
 """
 
 from collections import deque
@@ -334,9 +334,9 @@ class ReservationJournal:
     def _lead(self) -> None:
         """Take the table over as the new master, and reconcile it with the consumer offsets.
 
-        The offsets may have moved without a record: an older release may have been the master, or a
-        crash may have lost the newest records. Both sides count the resets of each group's offsets,
-        and the side with the higher count is the newer one. For each queue:
+        The offsets may have moved without a record: Apache's broker may have run on this store,
+        or a crash may have lost the newest records. Both sides count the resets of each group's
+        offsets, and the side with the higher count is the newer one. For each queue:
 
         * the offsets have more resets, or the cursor is beyond the queue's end: its reservations
           are dropped, and the group goes on at its committed offset;
@@ -384,7 +384,7 @@ class ReservationJournal:
     # -- for the register of pending work ---------------------------------------------------------
 
     def counts(self) -> list[PendingCount]:
-        """Count the reservations. Every release can redeliver their messages, from the offsets."""
+        """Count the reservations."""
         return [PendingCount(self.kind, self._table.count)]
 
     async def count_of(self, topic: str, queues: range | None) -> int:
@@ -399,7 +399,7 @@ class ReservationJournal:
 
         Until the table has been read, all reservation records are kept. `NO_BOUND` means that
         nothing is kept: the table is empty, or its next snapshot is overdue `HELD_SPANS` times
-        over. The latter happens with a master of an older release, which writes none.
+        over, so that a master which writes none cannot fill the disk.
         """
         store = self._store
         follower = self._follower

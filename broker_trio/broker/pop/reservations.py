@@ -13,8 +13,7 @@ reservations.
 
 In an ordered queue, an ack is *early* while a message before it has none. If that one is delivered
 again, those behind it must follow, or the oldest update would be applied last. So the reservation
-stays, as one that is `READY` and not `WAITING`. A release that knows no early acks repeats its
-message.
+stays, as one that is `READY` and not `WAITING`.
 
 Example: offsets 4 and 5 are in flight, and only 5 is acknowledged. If 4 is acknowledged too, both
 reservations end. If 4 times out, both are delivered again, in order.

@@ -23,8 +23,7 @@ import trio
 from broker_trio.broker.alarm import Alarm
 from broker_trio.broker.config import BrokerConfig
 from broker_trio.broker.groups.collaborators import PopProgress
-from broker_trio.broker.groups.offsets import NONE, ConsumerOffsets
-from broker_trio.broker.groups.table import OffsetTable
+from broker_trio.broker.groups.offsets import ConsumerOffsets
 from broker_trio.broker.pop.journal import ReservationJournal
 from broker_trio.broker.pop.reservations import READY, UNCOUNTED, QueueReservations
 from broker_trio.broker.pop.table import EXPIRED_A_STEP, NAMED_MS, ReservationTable, reservations_of
@@ -51,10 +50,9 @@ DOUBTED_MS: Final = 5_000
 class PoppedReservations:
     """Gives `ConsumerOffsets` access to cursors and reservations. Implements `PoppedQueues`."""
 
-    def __init__(self, table: ReservationTable, stored: OffsetTable) -> None:
+    def __init__(self, table: ReservationTable) -> None:
         self.groups = table.groups
         self._table = table
-        self._stored = stored
 
     def drop(self, key: str, queue_id: int | None) -> None:
         """On the master, drop a group's cursor and reservations in one queue, or in all for None.
@@ -69,11 +67,6 @@ class PoppedReservations:
     def progress(self, key: str, queue_id: int) -> PopProgress | None:
         queue = self._table.find(key, queue_id)
         if queue is None:
-            return None
-        if not self._table.is_logged and (  # a master of an older release writes no records
-            self._stored.generations.get(key, 0) > self.groups[key].resets
-            or self._stored.offsets.get(key, {}).get(queue_id, NONE) > queue.cursor
-        ):
             return None
         return PopProgress(queue.cursor, queue.count - queue.waiting, queue.waiting)
 

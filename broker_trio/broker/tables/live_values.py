@@ -132,10 +132,7 @@ def _read_quota(config: BrokerConfig, name: LiveName, text: str) -> dict[str, in
 
 
 def write_plain_change(name: LiveName, text: str) -> str:
-    """Return an operator's text with plain numbers. Raises `ValueError`.
-
-    Tools send this, because a broker of 0.11.0 would take a quota of `1M` for 60.
-    """
+    """Return an operator's text with plain numbers. Raises `ValueError`."""
     if name.key == RETENTION_KEY and text.strip():
         return str(_read_retention(text))
     if name.key in QUOTA_KEYS and text.strip():

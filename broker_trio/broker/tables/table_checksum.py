@@ -3,7 +3,7 @@
     {
         "brokerTrioChecksum":"<second> <size> <CRC-32>",      of all that follows this member
 
-Apache's broker and older releases ignore the member, and drop it when they write the file. A copy
+Apache's broker ignores the member, and drops it when it writes the file. A copy of the file
 carries it along. An editor leaves it wrong, but also changes the file's time, which the broker has
 set to that second. So a wrong checksum means damage only while the file still has its time.
 

@@ -170,7 +170,7 @@ class BrokerTopics:
         message. The number of queues is lost too, and producers keep sending to all that they know,
         so an ordinary topic gets at least the default. `topics_max` is ignored. Returns the names.
         """
-        self._complete_system_topics()  # the table may be a copy from a master of an older release
+        self._complete_system_topics()  # the table may be a copy of another broker's
         missing = [
             self._build_restored_config(topic, nums)
             for topic, nums in sorted(queues.items())

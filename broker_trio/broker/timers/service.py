@@ -30,7 +30,7 @@ from broker_trio.broker.timers.records import PROGRESS, TIMERS, Timer
 from broker_trio.broker.timers.tracker import TimerTracker
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused, RemoteProtocolError
-from broker_trio.model.message import TIMERS_SINCE, PendingCount
+from broker_trio.model.message import PendingCount
 from broker_trio.model.names import CANCELLED_TOPIC, TIMER_TOPIC
 from broker_trio.model.topic import TopicConfig
 from broker_trio.runtime.seams import Clock, Disk
@@ -208,7 +208,7 @@ class TimerService:
         return tracker.pending.messages + max(0, tracker.end_of(TIMERS) - begin)
 
     def counts(self) -> list[PendingCount]:
-        return [PendingCount(self.kind, self._count(), TIMERS_SINCE)]
+        return [PendingCount(self.kind, self._count())]
 
     async def count_of(self, topic: str, queues: range | None) -> int:
         if not self._count():

@@ -35,7 +35,7 @@ from broker_trio.broker.transactions.writer import TransactionWriter
 from broker_trio.metrics.collector import Sample
 from broker_trio.model.codes import ResponseCode
 from broker_trio.model.errors import Refused
-from broker_trio.model.message import PROPERTY_REAL_QID, TRANSACTIONS_SINCE, PendingCount
+from broker_trio.model.message import PROPERTY_REAL_QID, PendingCount
 from broker_trio.model.topic import TopicConfig
 from broker_trio.runtime.seams import Clock
 from broker_trio.store.queues.units import decode_unit
@@ -234,7 +234,7 @@ class BrokerTransactions:
         if not self.writer.is_loaded:
             begin = max(self._read_published_offsets().halves, queues.min_offset(HALVES, 0))
             count = self._loader.count_max(begin, queues.next_offset(HALVES, 0))
-        return [PendingCount(self.kind, count, TRANSACTIONS_SINCE)]
+        return [PendingCount(self.kind, count)]
 
     def _open_for(self, topic: str) -> list[OpenTransaction]:
         if not self.writer.is_loaded and self._store.queues.next_offset(HALVES, 0):

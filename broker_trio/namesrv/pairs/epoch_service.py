@@ -142,12 +142,10 @@ class EpochService:
                 name, master, asked.vitals, request.session.id, self._clock.monotonic()
             )
         yes = self.epoch_table.confirms(name, asked.epoch)
-        found = None
         # A confirmed master may ask this nameserver to test the ports of both replicas (`probe`).
-        # The response has the results so far.
         if yes and asked.probe is not None and self._probes is not None:
-            found = self._probes.asked(name, master, asked.probe)
-        return self._respond_with_verdict(name, yes=yes, probes=found)
+            self._probes.asked(name, master, asked.probe)
+        return self._respond_with_verdict(name, yes=yes)
 
     def record(self, request: Request, _header: object) -> Later | Response:
         """PAIR_RECORD: accept an epoch record by rule 1, and respond once it is on disk."""
@@ -176,13 +174,11 @@ class EpochService:
 
         return later
 
-    def _respond_with_verdict(
-        self, name: str, *, yes: bool, why: str = "", probes: ProbeReport | None = None
-    ) -> Response:
+    def _respond_with_verdict(self, name: str, *, yes: bool, why: str = "") -> Response:
         if not why and self.epoch_table.forgot:
             why = "this nameserver lost its epoch records"
         record = self.epoch_table.record(name)
-        verdict = bodies.EpochRecordResponse(yes=yes, why=why, record=record, probes=probes)
+        verdict = bodies.EpochRecordResponse(yes=yes, why=why, record=record)
         return Response(body=bodies.encode(verdict))
 
     def status(self, request: Request, _header: object) -> Response:

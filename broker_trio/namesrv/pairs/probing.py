@@ -66,8 +66,8 @@ class ReplicaProbes:
             finally:
                 self._nursery = None
 
-    def asked(self, name: str, store_id: str, request: ProbeRequest) -> ProbeReport:
-        """Start the probes that are due at a master's lease request; return the results so far."""
+    def asked(self, name: str, store_id: str, request: ProbeRequest) -> None:
+        """Start the probes that are due at a master's lease request."""
         now = self._clock.monotonic()
         pair = self._pairs[name] = self._build_pair(name, store_id, request)
         if request.is_backlogged:
@@ -77,7 +77,6 @@ class ReplicaProbes:
             is_urgent = request.misses_slave or report.master.is_lost or port.is_wanted
             if now - port.ended_at >= (RETRY_S if is_urgent else ROUTINE_S):
                 self.start_probe(port)
-        return report
 
     def _build_pair(self, name: str, store_id: str, request: ProbeRequest) -> ProbedPair:
         """Build a pair's entry. An address keeps its probe results when the master changes."""

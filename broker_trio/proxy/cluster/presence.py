@@ -39,7 +39,7 @@ async def announce(
             ca_expiry_s=expiries.get("ca"),
             http_address=http_address or None,
         )
-        # Older nameservers and Apache's refuse it, and `BrokerMasters` reports unreachable ones.
+        # Apache's nameserver refuses it, and `BrokerMasters` reports unreachable ones.
         with suppress(ClientError):
             await calls.ask(nameserver, RequestCode.PROXY_HEARTBEAT, header)
 

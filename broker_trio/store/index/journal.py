@@ -56,7 +56,7 @@ class IndexJournal(msgspec.Struct, frozen=True, kw_only=True):
 
     `headers`: by file name, oldest first, as they were before this flush; `files`: the changes;
     `dropped`: names of files to delete. With `rebuild`, the records from `physical_end` on are
-    indexed while the broker serves. Older releases ignore that field, and do it at their start.
+    indexed while the broker serves.
     """
 
     physical_end: int = 0

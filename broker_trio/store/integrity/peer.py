@@ -21,10 +21,6 @@ class PeerUnavailableError(Exception):
     """The other replica could not be asked. The text says why, and names it."""
 
 
-class PeerUnsupportedError(PeerUnavailableError):
-    """The other replica runs a release that does not serve repairs."""
-
-
 class PeerChunk(NamedTuple):
     """As much as the other replica has of the bytes that were asked for, damaged or not."""
 

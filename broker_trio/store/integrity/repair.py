@@ -38,7 +38,6 @@ from broker_trio.store.integrity.peer import (
     FETCHED_BYTES_MAX,
     PeerStore,
     PeerUnavailableError,
-    PeerUnsupportedError,
     take_good_sectors,
 )
 from broker_trio.store.integrity.salvage import Salvage
@@ -50,7 +49,6 @@ from broker_trio.wire.integrity import DamageFinding
 
 NO_PEER: Final = "this broker is not in a pair"
 RETRY_S: Final = 1.0
-UNSUPPORTED_RETRY_S: Final = 30.0
 READ_AGAIN_S: Final = 1.0
 ACCEPTED_AFTER_S: Final = 15.0
 """How long a start with `accept_damage` waits for the other replica, which may be starting too."""
@@ -155,13 +153,6 @@ class LogRepair:
         # If this disk is the obstacle and `accept_damage` applies, the next attempt may give up the
         # bytes, however many of them are unreadable.
         suspect.gives_up |= isinstance(error, OSError) and self.is_accepted(suspect)
-        if isinstance(error, PeerUnsupportedError):
-            # The other replica's release serves no repairs, so none will come soon. Readers stop
-            # waiting and get the bytes as they are, unless those are zeros for a missing file.
-            suspect.retry_at = now + UNSUPPORTED_RETRY_S
-            if not self._suspects.lacks_file(suspect.begin, suspect.end):
-                suspect.is_skipped = True
-                suspect.decided.set()
         if suspect.compares:
             return  # Nothing is known to be damaged.
         self._findings.state.is_pass_due = True  # A scrub finds the damage again after a restart.

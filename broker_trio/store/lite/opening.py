@@ -8,7 +8,7 @@ commit has an anchor (log_scan.py).
     else the log was cut below it          undo the commit, and try the one before
     no commit is left                      build the index from the parents' first message
 
-So it does not matter who cut the log, or when: a failover, a power loss, or an older release.
+So it does not matter who cut the log, or when: a failover, a power loss, or Apache's broker.
 """
 
 from collections.abc import Iterable

@@ -237,7 +237,7 @@ class LiteTable:
             self._put(key, None)
 
     def delete_dead_parents(self) -> None:
-        """Delete the parents that an older release or Apache's broker deleted without an event."""
+        """Delete the parents that Apache's broker deleted without an event."""
         for name, parent in list(self.state.parents.items()):
             deleted_at = self._dead_before(name, parent.last_queue_id)
             if parent.last_position < deleted_at:

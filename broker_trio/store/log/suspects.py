@@ -39,7 +39,6 @@ class SuspectRange:
     compares: bool = False  # The other replica is asked even if these bytes look right.
     gives_up: bool = False  # Declare the bytes lost if the other replica does not respond.
     is_awaited: bool = False
-    is_skipped: bool = False  # Readers get the bytes unchecked, since no repair will come.
     retry_at: float = -inf
     failing_since: float = inf
     finding: DamageFinding | None = None  # Set once a repair has failed.
@@ -92,14 +91,15 @@ class Suspects:
             await trio.sleep(CROWDED_WAIT_S)
             if repair_wait_s.get() < inf:
                 raise self._refusal(begin, f"{SUSPECTS_MAX:,} other repairs are waiting")
-        return await self.wait_for(suspect)
+        await self.wait_for(suspect)
+        return True
 
-    async def wait_for(self, suspect: SuspectRange) -> bool:
-        """As `wait`, for a listed entry."""
+    async def wait_for(self, suspect: SuspectRange) -> None:
+        """Wait until a listed range is repaired or given up. Raises like `wait`."""
         suspect.is_awaited = True
         with trio.move_on_after(repair_wait_s.get()):
             await suspect.decided.wait()
-            return not suspect.is_skipped
+            return
         obstacle = "its repair is running" if suspect.finding is None else suspect.finding.obstacle
         raise self._refusal(suspect.begin, obstacle)
 

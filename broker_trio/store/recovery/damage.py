@@ -25,7 +25,7 @@ from broker_trio.store.checksums.chunks import LogChunk, read_chunk
 from broker_trio.store.checksums.pages import PAGE_SPAN
 from broker_trio.store.integrity.copies import Grade, has_foreign_sums
 from broker_trio.store.integrity.lost_messages import list_messages
-from broker_trio.store.integrity.peer import PeerStore, PeerUnavailableError, PeerUnsupportedError
+from broker_trio.store.integrity.peer import PeerStore, PeerUnavailableError
 from broker_trio.store.integrity.repair import NO_PEER, RETRY_S, open_peer_copy
 from broker_trio.store.integrity.segment_files import make_hole
 from broker_trio.store.integrity.service import StoreIntegrity
@@ -230,8 +230,8 @@ class StartRepair:
     async def _insist(self, suspect: SuspectRange) -> None:
         """Repeat the repair of a damaged range until it succeeds; the start waits meanwhile.
 
-        Without `accept_damage`, a failure raises `StoreCorrupt` if waiting cannot help: there is no
-        other replica, or its release serves no repairs (`is_skipped`).
+        Without `accept_damage`, a failure raises `StoreCorrupt` if there is no other replica,
+        because waiting cannot help then.
         """
         self.has_repaired = True
         suspect.is_awaited = True
@@ -246,7 +246,7 @@ class StartRepair:
                 f"{finding.problem}, which affects {finding.message_count} known messages or more, "
                 f"and {finding.obstacle}"
             )
-            if not self._repair.accept_damage and (self._repair.peer is None or suspect.is_skipped):
+            if not self._repair.accept_damage and self._repair.peer is None:
                 position = finding.position % self._segments.segment_bytes
                 problem += "; accept_damage gives up the damaged records"
                 raise StoreCorrupt(f"{self._disk.root}/{finding.path}", position, problem)
@@ -259,8 +259,8 @@ class StartRepair:
         """Continue the log with the other replica's records of the same epochs, if it has any.
 
         `lost` describes the messages that are known to be missing. If it is not empty, the start
-        waits until the other replica responds, unless that one's release serves no repairs, or
-        `accept_damage` has ended the wait. Returns whether the log has grown.
+        waits until the other replica responds, unless `accept_damage` has ended the wait. Returns
+        whether the log has grown.
         """
         peer = self._repair.peer
         if peer is None:
@@ -275,11 +275,8 @@ class StartRepair:
                 self._why_no_tail = "the other replica does not have them"
             except PeerUnavailableError as error:
                 self._why_no_tail = str(error)
-                is_hopeless = isinstance(error, PeerUnsupportedError) or self._repair.is_accepted(
-                    waiting
-                )
                 # Records that have come may be all that was lost, which the caller checks anew.
-                if not lost or is_hopeless or position > end:
+                if not lost or self._repair.is_accepted(waiting) or position > end:
                     break
                 await wait_for_peer(self._progress, path, f"{lost}, and {error}")
                 continue

@@ -33,7 +33,6 @@ from broker_trio.model.pair import (
     EpochRecord,
     Fitness,
     MemberStatus,
-    ProbeReport,
     Risk,
     StoreId,
     Vitals,
@@ -60,8 +59,7 @@ ProbedAddress = Annotated[str, msgspec.Meta(max_length=TEXT_CHARS_MAX + len("[]:
 class ProbeRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Asks a nameserver to test whether it can connect to the client ports of both replicas.
 
-    A master adds it to its `ConfirmRequest`. The results are used by `pair status`, by alerts, and
-    by the automatic failover of a replica of a release before 0.13.
+    A master adds it to its `ConfirmRequest`. The results are used by `pair status` and by alerts.
     """
 
     address: ProbedAddress  # host:port of the master
@@ -103,7 +101,6 @@ class EpochRecordResponse(msgspec.Struct, frozen=True, kw_only=True):
     why: str = ""  # the reason for a refusal, if it gives one
     record: EpochRecord | None = None  # the responder's own epoch record, if it has one
     store_id: StoreId = ""  # of the responding replica; "" from a nameserver
-    probes: ProbeReport | None = None  # results for a `ProbeRequest`, from a nameserver that agrees
 
 
 class ReplicaReport(msgspec.Struct, frozen=True, kw_only=True):

@@ -120,7 +120,7 @@ class DeadLetterRequestHeader(Header, frozen=True, kw_only=True):
     offset: I64
     cause: str | None = None
     lite_topic: str | None = None
-    pop_time: I64 | None = None  # of the handle; clients before 0.10.0 send none
+    pop_time: I64  # of the handle
 
 
 class ListLeasesRequestHeader(Header, frozen=True, kw_only=True):

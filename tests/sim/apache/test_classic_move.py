@@ -323,7 +323,7 @@ async def test_queue_that_expired_before_the_copy_goes_on_at_its_offset(
     world: World, monkeypatch
 ) -> None:
     """The promotion comes before the master was asked about this queue."""
-    monkeypatch.setattr("broker_trio.broker.pair.expired_queues.QUEUES_A_ROUND", 0)
+    monkeypatch.setattr("broker_trio.broker.apache.expired_queues.QUEUES_A_ROUND", 0)
     move = Move(world)
     await move.up("ns0", "a")
     await move.fill("idle", 5)

@@ -17,7 +17,6 @@ from tests.sim.damage.repair_rig import forget_checksums, verify
 from tests.sim.failover.losing_ends import (
     KEPT,
     NEW,
-    attach_slaves_as_0_9,
     clone_as_mqadmin,
     follow_classic_master,
     force,
@@ -121,10 +120,8 @@ async def test_watch_notices_each_kind_of_action(world):
 @pytest.mark.parametrize("is_upgrade", [True, False], ids=["upgrade", "restart"])
 @simulated(1)
 async def test_restart_of_a_pair_with_an_empty_queue_sets_off_nothing(
-    world, monkeypatch, is_upgrade, is_rolling
+    world, is_upgrade, is_rolling
 ):
-    if is_upgrade:
-        attach_slaves_as_0_9(monkeypatch)
     pair = await start_pair(world)
     await send(pair, KEPT)
     await expire_all(pair.parts("a").store, wait_s=NOTICED_S)

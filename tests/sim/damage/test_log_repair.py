@@ -10,7 +10,7 @@ import trio
 from broker_trio.model.errors import Refused, StoreCorrupt
 from broker_trio.sim.disk_faults import Dead
 from broker_trio.store.integrity import findings
-from broker_trio.store.integrity.peer import PeerUnavailableError, PeerUnsupportedError
+from broker_trio.store.integrity.peer import PeerUnavailableError
 from broker_trio.store.integrity.scrubber import choose_rate
 from broker_trio.store.log.suspects import REQUEST_WAIT_S, repair_wait_s
 from tests.sim.damage.repair_rig import (
@@ -264,24 +264,15 @@ async def test_pass_lists_no_damage_that_it_has_repaired_under_another_range(aut
     filled = await fill_store()
     span = filled.spans[50]
     async with serve_copy(filled.disk) as peer, running(filled.disk, CONFIG, peer=peer) as store:
-        peer.error = PeerUnsupportedError("it serves repairs only from 0.10.0 on")
+        peer.error = PeerUnavailableError("it does not respond")
         flip(filled.disk, span.start + 45)
         await verify(store)
-        await store.log.suspects.wait(span.start, span.start + 1, "a bad record")
-        await trio.sleep(1)  # A reader goes on before the damage is described.
+        with trio.move_on_after(1):
+            await store.log.suspects.wait(span.start, span.start + 1, "a bad record")
         assert len(store.log.suspects.list_damaged()) == 2
         peer.error = None
         assert (await verify(store)).damaged == ()
     assert filled.log == read_log(filled.disk)
-
-
-async def test_older_replica_leaves_damage_in_place_and_reads_go_on(autojump_clock):
-    filled = await fill_store()
-    async with serve_copy(filled.disk) as peer, running(filled.disk, CONFIG, peer=peer) as store:
-        flip(filled.disk, filled.spans[50].start + 90)
-        peer.error = PeerUnsupportedError("it runs 0.9.0")
-        got = await store.reader.get("T", 0, 24, count_max=3)
-        assert (got.count, got.damaged, store.integrity.report().lost_count) == (2, 1, 0)
 
 
 async def test_records_of_a_diverged_replica_are_not_taken(autojump_clock):

@@ -58,11 +58,12 @@ async def force(pair, name):
     await trio.sleep(1)
 
 
-def attach_slaves_as_0_9(monkeypatch):
+def send_no_queue_starts(monkeypatch):
+    """Leave slaves with stores like those from before 0.10.0, without the expired queues' ends."""
     build_attached = SlaveAdmission.build_attached
 
     async def send_no_starts(self, attach):
-        return await build_attached(self, msgspec.structs.replace(attach, wants_starts=False))
+        return msgspec.structs.replace(await build_attached(self, attach), sends_starts=False)
 
     monkeypatch.setattr(SlaveAdmission, "build_attached", send_no_starts)
 

@@ -8,7 +8,6 @@ import trio
 
 from broker_trio.broker.consume import loss_guard
 from broker_trio.broker.groups import loss_points
-from broker_trio.broker.pair import expired_queues
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.model.codes import RequestCode, ResponseCode
 from broker_trio.model.group import SubscriptionGroupConfig
@@ -22,12 +21,12 @@ from tests.sim.clients import TOPIC, Member, client, numbered, send
 from tests.sim.failover.losing_ends import (
     KEPT,
     NEW,
-    attach_slaves_as_0_9,
     clone_as_mqadmin,
     command,
     follow_classic_master,
     force,
     restore,
+    send_no_queue_starts,
     take_backup,
 )
 from tests.sim.retention.expiring_pair import rebuild_slave_after_retention, start_pair
@@ -156,21 +155,18 @@ async def test_nobody_skips_after_a_lossy_promotion_and_a_switchover(world, mode
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("has_asked", [True, False])
 @simulated(1)
-async def test_nobody_skips_at_a_slave_that_a_master_of_an_older_release_rebuilt(
-    world, monkeypatch, has_asked
-):
-    attach_slaves_as_0_9(monkeypatch)
-    if not has_asked:
-        monkeypatch.setattr(expired_queues, "CALL_S", 0)
+async def test_nobody_skips_at_a_slave_whose_store_has_unchecked_ends(world, monkeypatch):
+    """Releases 0.10.0 to 0.13.0 saved that mark on a slave whose master sent no queue starts."""
+    send_no_queue_starts(monkeypatch)
     pair = await start_pair(world)
     members = await join_members(pair)
     await rebuild_slave_after_retention(pair)
-    await trio.sleep(5)  # The slave asks about more than a thousand queues.
+    await trio.sleep(5)
+    pair.parts("b").loss_points.set_unchecked_ends(are_unchecked=True)
     cut_off(pair, members)
     await pair.switch("a", "b")
-    assert bool(pair.parts("b").loss_points.losses) != has_asked
+    assert pair.parts("b").loss_points.losses
     await send(pair, NEW)
     world.network.heal_all()
     # The former master still serves the pulls that it holds, so some messages come twice.

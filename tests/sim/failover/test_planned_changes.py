@@ -159,15 +159,6 @@ async def test_slave_that_cannot_reach_its_master_gives_no_lock(world: World):
     assert (await at_slave.lock(), await at_slave.offset()) == (14, 0)
 
 
-@simulated(6)
-async def test_slave_of_an_older_master_answers_by_itself_but_grants_no_lock(world: World):
-    pair, _, at_slave = await with_members(world)
-    del pair.apps["a"]._server.dispatcher.routes[RequestCode.PAIR_PASS_CONSUMERS]
-    began = trio.current_time()
-    assert (await at_slave.lock(), await at_slave.offset()) == (ResponseCode.NO_PERMISSION, 0)
-    assert trio.current_time() - began < 0.2
-
-
 @pytest.mark.parametrize(("language", "stays"), [("JAVA", True), ("PYTHON", False)])
 @simulated(7)
 async def test_stopping_master_stays_for_a_java_consumer(world: World, language, stays):

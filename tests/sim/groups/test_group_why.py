@@ -35,7 +35,7 @@ pytestmark = pytest.mark.medium
 STUCK_S = 45  # the limit, and the broker's time to notice a message
 
 
-def like_an_older_broker(monkeypatch: pytest.MonkeyPatch, cluster: SimCluster) -> None:
+def report_no_stalls_like_apache(monkeypatch: pytest.MonkeyPatch, cluster: SimCluster) -> None:
     monkeypatch.setattr(type(cluster.parts("b0").ages), "stalled_ms", lambda *_: None)
 
 
@@ -198,13 +198,13 @@ async def test_more_members_than_queues_names_the_idle_one(cluster: SimCluster) 
 # -- queues that do not advance ------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("is_older", [False, True])
+@pytest.mark.parametrize("is_apache", [False, True])
 @simulated(11)
 async def test_a_hanging_handler_names_its_member(
-    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch, is_older: bool
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch, is_apache: bool
 ) -> None:
-    if is_older:
-        like_an_older_broker(monkeypatch, cluster)
+    if is_apache:
+        report_no_stalls_like_apache(monkeypatch, cluster)
     await create(cluster)
     await reading(cluster, handle_s=800)
     await send(cluster, numbered(2))
@@ -215,7 +215,7 @@ async def test_a_hanging_handler_names_its_member(
     await trio.sleep(STUCK_S)
     began = trio.current_time()
     found = await why(cluster)
-    assert is_older == (trio.current_time() - began > 5)
+    assert is_apache == (trio.current_time() - began > 5)
     cause, holder = only(found, "stuck_member", "fail"), next(iter(found.holders.values()))
     assert cause.text.startswith(f"{holder} (host ")
     assert "fetched 2 messages and not acknowledged" in cause.evidence[-1]

@@ -21,7 +21,7 @@ async def reject_all(popper, **fields):
         for one in popped:
             named = popper.named(one)
             del named["extra_info"]
-            header = DeadLetterRequestHeader(**named)
+            header = DeadLetterRequestHeader(**named, pop_time=one.handle.pop_time)
             assert (await popper.call(RequestCode.POP_DEAD_LETTER, header)).code == 0
     await trio.sleep(1)
 

@@ -2,11 +2,9 @@
 
 import pytest
 import trio
-from msgspec.structs import replace
 
 from broker_trio.broker.pair.markers import SentMarkers
 from broker_trio.broker.pair.state_file import STATE_PATH
-from broker_trio.broker.pair.stream.master_attach import SlaveAdmission
 from broker_trio.broker.tables.spare_files import TABLE_SPARE_PATHS
 from broker_trio.client.errors import BrokerRefused
 from broker_trio.model.codes import NOT_SAVED_FIELD, ONE_COPY_FIELD, ResponseCode
@@ -201,24 +199,6 @@ async def test_isolated_master_does_not_report_success(world):
         world.network.cut("a", other)
     with pytest.raises(BrokerRefused, match="may be undone"):
         await ask(pair, reset_to(2))
-
-
-@simulated(1)
-async def test_slave_of_an_older_release_is_not_waited_for(world, monkeypatch):
-    build = SlaveAdmission.build_attached
-    monkeypatch.setattr(
-        SlaveAdmission,
-        "build_attached",
-        lambda self, attach: build(self, replace(attach, wants_markers=False)),
-    )
-    pair = await start_pair(world)
-    with trio.fail_after(0.5):
-        assert ONE_COPY_FIELD in (await ask(pair, reset_to(2))).ext
-    await trio.sleep(4)
-    assert (pair.replica("a").min_copies, offset_of(pair.parts("b"))) == (2, 2)
-    await pair.stop("b")
-    await trio.sleep(4)
-    assert pair.replica("a").min_copies == 2
 
 
 @simulated(1)

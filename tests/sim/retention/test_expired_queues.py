@@ -218,7 +218,7 @@ def test_slave_that_crashes_at_any_disk_operation_has_the_ends_once_it_has_acked
 @simulated(1)
 async def test_slave_does_not_acknowledge_while_it_cannot_save_the_ends(world, monkeypatch):
     rig, _ = await start_master(world)
-    await attach_as_with_an_older_release(rig, monkeypatch)
+    await attach_without_queue_starts(rig, monkeypatch)
     rig.kill("b")
     slave = await rig.up("b")
     world.nodes["b"].disk.faults.fail(
@@ -232,22 +232,22 @@ async def test_slave_does_not_acknowledge_while_it_cannot_save_the_ends(world, m
     assert bounds_of_idle(await restart_slave_alone(rig)) == (5, 5)
 
 
-async def attach_as_with_an_older_release(rig, monkeypatch):
-    """An older slave does not ask for the offsets, and an older master ignores that it does."""
+async def attach_without_queue_starts(rig, monkeypatch):
+    """Leave the slave with a store as a release before 0.10.0 rebuilt it."""
     build_attached = SlaveAdmission.build_attached
 
-    async def ignore_the_wish(self, attach):
-        return await build_attached(self, msgspec.structs.replace(attach, wants_starts=False))
+    async def send_no_starts(self, attach):
+        return msgspec.structs.replace(await build_attached(self, attach), sends_starts=False)
 
     with monkeypatch.context() as patch:
-        patch.setattr(SlaveAdmission, "build_attached", ignore_the_wish)
+        patch.setattr(SlaveAdmission, "build_attached", send_no_starts)
         return await attach_slave(rig)
 
 
 @simulated(1)
 async def test_slave_that_an_older_release_rebuilt_is_corrected(world, monkeypatch):
     rig, _ = await start_master(world)
-    assert bounds_of_idle(await attach_as_with_an_older_release(rig, monkeypatch)) == (0, 0)
+    assert bounds_of_idle(await attach_without_queue_starts(rig, monkeypatch)) == (0, 0)
     rig.kill("b")
     await attach_slave(rig)
     assert bounds_of_idle(await restart_slave_alone(rig)) == (5, 5)

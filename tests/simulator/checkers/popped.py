@@ -126,7 +126,7 @@ class PopBook:
     def check_committed(self, queue_id: int, offset: int) -> None:
         """Check that every message below a committed offset has had an ack sent.
 
-        A pull consumer or an older release would begin at that offset, and skip the others.
+        A pull consumer or Apache's broker would begin at that offset, and skip the others.
         """
         for before in range(offset):
             fate = self.fates.get((queue_id, before))

@@ -323,6 +323,6 @@ def make_offsets(disk, clock, queues=None):
         queues=EmptyQueues() if queues is None else queues,
         members=NoConsumers(),
         pulls=HeldPulls(clock, 1),
-        popped=PoppedReservations(make_reservations(clock), stored),
+        popped=PoppedReservations(make_reservations(clock)),
         clock=clock,
     )

@@ -204,7 +204,7 @@ def test_other_processes_see_the_lock(disk: RealDisk, tmp_path: Path) -> None:
 
 
 def test_lock_is_refused_while_a_posix_lock_is_held(disk: RealDisk, tmp_path: Path) -> None:
-    """A Java broker holds one on byte 0, and so do our earlier releases."""
+    """A Java broker holds one on byte 0."""
     with (tmp_path / "lock").open("w") as file:
         fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, 0)
         with pytest.raises(BlockingIOError, match="another process has locked this store"):

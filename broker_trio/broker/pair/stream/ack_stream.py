@@ -32,19 +32,14 @@ class AckStream:
         connection: ReplicationConnection,
         epoch: Epoch,
         is_hurried: Callable[[], bool],
-        *,
-        awaits_tables: bool,
     ) -> None:
-        """`is_hurried` says whether sends are waiting for this slave to be established.
-
-        `awaits_tables`: the master sends markers, so its tables count as saved only at the first.
-        """
+        """`is_hurried` says whether sends are waiting for this slave to be established."""
         self._store = store
         self._role = role
         self._connection = connection
         self._epoch = epoch
         self._is_hurried = is_hurried
-        self._awaits_tables = awaits_tables
+        self._awaits_tables = True  # The master's tables count as saved at its first marker.
         self._owed_marker: TableMarker | None = None
         self._has_work = trio.Event()
         self._is_idle = False  # `run` has sent an ack that counts for everything, and waits.

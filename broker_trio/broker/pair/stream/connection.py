@@ -209,8 +209,7 @@ async def greet_slave(
             f"this is {who.cluster}/{who.broker_name}"
         )
         raise RefusedPeerError("cluster", text)
-    proof = wire.master_proof(key, challenge, hello)
-    welcome = Welcome(proof, serves_repairs=True, release=__version__)
+    welcome = Welcome(wire.master_proof(key, challenge, hello), release=__version__)
     await connection.send(wire.encode(welcome))
     connection.trust()
     return hello

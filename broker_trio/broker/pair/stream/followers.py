@@ -55,8 +55,8 @@ class Follower:
         self.window = ChunkWindow()
         self.acks = 0
         # The number of the last change of topics, groups or offsets that the slave has saved. It is
-        # None for a slave before 0.10.0, which does not report that.
-        self.saved_marker: int | None = None
+        # -1 until the slave has saved the master's whole tables.
+        self.saved_marker = -1
         self._mark_end = -1  # The master's log ended here at `_mark_at`.
         self._mark_at = now
         self._moved_to = -1

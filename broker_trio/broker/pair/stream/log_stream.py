@@ -107,7 +107,7 @@ class LogStream:
         number = self._markers.requested  # A change that comes meanwhile may miss this round.
         for frame in self.outbox.collect():
             await self._connection.send(frame)
-        if number > self._sent_marker and self._follower.saved_marker is not None:
+        if number > self._sent_marker:
             self._sent_marker = number
             marker = wire.TableMarker(number, log_end=self._log.max_offset)
             await self._connection.send(wire.encode(marker))

@@ -154,8 +154,6 @@ class Master:
         )
         follower.sent_offset = max(attached.common, attached.begin)
         follower.written = attached.common
-        if attached.sends_markers:
-            follower.saved_marker = -1
         await self._serve_slave(connection, follower, attached)
 
     def _replace_silent_slave(self, hello: Hello) -> None:

@@ -113,10 +113,9 @@ class SlaveAdmission:
             confirm=self._store.confirm_offset,
             crc_from=crc_from,
             crc=crc,
-            sends_markers=attach.wants_markers,
             undeleted=undeleted,
             freed_to=self._store.retention.freed_to,
-            sends_starts=attach.wants_starts and self._store.log.min_offset > 0,
+            sends_starts=self._store.log.min_offset > 0,
         )
 
     async def _find_undeleted(self, deleted: dict[str, int], common: int) -> dict[str, int]:
@@ -139,7 +138,7 @@ class SlaveAdmission:
         """Send the offset at which each queue begins, unless that is 0. Raises `OSError`.
 
         The log has no trace of a queue whose messages have all expired. Even a slave with the whole
-        log gets these offsets, because an older release may have rebuilt it without them.
+        log gets these offsets, because a release before 0.10.0 may have filled it without them.
         """
         queues = list(self._store.queues)
         is_retention_applied = self._store.queues.min_physical >= log_begin

@@ -309,14 +309,7 @@ class Slave:
             begin=self._store.log.max_offset,
         )
         inbox = TableInbox(self._tables)
-        self._ack_stream = AckStream(
-            self._store,
-            self._role,
-            connection,
-            epoch,
-            self._is_hurried,
-            awaits_tables=attached.sends_markers,
-        )
+        self._ack_stream = AckStream(self._store, self._role, connection, epoch, self._is_hurried)
         markers = ReceivedMarkers(self._saver, self._ack_stream.send_marker)
         try:
             await first_of(

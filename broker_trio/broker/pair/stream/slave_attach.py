@@ -74,8 +74,6 @@ class SlaveAttachment:
             segment_bytes=commit_log.segments.segment_bytes,
             crc_from=crc_from,
             crc=crc,
-            wants_starts=True,
-            wants_markers=True,
             deleted=self._store.queues.deletions.newest_topics(DELETIONS_COMPARED),
         )
         await connection.send(wire.encode(attach))
@@ -108,7 +106,7 @@ class SlaveAttachment:
             await self._role.cut(0)
             await self._replica_log.begin_at(attached.begin)
         await self._role.cut(store.log.max_offset)  # This drops the epochs that wrote nothing.
-        if attached.sends_starts:  # A master of an older release sends none.
+        if attached.sends_starts:  # A master whose log is complete sends none.
             await self._adopt_queue_starts(connection)
         # This replica has deleted topics, and the master never got those deletions. The master's
         # state counts, so their messages are shown again.
@@ -116,10 +114,8 @@ class SlaveAttachment:
             log.warning("replication.deletion_undone", topics=sorted(attached.undeleted)[:20])
             await undelete_topics(store.log, store.queues, attached.undeleted)
         if self._tables.losses is not None:
-            # If the master has deleted part of its log and sent no queue starts, queues whose
-            # messages have all expired may end too early here. That is saved for a later check.
-            are_unchecked = attached.begin > 0 and not attached.sends_starts
-            self._tables.losses.set_unchecked_ends(are_unchecked=are_unchecked)
+            # The master's log or its queue starts have shown where every queue ends.
+            self._tables.losses.set_unchecked_ends(are_unchecked=False)
         self._tables.offsets.clamp(store.queues.next_offset)
         # If an operator has freed space on the master, retention deletes the same segments here.
         store.retention.master_freed_to = min(attached.freed_to, attached.begin)

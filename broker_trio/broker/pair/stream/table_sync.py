@@ -27,7 +27,7 @@ Delay offsets carry the master's log end, and apply once the slave has fsynced i
 Otherwise a message that was delivered just before a failover would be skipped.
 
 A group's tallies go just before its offsets, and apply in one task step with them. They are a table
-of their own, because an older slave ignores unknown tables and refuses unknown entries.
+of their own, since a slave ignores unknown tables, but refuses unknown entries of a known one.
 
 A `WholeTable` is a small table that is sent whole after each change, and needs no code here.
 

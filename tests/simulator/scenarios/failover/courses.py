@@ -110,7 +110,7 @@ async def missed_by_a_minority(run: Unattended) -> None:
 
 
 async def nameserver_without_opinion(run: Unattended) -> None:
-    """Failover works although one nameserver, like an old release, never reports on the master."""
+    """Failover works although one nameserver never reports on the master."""
     epoch_service = run.pair.nameserver_apps[NAMESERVERS[0]].epoch_service
     epoch_service.heard = HeardMasters(trio.current_time() + 3_600)
     await run.kill(MASTER, power=True)

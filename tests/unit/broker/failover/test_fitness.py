@@ -43,7 +43,7 @@ def test_replica_can_serve_exactly_if_a_majority_hears_and_reaches_it(count):
         (response(replace(REACHED, problem="no DNS")), Fitness.ABLE),
         (response(replace(REACHED, probed_ms=3_000)), Fitness.ABLE),
         (response(replace(REACHED, probed_ms=3_001)), Fitness.UNKNOWN),
-        (AgedStatus(0.0, HEARS), Fitness.ABLE),  # an older release
+        (AgedStatus(0.0, HEARS), Fitness.ABLE),  # It has no report yet.
         (AgedStatus(0.0, replace(HEARS, forgot=True)), Fitness.UNREACHED),
     ],
 )

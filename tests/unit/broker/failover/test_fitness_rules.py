@@ -84,10 +84,7 @@ def test_replica_can_serve_only_with_all_messages_a_disk_and_the_network(change,
         ({"network": Fitness.UNREACHED}, False),
         ({"disk_silent_s": 3.0}, False),
         ({"rivals": (ABLE,), "nameservers": (LOST, LOST)}, False),
-        # A master of an older release gives no verdict.
-        ({"rivals": (Rival(),), "nameservers": (LOST, MISSES)}, True),
-        ({"rivals": (Rival(),), "nameservers": (LOST, CONNECTS, HEARS)}, False),
-        ({"rivals": (Rival(),), "nameservers": (LOST, replace(LOST, record=TAKEN))}, False),
+        ({"rivals": (Rival(),), "nameservers": (LOST, MISSES)}, False),
     ],
 )
 def test_slave_is_ahead_only_if_it_can_serve_and_no_rival_can(change, expected):
@@ -229,12 +226,6 @@ def test_cause_says_how_the_master_is_cut_off(change, expected):
 def test_master_that_is_not_behind_is_not_called_cut_off():
     situation = AHEAD._replace(ahead_s=0.0, peer=peer(state(A), Vitals(disk_ms=3_000)))
     assert rules.name_master_fault(situation) == "master_disk"
-
-
-def test_older_master_is_held_up_only_by_a_slave_that_will_take_over():
-    assert rules.is_due(AHEAD._replace(paused_s=9.0, barred_s=9.0))
-    assert not rules.is_due(AHEAD._replace(nameservers=()))
-    assert not rules.is_due(SLAVE)
 
 
 @pytest.mark.parametrize(

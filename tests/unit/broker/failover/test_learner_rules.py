@@ -68,7 +68,7 @@ def test_a_master_with_a_ready_learner_neither_replaces_without_cause_nor_degrad
         (Learner(replace(THIRD, takeover=FailoverStatus(disk_ms=2_000)), True), "disk hangs"),
         (Learner(replace(THIRD, disk=FULL), True), "disk is full"),
         (Learner(replace(THIRD, takeover=None), True), 'takeover = "auto"'),
-        (Learner(replace(THIRD, replica_set=UNSET), True), "release 0.13"),
+        (Learner(replace(THIRD, replica_set=UNSET), True), "needs replication.others"),
         (None, "none responds"),
     ],
 )
@@ -78,9 +78,9 @@ def test_an_unfit_learner_is_named_and_does_not_delay_a_degrade(learner, obstacl
     assert next_action(situation) == "degrade"
 
 
-def test_a_former_member_of_an_older_release_may_step_in():
-    old = replace(THIRD, replica_id=2, replica_set=UNSET)
-    situation = MASTER._replace(learners=(Learner(old, keeps_up=True),))
+def test_a_former_member_that_knows_no_third_replica_may_step_in():
+    former = replace(THIRD, replica_id=2, replica_set=UNSET)
+    situation = MASTER._replace(learners=(Learner(former, keeps_up=True),))
     assert (next_action(situation), rules.against_learners(situation)) == ("replace", "")
 
 

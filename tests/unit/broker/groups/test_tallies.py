@@ -132,7 +132,7 @@ def test_what_no_state_explains_is_unknown_and_not_done() -> None:
     assert balance.bounds()["done"] == (6, 9)
 
 
-def test_the_share_of_an_older_broker_is_no_evidence() -> None:
+def test_the_share_of_an_apache_broker_is_no_evidence() -> None:
     shares = [Balance(topic="T", stored=5, waiting=1), Balance(topic="T", stored=3, acknowledged=3)]
     total = add_up("T", shares)
     assert (total.counts()["done"], total.bounds()["done"]) == (7, (3, 7))

@@ -58,5 +58,6 @@ async def test_lite_topic_without_reservations_still_knows_what_was_delivered(au
         for forged in (first._replace(offset=1), first._replace(name="unknown")):
             assert await rig.ack(forged) == {ResponseCode.NO_MESSAGE}
         fields = {"consumerGroup": "G", "topic": "T", "queueId": 0, "offset": 0, "liteTopic": "a"}
+        fields["popTime"] = first.pop_time
         assert (await rig.call(RequestCode.POP_DEAD_LETTER, fields)).code == 0
         assert (seen(await rig.pop()), rig.broker.messages("%DLQ%G")) == ([("a", 1, 1)], [])

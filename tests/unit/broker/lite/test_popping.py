@@ -143,10 +143,11 @@ async def test_a_dead_letter_that_is_sent_back_reaches_only_its_subscriber(autoj
         await other.subscribe("b")
         await rig.subscribe("a")
         await rig.put("a", body=b"first")
-        await rig.pop()
+        (one,) = await rig.pop()
         header = DeadLetterRequestHeader(
-            consumer_group="G", topic="T", queue_id=0, offset=0, lite_topic="a"
-        )
+            consumer_group="G", topic="T", queue_id=0, offset=0, lite_topic="a",
+            pop_time=one.pop_time,
+        )  # fmt: skip
         assert (await rig.call(RequestCode.POP_DEAD_LETTER, header)).code == 0
         send_back(rig, *rig.broker.messages("%DLQ%G"))
         assert await other.pop(poll=3) == []

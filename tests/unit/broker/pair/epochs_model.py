@@ -64,10 +64,6 @@ class Rules:
     may_degrade: bool = True
     may_force: bool = False  # once, at any replica
     may_empty_disks: bool = False
-    # Any epoch may be made by release 0.12.0, whose machine is that of a pair. Its slaves and
-    # nameservers decide as today's do.
-    has_old_release: bool = False
-    may_roll_back_in_replacement: bool = False
 
 
 class Replica(NamedTuple):
@@ -211,8 +207,8 @@ class Search:
 
     # -- the replicas -----------------------------------------------------------------------------
 
-    def _start(self, state: DurableState, *, is_old: bool = False) -> Machine:
-        machine = self._rules.machine(state, Timing(), self._names, has_learner=not is_old)
+    def _start(self, state: DurableState) -> Machine:
+        machine = self._rules.machine(state, Timing(), self._names, has_learner=True)
         machine.must_renew = False  # It has not restarted. If it has, its next record is a promote.
         return machine
 
@@ -233,34 +229,30 @@ class Search:
     def _propose(self, replicas: Replicas, replica: Replica) -> Iterator[tuple[Machine, str]]:
         """Yield the machine after each order that it obeys. A switchover is one kind of promote."""
         above = replicas.era * EPOCH_LEAP + TOP + 1
-        for purpose, follower, is_old in self._list_orders(replicas, replica.state):
-            machine = self._start(replica.state, is_old=is_old)
+        for purpose, follower in self._list_orders(replicas, replica.state):
+            machine = self._start(replica.state)
             request = EpochRequest(purpose, above, follower, risk=RISK)
             try:
                 record = machine.propose(request, log_end=int(replica.has_message))
             except Refused:
                 continue
-            assert not malformed(record), "servers of every release would refuse it"
+            assert not malformed(record), "every server would refuse it"
             save(machine)
-            release = " of 0.12.0" if is_old else ""
-            yield machine, f"{record.master[0]}{release}: {purpose} {follower[:1]}".rstrip()
+            yield machine, f"{record.master[0]}: {purpose} {follower[:1]}".rstrip()
 
     def _list_orders(
         self, replicas: Replicas, state: DurableState
-    ) -> Iterator[tuple[EpochPurpose, StoreId, bool]]:
+    ) -> list[tuple[EpochPurpose, StoreId]]:
         rules = self._rules
         orders: list[tuple[EpochPurpose, StoreId]] = [("promote", "")]
         orders += [("restore", one) for one in (A, B, C) if one != state.store_id]
         if rules.may_degrade:
             orders.append(("degrade", ""))
-        is_replacing = state.settled.min > len(state.settled.members)
-        if rules.has_old_release and (rules.may_roll_back_in_replacement or not is_replacing):
-            yield from ((purpose, follower, True) for purpose, follower in orders)
         if state.settled.min == len(state.settled.members) == 2:
             orders.append(("drop", ""))
         if rules.may_force and not replicas.was_forced:
             orders.append(("force", ""))
-        yield from ((purpose, follower, False) for purpose, follower in orders)
+        return orders
 
     def _play_epoch(
         self, replicas: Replicas, index: int, proposer: Machine, order: str

@@ -20,7 +20,7 @@ def polls_that_add_up_exactly(monkeypatch):
 
 
 class Master:
-    """`slave` is "silent", "absent", or "old" for a release without markers."""
+    """`slave` is "silent" or "absent"."""
 
     def __init__(self, slave="silent", **role):
         self.role = MasterRole()
@@ -28,7 +28,6 @@ class Master:
         self.markers = SentMarkers(self.role, self.role.followers, self.role.clock, 3.0)
         if slave != "absent":
             self.slave = self.role.receive_ack(0, 0)
-            self.slave.saved_marker = None if slave == "old" else -1
 
     async def save(self, number, after_s=0.0, follower=None):
         await trio.sleep(after_s)
@@ -50,7 +49,6 @@ class Master:
     ("options", "flag", "outcome", "seconds"),
     [
         ({}, "", "one copy", 2),
-        ({"slave": "old"}, "", "one copy", 0),
         ({"min_copies": 1}, "", "confirmed", 0),
         ({"min_copies": 1, "has_lease": False}, "", "refused", 4),
         ({"is_master": False}, "", "refused", 2),
@@ -89,12 +87,11 @@ async def test_change_is_confirmed_the_moment_that_its_marker_returns(autojump_c
         await master.save(3)
 
 
-@pytest.mark.parametrize("slave", ["silent", "old"])
-async def test_finished_change_does_not_wait_again_when_the_slave_leaves(autojump_clock, slave):
-    master = Master(slave)
+async def test_finished_change_does_not_wait_again_when_the_slave_leaves(autojump_clock):
+    master = Master()
     master.markers.request()
-    assert master.markers.is_change_waiting() == (slave != "old")
-    await (master.change() if slave == "old" else master.save(1))
+    assert master.markers.is_change_waiting()
+    await master.save(1)
     master.role.followers.table.clear()
     assert not master.markers.is_change_waiting()
     assert master.markers.saved_by_slave == 0
@@ -150,7 +147,7 @@ async def test_switchover_waits_a_second_for_unsaved_changes(autojump_clock, nur
 
 
 async def test_switchover_does_not_wait_without_a_marker_to_wait_for(autojump_clock):
-    for master in (Master(), Master("old", min_copies=1), Master("absent", min_copies=1)):
+    for master in (Master(), Master("absent", min_copies=1)):
         await master.markers.drain()
     assert trio.current_time() == 0
 

@@ -3,9 +3,8 @@
 from dataclasses import replace
 
 import pytest
-from msgspec.structs import replace as replace_fields
 
-from broker_trio.broker.pair.machine import EpochMembers, EpochRequest, Machine
+from broker_trio.broker.pair.machine import EpochMembers, EpochRequest, Machine, Timing
 from broker_trio.model import pair
 from tests.unit.broker.pair.bugs import AnyNameserver, BuildsOnProposal, EstablishesAnything
 from tests.unit.broker.pair.epochs_model import LOST, ONE_COPY, STUCK, Rules, search
@@ -15,7 +14,6 @@ SETTINGS = {
     "alone refuses": Rules(may_degrade=False),
     "accepted loss": Rules(may_force=True),
     "emptied disks": Rules(may_empty_disks=True),
-    "mixed releases": Rules(has_old_release=True),
     "one nameserver": Rules(nameservers=1),
     "two nameservers": Rules(nameservers=2),
 }
@@ -60,14 +58,6 @@ class DropsToOneCopy(Machine):
         return super()._choose_membership(request)
 
 
-class DropKeepsFloor(Machine):
-    def _build_record(self, request, log_end):
-        record = super()._build_record(request, log_end)
-        if request.purpose == "drop":
-            return replace_fields(record, floor=self.state.settled.floor)
-        return record
-
-
 class ForcesWithoutLeap(Machine):
     def _next_epoch(self, request):
         return super()._next_epoch(EpochRequest("promote", request.above))
@@ -89,7 +79,6 @@ class CountsLearner(Machine):
 
 
 FORCE = Rules(may_force=True)
-ROLLBACK = Rules(has_old_release=True, may_roll_back_in_replacement=True)
 WEAKENED = {
     "3: no record builds on a proposal": (Rules(BuildsOnProposal), LOST),
     "4: a lease needs a majority": (Rules(AnyNameserver), LOST),
@@ -97,7 +86,6 @@ WEAKENED = {
     "11: a new member needs the log": (Rules(EstablishesAnything), LOST),
     "17: two records": (Rules(SwapsMembers), LOST),
     "17: nothing is acknowledged between": (Rules(DropsToOneCopy, may_degrade=False), ONE_COPY),
-    "17: the first raises the floor": (replace(ROLLBACK, machine=DropKeepsFloor), LOST),
     "18: a new member is told last": (Rules(TellsNewMember), LOST),
     "19: a forced record leaps": (replace(FORCE, machine=ForcesWithoutLeap), LOST),
     "19: no other record does": (replace(FORCE, machine=FollowsLeap), LOST),
@@ -131,17 +119,23 @@ def test_a_master_that_may_not_outbid_its_own_proposal_gets_stuck(monkeypatch):
     assert search(Rules(), epochs_max=4).problem == STUCK
 
 
+def test_dropping_the_slave_raises_the_floor_above_its_epoch():
+    """Rule 17. The dropped slave could otherwise lead, although it lacks later messages."""
+    master, slave = "a" * 32, "b" * 32
+    epoch = pair.Epoch(1, master)
+    both = pair.EpochRecord(
+        epoch=epoch, members=(master, slave), min=2, floor=epoch, prev=pair.NO_EPOCH, start=0
+    )
+    state = pair.DurableState(store_id=master, settled=both, promised=epoch)
+    machine = Machine(state, Timing(), ("nameserver",), has_learner=True)
+    machine.must_renew = False
+    dropped = machine.propose(EpochRequest("drop", above=1), log_end=0)
+    assert dropped.floor == dropped.epoch > epoch
+
+
 def test_one_record_for_a_replacement_loses_a_message_in_the_dangerous_cut():
     """The master has the learner on its side, and the slave has most nameservers."""
     assert search(Rules(SwapsMembers), epochs_max=2).history == (
         "a: restore c; c copies and establishes; in force; SEND_OK; 0 nameservers accept",
         "b: promote; in force; 2 nameservers accept",
     )
-
-
-@pytest.mark.slow
-def test_a_rollback_during_a_replacement_is_unsafe_only_after_an_abandoned_restore():
-    """Release 0.12.0 lacks rule 18, which is why the manual forbids such a rollback."""
-    result = search(ROLLBACK, epochs_max=5)
-    assert (result.problem, result.epochs) == (LOST, 5)
-    assert "a of 0.12.0: restore" in result.history[1]

@@ -88,7 +88,7 @@ async def test_ack_from_before_a_crash_does_not_count_for_a_later_delivery(autoj
 
 
 @pytest.mark.parametrize(("how", "expected"), [("commit", [4]), ("reset", [0, 1, 2, 3, 4])])
-async def test_offsets_that_an_older_release_changed_win_over_the_records(
+async def test_offsets_that_another_broker_changed_win_over_the_records(
     autojump_clock, disk, how, expected
 ):
     async with opened(disk) as rig:

@@ -35,6 +35,10 @@ def list_bases(rig):
     return [records.decode(one.stored_body).base for one in rig.broker.messages(RESERVATIONS_TOPIC)]
 
 
+def name_first(popped):
+    return QUEUE | {"offset": 0, "popTime": popped.handle.pop_time}
+
+
 async def change_role(rig, *, is_master):
     rig.parts.role.is_master = lambda: is_master
     rig.parts.role.changed(leads=is_master)
@@ -101,7 +105,7 @@ async def test_ordered_request_fails_unless_its_record_is_durable(
         elif request_kind == "change":
             code = await rig.change(one, 5)
         else:
-            code = (await rig.call(RequestCode.POP_DEAD_LETTER, QUEUE | {"offset": 0})).code
+            code = (await rig.call(RequestCode.POP_DEAD_LETTER, name_first(one))).code
         rig.broker.disk.resume()
         of_dead_letter = 14 if obstacle == "refused" else ResponseCode.SYSTEM_ERROR
         assert code == (of_dead_letter if request_kind == "dead letter" else 2)
@@ -175,21 +179,16 @@ async def test_slave_forgets_the_records_that_were_cut_off(autojump_clock):
         assert rig.state.table.count == 1
 
 
-@pytest.mark.parametrize(
-    ("offset", "resets", "progress"), [(2, 0, (2, 1, 1)), (3, 0, None), (0, 1, None)]
-)
-async def test_slave_reports_no_reservations_that_the_offsets_have_left_behind(
-    autojump_clock, offset, resets, progress
-):
+async def test_slave_reports_the_progress_and_reservations_of_each_queue(autojump_clock):
     async with opened() as rig:
         rig.put(3)
         await rig.change((await rig.pop(2))[1], 9)
         await trio.sleep(1)
         await change_role(rig, is_master=False)
         offsets = rig.parts.offsets
-        offsets.adopt("T@G", {0: offset}, resets)
+        offsets.adopt("T@G", {0: 2}, 0)
         popped = offsets.popped
-        assert (popped.progress("T@G", 0), popped.progress("T@G", 1)) == (progress, None)
+        assert (popped.progress("T@G", 0), popped.progress("T@G", 1)) == ((2, 1, 1), None)
         assert [list(popped.list_reserved("T@G", *one)) for one in ((0, 1), (0, 9), (1, 9))] == [
             [0],
             [0, 1],
@@ -302,14 +301,14 @@ async def test_paused_group_starts_but_gets_nothing_until_it_is_resumed(autojump
 async def test_no_other_message_becomes_the_dead_letter_of_a_lost_one(autojump_clock, count):
     async with opened() as rig:
         rig.put(count)
-        await rig.pop(1)
+        (one,) = await rig.pop(1)
         reader = rig.broker.store.reader
 
         async def skip_one(topic, queue_id, offset, **limits):
             return reader.get_nowait(topic, queue_id, offset + 1, **limits)
 
         reader.get = skip_one
-        response = await rig.call(RequestCode.POP_DEAD_LETTER, QUEUE | {"offset": 0})
+        response = await rig.call(RequestCode.POP_DEAD_LETTER, name_first(one))
         assert (response.code, rig.state.table.count) == (ResponseCode.NO_MESSAGE, 1)
 
 
@@ -325,7 +324,7 @@ async def test_slave_changes_no_reservation(autojump_clock):
         responses = [
             await rig.ask_pop(),
             await rig.call(RequestCode.BATCH_ACK_MESSAGE, None, batch),
-            await rig.call(RequestCode.POP_DEAD_LETTER, QUEUE | {"offset": 0}),
+            await rig.call(RequestCode.POP_DEAD_LETTER, name_first(one)),
         ]
         codes = {*await rig.ack(one), await rig.change(one, 0), *(one.code for one in responses)}
         assert (codes, rig.state.table.count) == ({ResponseCode.NO_PERMISSION}, 1)

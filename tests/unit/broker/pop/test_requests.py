@@ -238,8 +238,8 @@ async def test_retries_follow_the_groups_policy_and_end_in_a_dead_letter(autojum
 async def test_dead_letter_request_stores_one_copy_however_often_it_comes(autojump_clock):
     async with opened() as rig:
         rig.put(2, FULL="x" * 32_700)
-        await rig.pop(1)
-        fields = GROUP | {"queueId": "0", "offset": "0"}
+        (one,) = await rig.pop(1)
+        fields = GROUP | {"queueId": "0", "offset": "0", "popTime": one.handle.pop_time}
         codes = [(await rig.call(RequestCode.POP_DEAD_LETTER, fields)).code for _ in range(2)]
         undelivered = await rig.call(RequestCode.POP_DEAD_LETTER, fields | {"offset": "1"})
         assert (codes, undelivered.code, rig.state.table.count) == ([0, 0], 208, 0)
@@ -356,7 +356,7 @@ async def test_dead_letter_before_early_acks_wakes_a_pop_at_the_limit(autojump_c
         first = await rig.pop(order=True)
         await rig.ack(*first[1:])
         rig.put(queue_id=1)
-        fields = GROUP | {"queueId": "0", "offset": "0"}
+        fields = GROUP | {"queueId": "0", "offset": "0", "popTime": first[0].handle.pop_time}
         nursery.start_soon(later, 1, rig.call, RequestCode.POP_DEAD_LETTER, fields)
         popped, seconds = await timed(rig.pop(poll=5, order=True))
         assert [one.handle.queue_id for one in popped] == [1]

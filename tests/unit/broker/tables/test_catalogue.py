@@ -10,7 +10,7 @@ def test_copies_of_each_repaired_table_can_be_compared():
     assert {path for path, table in TABLES.items() if table.repair} == TABLE_RANKS.keys()
 
 
-def test_order_of_replication_stays_as_slaves_of_earlier_releases_know_it():
+def test_order_of_replication_stays_as_slaves_of_the_previous_release_know_it():
     names = [name for table in REPLICATED for name in table.streams]
     known = "losses settings topics groups modes tallies offsets returned delays deleted deletions"
     assert [name for name in names if name in known.split()] == known.split()

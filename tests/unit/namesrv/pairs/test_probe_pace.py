@@ -27,7 +27,8 @@ class ProbedHosts:
 
     async def ask(self, master="a", slave="b", then_s=0.1, **flags):
         request = ProbeRequest(address=f"{master}:1", peer=f"{slave}:1", **flags)
-        report = self.probes.asked("pair", master, request)
+        self.probes.asked("pair", master, request)
+        report = self.probes.report("pair", master)
         await trio.sleep(then_s)
         return report
 
