@@ -85,7 +85,7 @@ class ChangeAudit:
     def __init__(self, recorder: EventRecorder, cluster: str) -> None:
         self._recorder = recorder
         self._cluster = cluster
-        self._unanswered: dict[int, dict[Request, partial[None]]] = {}  # by connection
+        self._awaiting_response: dict[int, dict[Request, partial[None]]] = {}  # by connection
 
     def watch_request(self, request: Request, route: Route[Any]) -> None:
         session_id = request.session.id
@@ -93,16 +93,16 @@ class ChangeAudit:
         user, by_unproven = identify_sender(request)
         needs = self._find_needs(request, route)
         record = partial(self._record_change, request, needs, user=user, by_unproven=by_unproven)
-        self._unanswered.setdefault(session_id, {})[request] = record
+        self._awaiting_response.setdefault(session_id, {})[request] = record
 
         def record_response(response: Response) -> None:
-            if self._unanswered.get(session_id, {}).pop(request, None):
+            if self._awaiting_response.get(session_id, {}).pop(request, None):
                 record(outcome=ResponseCode(response.code).name)
 
         request.watch(record_response)
 
     def closed(self, session: Session) -> None:
-        for record in self._unanswered.pop(session.id, {}).values():
+        for record in self._awaiting_response.pop(session.id, {}).values():
             record(outcome="unknown")
 
     def _find_needs(self, request: Request, route: Route[Any]) -> Sequence[Need]:

@@ -1,4 +1,4 @@
-"""Answers ACCESS (26202): who the sender is, and which policy entry decides about a right.
+"""Handles ACCESS (26202): who the sender is, and which policy entry decides about a right.
 
 `broker-trio whoami` and `broker-trio account test` send this request. Only an administrator may ask
 about another account, or for another client address.

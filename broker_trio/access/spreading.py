@@ -87,7 +87,7 @@ class Spreading:
                 nursery.start_soon(self._follow, client, peer)
 
     async def exchange_now(self) -> None:
-        """Ask all nameservers, and wait briefly for those that answered the last time."""
+        """Ask all nameservers, and wait briefly for those that responded the last time."""
         expected = [peer.done for peer in self._peers if not peer.problem]
         for peer in self._peers:
             peer.wake.set()

@@ -1,4 +1,4 @@
-"""Answers Apache's requests about users and policies, 3001 to 3010, at brokers and nameservers.
+"""Handles Apache's requests about users and policies, 3001 to 3010, at brokers and nameservers.
 
 Apache's users are our accounts, and its ACLs are their policy entries. Each server has a copy of
 all accounts, and a change spreads to the others through the nameservers.

@@ -198,7 +198,7 @@ class BrokerApp:
             # Warn of messages in delay levels that the settings lack. The slave of an Apache master
             # does not, because it takes that master's levels.
             if parts.classic is None or parts.role.is_master():
-                parts.schedule.tell_foreign()
+                parts.schedule.warn_of_foreign_levels()
             task_status.started()
             await stopping.wait()
             # Under automatic failover, a master first switches over to its slave. The broker then

@@ -160,7 +160,7 @@ class Registrar:
         """Unregister the broker, and report `reason` as the cause. "" registers it again."""
         if reason != self._why_withheld:
             self._why_withheld = reason
-            self._tell_all()
+            self._notify_all()
 
     def float_at(self, address: str) -> None:
         """Register the host:port that routes show while this broker is master; "" for its own."""
@@ -169,7 +169,7 @@ class Registrar:
     def _change(self, identity: BrokerIdentity) -> None:
         if identity != self._identity:
             self._identity = identity
-            self._tell_all()
+            self._notify_all()
 
     def again(self, nameserver: str) -> None:
         """Retry at once at a nameserver that refused the registration and may accept it now."""
@@ -182,13 +182,13 @@ class Registrar:
         table = self._topics.table
         deleted = any(config.topic_name not in table for config in configs)
         if not configs or deleted or len(configs) > ALONE_MAX:
-            self._tell_all()
+            self._notify_all()
             return
         for link in self._links.values():
             link.changed.update((config.topic_name, None) for config in configs)
             link.wake.set()
 
-    def _tell_all(self) -> None:
+    def _notify_all(self) -> None:
         for link in self._links.values():
             link.whole = True
             link.wake.set()
@@ -221,7 +221,7 @@ class Registrar:
             pause *= self._entropy.uniform(1 - JITTER, 1 + JITTER)
             with trio.move_on_after(pause):
                 await link.wake.wait()
-                while await self._tell(link):
+                while await self._notify(link):
                     await link.wake.wait()
 
     async def _register(self, link: _NameserverLink) -> bool:
@@ -248,7 +248,7 @@ class Registrar:
         self._record_success(link, table.changes, table.version)
         return True
 
-    async def _tell(self, link: _NameserverLink) -> bool:
+    async def _notify(self, link: _NameserverLink) -> bool:
         """Send the changed topics singly; False if the whole table must be sent instead.
 
         A slave sends nothing, and succeeds. Only the request for the last topic has the table's

@@ -127,7 +127,7 @@ class Scrape:
         the previous scrape exposed. All others wait until `finish` shares out the remaining room.
         """
         family = self._families.get(item.name)
-        assert family is not None, f"{item.name} is not in the catalogue of this program"
+        assert family is not None, f"{item.name} is not in the catalogue of this process"
         assert len(item.labels) == len(family.labels), f"{item.name}: labels {item.labels}"
         key = key_of(item.name, item.labels)
         assert key not in self.admitted, f"{item} twice in one scrape"

@@ -146,8 +146,8 @@ class AdminRequests:
             after = self._describe_write_perm(header.broker_name)
             request.notes.compare(f"Broker:{header.broker_name}", before=before, after=after)
             self._log("broker.write_wiped", request, header.broker_name, count)
-            answered = headers.WipeWritePermOfBrokerResponseHeader(wipe_topic_count=count)
-            return Response(ext=to_ext(answered))
+            result = headers.WipeWritePermOfBrokerResponseHeader(wipe_topic_count=count)
+            return Response(ext=to_ext(result))
 
         result = self._turns.take(request, wiping(), long=self._is_long(header.broker_name))
         return self._respond_when_saved(result) if header.moves_keys else result
@@ -165,8 +165,8 @@ class AdminRequests:
             after = self._describe_write_perm(header.broker_name)
             request.notes.compare(f"Broker:{header.broker_name}", before=before, after=after)
             self._log("broker.write_added", request, header.broker_name, count)
-            answered = headers.AddWritePermOfBrokerResponseHeader(add_topic_count=count)
-            return Response(ext=to_ext(answered))
+            result = headers.AddWritePermOfBrokerResponseHeader(add_topic_count=count)
+            return Response(ext=to_ext(result))
 
         result = self._turns.take(request, adding(), long=self._is_long(header.broker_name))
         return self._respond_when_saved(result) if header.moves_keys else result

@@ -274,7 +274,7 @@ class RemotingClient:
 
     `async with RemotingClient(connect) as client:` closes every connection at its end.
 
-    `on_request` answers requests that peers send on these connections; it must not block, and
+    `on_request` handles requests that peers send on these connections; it must not block, and
     returns None for no response. `on_connect` and `on_disconnect` are called with the address of a
     connection that was opened or lost, but not for one that only finds out the peer's
     serialisation. `sign` returns the signed form of a request, just before it is encoded.
@@ -394,7 +394,7 @@ class RemotingClient:
             if lock.is_idle:
                 self._probing.pop(address, None)
 
-    async def _answers_cbor(self, address: str) -> bool:
+    async def _responds_to_cbor(self, address: str) -> bool:
         try:
             await self.call(address, Command(PROBE, serialize=Serialize.CBOR))
         except Unreachable as error:
@@ -408,7 +408,7 @@ class RemotingClient:
 
         This asks twice, because a crash or a reset closes a connection just as Apache does.
         """
-        reads_cbor = await self._answers_cbor(address) or await self._answers_cbor(address)
+        reads_cbor = await self._responds_to_cbor(address) or await self._responds_to_cbor(address)
         known = Serialize.CBOR if reads_cbor else Serialize.JSON
         if len(self._speaks) >= CONNECTIONS_MAX:
             self._speaks.clear()
@@ -522,25 +522,25 @@ class RemotingClient:
         return link.broken
 
     async def _take_frames(self, link: _Link) -> None:
-        """Pass received responses to their callers, and answer the peer's requests.
+        """Pass received responses to their callers, and handle the peer's requests.
 
         If this raises, `link.fail` wakes the callers, and those with a response still get it.
         """
-        answered: list[int] = []
+        completed: list[int] = []
         together, size = cut_responses(link.frames.data, link.frames.at)
         link.frames.skip(size)
         for command in chain(together, iter(link.frames.next_command, None)):
             if not command.flag & RESPONSE:
-                link.wake(answered)  # now, because answering may have to wait for room
-                answered.clear()
+                link.wake(completed)  # now, because responding may have to wait for room
+                completed.clear()
                 await self._respond(link, command)
             elif command.remark == TLS_ONLY:
                 cause = f"it speaks TLS only: rocketmqs://{link.address}"
                 raise TlsError(cause, needs_ca_file=True)
             elif command.opaque in link.waiting:
                 link.responses.setdefault(command.opaque, command)
-                answered.append(command.opaque)
-        await link.wake_in_halves(answered)
+                completed.append(command.opaque)
+        await link.wake_in_halves(completed)
 
     async def _respond(self, link: _Link, command: Command) -> None:
         response = self._on_request(link.address, command) if self._on_request else None

@@ -112,7 +112,7 @@ class Caller(Protocol):
 
 
 class Request(msgspec.Struct, eq=False):
-    """A request that a handler answers, at most once and from any plain function."""
+    """A request that a handler responds to, at most once and from any plain function."""
 
     session: Session
     command: Command

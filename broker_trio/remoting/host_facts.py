@@ -1,4 +1,4 @@
-"""Answers HOST_FACTS (26100) with the facts that brokers and nameservers measure alike.
+"""Handles HOST_FACTS (26100) with the facts that brokers and nameservers measure alike.
 
 `doctor` sends this request to check each host's clock, open files and disk space.
 """

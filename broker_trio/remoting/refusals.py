@@ -19,7 +19,7 @@ from broker_trio.remoting.rate_limited_log import LogLimit
 from broker_trio.remoting.stats import RemotingStats
 
 log = structlog.get_logger("remoting")
-ANSWERED_MAX: Final = 256  # refused connections that are open; further ones are closed at once
+REFUSING_MAX: Final = 256  # refused connections that are open; further ones are closed at once
 FIRST_REQUEST_S: Final = 3.0  # as long as Java's clients wait for a response
 NEXT_REQUESTS_S: Final = 0.5  # the first request may be a probe, whose response no user sees
 LOG_EVERY_S: Final = 1.0
@@ -27,7 +27,7 @@ LOG_EVERY_S: Final = 1.0
 
 @final
 class _Refusing(Dispatcher):
-    """Answers every request of one connection with the same refusal."""
+    """Responds to every request of one connection with the same refusal."""
 
     def __init__(self, remark: str, scope: trio.CancelScope, server: Dispatcher) -> None:
         """The tasks of `server` read, schedule and send for this connection too."""
@@ -61,7 +61,7 @@ class ConnectionRefusals:
     async def refuse(
         self, stream: trio.abc.Stream, peer: str, setting: str, server: Dispatcher
     ) -> None:
-        """Log the refusal and answer requests with it for a moment; the caller closes `stream`."""
+        """Log the refusal and respond with it for a moment; the caller closes `stream`."""
         limit = getattr(self._limits, setting)
         setting = f"remoting.{setting}"
         self._total += 1
@@ -69,7 +69,7 @@ class ConnectionRefusals:
             log.warning(
                 "connection.refused", peer=peer, limit=limit, setting=setting, total=self._total
             )
-        if len(self._open) >= ANSWERED_MAX:
+        if len(self._open) >= REFUSING_MAX:
             return
         remark = (
             f"[OVERLOAD]this connection is one too many, limit {limit} ({setting}): "

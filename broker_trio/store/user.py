@@ -1,6 +1,6 @@
 """Declares what a store asks its user before it deletes messages or assigns an offset again.
 
-The *user* is the program that the store serves, normally a broker. Only the user knows the consumer
+The *user* is the server that runs the store, normally a broker. Only the user knows the consumer
 groups, the other replica, and the pending work that still needs old records.
 
 A store is recovered before the broker's tables are read, so it cannot get its user through the

@@ -168,7 +168,7 @@ async def test_a_full_server_names_its_limit_over_tls(world, files):
 @simulated(8)
 async def test_a_server_that_closes_at_once_is_tried_again(world, files, monkeypatch):
     """A full or dying broker must not look like a mistake in the client's settings."""
-    monkeypatch.setattr("broker_trio.remoting.refusals.ANSWERED_MAX", 0)
+    monkeypatch.setattr("broker_trio.remoting.refusals.REFUSING_MAX", 0)
     async with serving(world, files, connections_max=0):
         async with RemotingClient(user(world, files.client())) as client:
             with pytest.raises(Unreachable, match="during the TLS handshake") as caught:

@@ -198,7 +198,7 @@ def test_java_decides_answers_checks_and_resumes(sides, topic, make, tmp_path):
     assert set(bodies(side, topic)) == {"plain", "commit", "checked", "resumed"}
 
 
-async def answer_checks_until(side, topic, wanted, work=None):
+async def respond_to_checks_until(side, topic, wanted, work=None):
     """Commit all but "no" at a check, until `wanted` is delivered and for two more rounds."""
     asked = set()
 
@@ -229,7 +229,7 @@ def test_our_client_at_apache(sides, topic):
                 scope.cancel()
                 await trio.sleep_forever()
 
-    trio.run(answer_checks_until, sides["apache"], topic, "checked", work)
+    trio.run(respond_to_checks_until, sides["apache"], topic, "checked", work)
     assert set(bodies(sides["apache"], topic)) == {"checked", "commit"}
 
 
@@ -241,7 +241,7 @@ def test_open_transactions_move_with_their_store(tmp_path, topic):
         with serving(make, tmp_path, where, kill=make == "apache") as side:
             create_topic(side, topic)
             if turn:
-                asked = trio.run(answer_checks_until, side, topic, f"open{turn - 1}")
+                asked = trio.run(respond_to_checks_until, side, topic, f"open{turn - 1}")
                 # Apache's late op records can lose its rollback and repeat its commit.
                 assert asked - {"no1"} == {f"open{turn - 1}"}
                 others = [body for body in bodies(side, topic) if body != "open0"]

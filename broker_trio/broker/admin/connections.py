@@ -279,8 +279,8 @@ async def relay(channel: Channel, code: int, fields: Ext, body: bytes) -> Respon
         raise Refused(
             ResponseCode.SYSTEM_ERROR, f"consumer <{channel.client_id}> cannot be asked: {error}"
         ) from error
-    answered = response.code if response.code in KNOWN_CODES else ResponseCode.SYSTEM_ERROR
-    return Response(answered, response.remark, dict(response.ext), response.body)
+    relayed_code = response.code if response.code in KNOWN_CODES else ResponseCode.SYSTEM_ERROR
+    return Response(relayed_code, response.remark, dict(response.ext), response.body)
 
 
 async def _ask_status(

@@ -11,7 +11,7 @@ connection closes is dropped.
 One task watches the deadlines. Under load a pull is resumed within milliseconds, so only those that
 still wait when this task wakes enter its heap. The others cost neither sorting nor memory.
 
-Thousands of pulls may be due at once. So whoever makes them due resumes only `ANSWERED_A_STEP` of
+Thousands of pulls may be due at once. So whoever makes them due resumes only `RESUMED_A_STEP` of
 them, and that task resumes the others.
 """
 
@@ -40,7 +40,7 @@ from broker_trio.store.entry import Entry
 
 CODES_MAX: Final = 2_000_000  # tag codes in the filters of all held pulls together
 CODE_BYTES: Final = 70  # the memory of one tag code; an SQL92 expression counts by its length
-ANSWERED_A_STEP: Final = 16
+RESUMED_A_STEP: Final = 16
 PAUSED_OFFSET: Final = 1 << 63  # A paused group's pull waits for this offset, which no message has.
 DROPPED_A_STEP: Final = 500  # deadlines, or pulls of a closed connection, in one task step
 IDLE_S: Final = 3600.0
@@ -178,7 +178,7 @@ class HeldPulls:
                 held.resume = lambda: refusal
             self._resume_pull(held)
 
-        await in_slices(for_each(self._all.values(), respond, ANSWERED_A_STEP))
+        await in_slices(for_each(self._all.values(), respond, RESUMED_A_STEP))
 
     def session_closed(self, session: Session) -> None:
         """Drop the pulls of a connection that has ended."""
@@ -190,7 +190,7 @@ class HeldPulls:
             self._wake_task.set()
 
     def _resume_some_due(self) -> None:
-        for held in list(islice(self._due.values(), ANSWERED_A_STEP)):
+        for held in list(islice(self._due.values(), RESUMED_A_STEP)):
             self._resume_pull(held)
         if self._due:
             self._wake_task.set()

@@ -46,7 +46,7 @@ OFFSET_LOOKUPS: Final = frozenset(
     }
 )
 TOOL_GROUPS: Final = frozenset({TOOL_GROUP, LEDGER_GROUP})
-REMEMBERED_MAX: Final = 100_000  # entries in each of `_readers` and `_told`
+REMEMBERED_MAX: Final = 100_000  # entries in each of `_readers` and `_reported`
 REWINDS_MAX: Final = 3  # A client that ignores this many rewinds has chosen its offset on purpose.
 FORWARDED_SESSION_ID: Final = 0
 
@@ -99,7 +99,7 @@ class LossGuard:
         self._role = role
         self._revision = points.revision
         self._readers: OrderedDict[tuple[int, str, str, int], _ConnectedReader] = OrderedDict()
-        self._told: OrderedDict[tuple[int, str, int, int], None] = OrderedDict()
+        self._reported: OrderedDict[tuple[int, str, int, int], None] = OrderedDict()
         self._has_reported = False
 
     def watch_lookup(self, request: Request, header: NamesQueue) -> None:
@@ -107,9 +107,9 @@ class LossGuard:
         if not self._points.losses:
             return
         if request.command.code == RequestCode.GET_CONSUME_STATS:
-            request.watch(partial(self._note_told_progress, request))
+            request.watch(partial(self._note_reported_progress, request))
         elif self._queues.get(header.topic, header.queue_id) is not None:
-            request.watch(partial(self._note_told, request.session, header))
+            request.watch(partial(self._note_reported, request.session, header))
 
     def limit_commit(self, session: Session, header: ConsumerHeader) -> int:
         """Return how much of the request's `commit_offset` the group has certainly consumed.
@@ -204,7 +204,7 @@ class LossGuard:
         if self._revision != self._points.revision:
             self._revision = self._points.revision
             self._readers.clear()
-            self._told.clear()
+            self._reported.clear()
             self._has_reported = False
 
     def _find_reader(self, session: Session, header: ConsumerHeader) -> _ConnectedReader:
@@ -222,12 +222,12 @@ class LossGuard:
             return NONE
         return self._offsets.query_chosen(header.consumer_group, header.topic, header.queue_id)
 
-    def _note_told(self, session: Session, header: NamesQueue, response: Response) -> None:
+    def _note_reported(self, session: Session, header: NamesQueue, response: Response) -> None:
         if response.code != ResponseCode.SUCCESS or response.ext is None:
             return
-        self._remember_told(session, header.topic, header.queue_id, int(response.ext["offset"]))
+        self._remember_reported(session, header.topic, header.queue_id, int(response.ext["offset"]))
 
-    def _note_told_progress(self, request: Request, response: Response) -> None:
+    def _note_reported_progress(self, request: Request, response: Response) -> None:
         """Remember the offsets that a response about a group's progress has reported.
 
         `mqadmin cloneGroupOffset` reads them this way, and then commits them for another group.
@@ -236,20 +236,20 @@ class LossGuard:
             return
         stats = decode_body(response.body, request.command.serialize, ConsumeStats)
         for queue, progress in stats.offset_table.items():
-            self._remember_told(
+            self._remember_reported(
                 request.session, queue.topic, queue.queue_id, progress.consumer_offset
             )
 
-    def _remember_told(self, session: Session, topic: str, queue_id: int, offset: int) -> None:
+    def _remember_reported(self, session: Session, topic: str, queue_id: int, offset: int) -> None:
         self._drop_outdated()
-        self._told[session.id, topic, queue_id, offset] = None
-        if len(self._told) > REMEMBERED_MAX:
-            self._told.popitem(last=False)
+        self._reported[session.id, topic, queue_id, offset] = None
+        if len(self._reported) > REMEMBERED_MAX:
+            self._reported.popitem(last=False)
 
     def _is_known_offset(self, session: Session, header: ConsumerHeader, offset: int) -> bool:
         """Whether `offset` was reported to this connection, or skips no readable message."""
-        is_told = (session.id, header.topic, header.queue_id, offset) in self._told
-        return is_told or offset <= self._queues.min_offset(header.topic, header.queue_id)
+        is_reported = (session.id, header.topic, header.queue_id, offset) in self._reported
+        return is_reported or offset <= self._queues.min_offset(header.topic, header.queue_id)
 
     def _note_passed(
         self, reader: _ConnectedReader, session: Session, header: ConsumerHeader, client_id: str

@@ -344,7 +344,7 @@ class Autopilot:
         )
 
     def _build_report(self, probe_within_s: float) -> ReplicaReport | None:
-        """T2: return what the nameservers are told, once there is a port that they can probe."""
+        """T2: return the report for the nameservers, once there is a port that they can probe."""
         listener = self._replica.listener
         if listener is None:
             return None

@@ -28,14 +28,14 @@ class DiskProbe:
         self._disk = disk
         self._log = commit_log
         self._clock = clock
-        self._answered_at = clock.monotonic()
+        self._responded_at = clock.monotonic()
         self._flushed = commit_log.flushed_offset
 
     def silent_s(self, now: float) -> float:
         """Return for how long the disk has finished nothing."""
         if self._log.flushed_offset != self._flushed:
-            self._answered_at, self._flushed = now, self._log.flushed_offset
-        return now - self._answered_at
+            self._responded_at, self._flushed = now, self._log.flushed_offset
+        return now - self._responded_at
 
     async def run(self) -> None:
         """Probe until cancelled. Raises `StoreFailed`."""
@@ -43,7 +43,7 @@ class DiskProbe:
             await trio.sleep(PROBE_S)
             if self.silent_s(self._clock.monotonic()) >= PROBE_S / 2:
                 await self._probe()
-                self._answered_at = self._clock.monotonic()
+                self._responded_at = self._clock.monotonic()
 
     async def _probe(self) -> None:
         try:

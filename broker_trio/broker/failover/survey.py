@@ -64,7 +64,7 @@ class Survey:
         self._build_report = build_report
         self._nameservers = tuple(dict.fromkeys(settings.nameservers))
         self._last = dict.fromkeys((*settings.peers, *self._nameservers), Surveyed())
-        self._last_answered = dict.fromkeys(self._last, Surveyed(clock.monotonic()))
+        self._last_response = dict.fromkeys(self._last, Surveyed(clock.monotonic()))
         self._needed = trio.Event()
         self._needed_since = NEVER
 
@@ -83,10 +83,10 @@ class Survey:
 
     def list_responses(self, now: float) -> list[AgedStatus]:
         """Return the last status of each nameserver that hears this replica."""
-        answered = (self._last_answered[address] for address in self._nameservers)
+        responses = (self._last_response[address] for address in self._nameservers)
         return [
             AgedStatus(now - one.sent, one.status)
-            for one in answered
+            for one in responses
             if one.status is not None and one.status.witness and now - one.sent < HEARD_S
         ]
 
@@ -95,7 +95,7 @@ class Survey:
         return {
             address: last.problem[:TEXT_CHARS_MAX]
             for address, last in self._last.items()
-            if last.problem and now - self._last_answered[address].sent >= HEARD_S
+            if last.problem and now - self._last_response[address].sent >= HEARD_S
         }
 
     def need_nameservers(self, *, needed: bool) -> None:
@@ -143,7 +143,7 @@ class Survey:
         try:
             with trio.fail_after(FRESH_S):
                 found = Surveyed(sent, await ask(client, address, RequestCode.PAIR_STATUS, naming))
-            self._last_answered[address] = found
+            self._last_response[address] = found
         except Unreachable as error:
             is_refused = isinstance(error.__cause__, ConnectionRefusedError)
             found = Surveyed(sent, refused=is_refused, problem=str(error))

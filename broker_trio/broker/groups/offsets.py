@@ -61,7 +61,7 @@ PUSH_AGAIN_S: Final = 30.0  # Java 4.9 takes 10 s to follow a reset, and rebalan
 
 
 class ResetNotice(msgspec.Struct):
-    """How the consumer of a queue has been told of its pending reset."""
+    """How the consumer of a queue has been notified of its pending reset."""
 
     is_announced: bool = False  # in the response to a pull
     pushed_at: float = float("-inf")  # when the broker last sent it as a request

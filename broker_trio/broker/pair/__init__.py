@@ -22,7 +22,7 @@ terms, and the rules that the code cites by number.
 machine.py      applies the rules; replica.py: saves and acts on its decisions; state_file.py
 peers.py        which of the other replicas is the master, or the slave
 markers.py      when the slave has saved a change of the tables
-lease.py        asks for leases and announces records; requests.py: answers, and carries out actions
+lease.py        asks for leases and announces records; requests.py: responds, and runs actions
 stream/         copies the commit log and the tables; role.py: what it asks of the replica
 acks.py         lets sends wait for their copies; broker/produce/receipts.py responds to them
 confirmed.py    saves how much consumers may read; slave_reads.py: serves them on a slave

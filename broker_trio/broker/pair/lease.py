@@ -262,8 +262,8 @@ class Lease:
         if machine.state.proposed is not None and not self._replica.announces_proposal:
             return False
         if target.is_nameserver:
-            return machine.may_tell_nameservers()
-        return machine.may_tell_replicas()
+            return machine.may_announce_to_nameservers()
+        return machine.may_announce_to_replicas()
 
     async def _request_confirmation(self, target: LeaseTarget) -> bool:
         """Ask for a confirmation, and send the record if needed. Return whether to ask again."""
@@ -316,9 +316,9 @@ class Lease:
         # Automatic failover holds a proposal back while it might depose a healthy master (T6).
         if replica.automation is not None and not replica.automation.may_announce():
             return False
-        telling = bodies.Telling(broker_name=replica.settings.broker_name, record=record)
+        announcement = bodies.Announcement(broker_name=replica.settings.broker_name, record=record)
         response = await self._call(
-            target, RequestCode.PAIR_RECORD, telling, bodies.EpochRecordResponse
+            target, RequestCode.PAIR_RECORD, announcement, bodies.EpochRecordResponse
         )
         if response is None:
             return False

@@ -513,14 +513,14 @@ class Machine:
         """Return whether the current epoch record may be announced: it is ours, and on disk."""
         return self.leads and self.unsaved is None
 
-    def may_tell_nameservers(self) -> bool:
+    def may_announce_to_nameservers(self) -> bool:
         """Return whether nameservers may get the record: a switchover must be agreed (rule 14)."""
         record = self.current
         if record.handover and self.state.proposed is not None and not self.agreed:
             return False
         return self.may_announce()
 
-    def may_tell_replicas(self) -> bool:
+    def may_announce_to_replicas(self) -> bool:
         """Return whether replicas may get the record: a new member only once it is in force.
 
         That is rule 18. A learner that established a proposal would count itself as a member, even

@@ -275,7 +275,7 @@ class PairReplica:
 
     @property
     def record(self) -> bytes:
-        received = bodies.Telling(broker_name=RECORD_NAME, record=self.machine.current)
+        received = bodies.Announcement(broker_name=RECORD_NAME, record=self.machine.current)
         return bodies.encode(received)
 
     @property
@@ -306,7 +306,7 @@ class PairReplica:
         """Return why this store may not attach now, or ""."""
         if not self.leads:
             return f"this replica is {state_name(self.machine.state_now(self._clock.monotonic()))}"
-        if not self.machine.may_tell_replicas():
+        if not self.machine.may_announce_to_replicas():
             return f"epoch {self.epoch.counter} adds a member, and is not in force yet"
         if claim.store_id == self.store_id:
             return (
@@ -389,7 +389,7 @@ class PairReplica:
     async def take(self, record: bytes) -> str:
         """Accept the record that the master sent on its stream (rule 1). Return why not, or ""."""
         try:
-            received = bodies.decode(record, bodies.Telling).record
+            received = bodies.decode(record, bodies.Announcement).record
         except RemoteProtocolError as error:
             return str(error)
         why = self.machine.follow(received, log_end=self._log.max_offset)

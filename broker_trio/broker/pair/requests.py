@@ -123,7 +123,7 @@ class PairRequests:
 
     def record(self, request: Request, _header: object) -> Later:
         """PAIR_RECORD: accept or refuse an epoch record (rules 1 and 2)."""
-        received = bodies.decode(request.command.body, bodies.Telling)
+        received = bodies.decode(request.command.body, bodies.Announcement)
         self._check_name(received.broker_name)
 
         async def later() -> Response:

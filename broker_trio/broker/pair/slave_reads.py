@@ -13,7 +13,7 @@ The handlers of pulls and of admin requests consult `SlaveReads`. A slave treats
     delete topic acknowledged, and left to the master     16
 
 A slave never corrects a consumer's offset: later messages may be on their way, and the master may
-still have earlier ones. Only a master answers PULL_OFFSET_MOVED (21). On a slave such a pull waits,
+still have earlier ones. Only a master returns PULL_OFFSET_MOVED (21). On a slave such a pull waits,
 or is redirected after a moment, because a client that knows no master would ask again at once.
 
 Each pull's response suggests a broker for the next pull. A *loaded master* is one whose disk or

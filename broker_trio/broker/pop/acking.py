@@ -1,4 +1,4 @@
-"""Answers the requests about reserved messages: ack, change of invisible time, dead letter, list.
+"""Handles the requests about reserved messages: ack, change of invisible time, dead letter, list.
 
 A request names a lite topic in place of a queue id. `revive_qid` is a field of the handle that here
 only marks an ordered pop.

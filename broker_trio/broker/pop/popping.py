@@ -1,4 +1,4 @@
-"""Answers the requests that ask for messages: pop, notification, peek and polling info.
+"""Handles the requests that ask for messages: pop, notification, peek and polling info.
 
 A `PopWish` holds the fields of the request, and a `Poll` lets it wait.
 

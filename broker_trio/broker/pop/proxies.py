@@ -1,4 +1,4 @@
-"""Answers PROXY_CLIENTS, by which a gRPC proxy lists its clients, and extends their reservations.
+"""Handles PROXY_CLIENTS, by which a gRPC proxy lists its clients, and extends their reservations.
 
 A proxy repeatedly names its connected clients, in a list that it sends in numbered parts. For a
 holder:

@@ -110,7 +110,7 @@ class WaitingPops:
         return None if groups is None else groups.get(group)
 
     def take(self, poll: Poll) -> Response | Parked:
-        """Answer a new request, or let it wait. Raises `Refused`."""
+        """Respond to a new request, or let it wait. Raises `Refused`."""
         line = self._find_line(poll.group, poll.topic)
         earlier = None if line is None else line.pops.get(poll.attempt_id)
         if earlier is not None:  # The client repeats a pop, so it has given up the earlier one.
@@ -194,7 +194,7 @@ class WaitingPops:
                 self._finish(poll, poll.respond_empty(False))
 
     async def respond_to_all(self, find_refusal: Callable[[Request], Response | None]) -> None:
-        """Answer all that wait and let no more wait, because the broker stops."""
+        """Respond to all that wait and let no more wait, because the broker stops."""
         self.count_max = 0
         for count, poll in enumerate(list(self._all.values()), 1):
             refusal = find_refusal(poll.request)
@@ -281,7 +281,7 @@ class WaitingPops:
         return False  # The poll has expired, was replaced or lost its connection meanwhile.
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Serve the lines, and answer requests at their deadlines, until cancelled."""
+        """Serve the lines, and respond to requests at their deadlines, until cancelled."""
         async with trio.open_nursery() as self.nursery:
             task_status.started()
             while True:

@@ -274,7 +274,7 @@ class DelayedDelivery:
         known = self._positions if self._active and not durable else self._durable
         return {level: known.get(level, 0) for level in self.levels}
 
-    def tell_foreign(self) -> None:
+    def warn_of_foreign_levels(self) -> None:
         """Log the number of messages that wait in levels above the highest of the setting."""
         highest = len(self._store.queues.delay_levels.seconds)
         count = sum(

@@ -1,4 +1,4 @@
-"""Answers LIST_TRANSACTIONS (26301) with the first open and all given-up transactions.
+"""Handles LIST_TRANSACTIONS (26301) with the first open and all given-up transactions.
 
 Both kinds are undecided. The broker still asks producers about an *open transaction*. It no longer
 asks about a given-up one.

@@ -86,7 +86,7 @@ def _report_outcome(request: Request, outcome: AckOutcome) -> None:
 
 @final
 class TransactionRequests:
-    """Answers the requests about transactions."""
+    """Handles the requests about transactions."""
 
     def __init__(
         self,

@@ -149,7 +149,7 @@ class EpochService:
 
     def record(self, request: Request, _header: object) -> Later | Response:
         """PAIR_RECORD: accept an epoch record by rule 1, and respond once it is on disk."""
-        body = bodies.decode(request.command.body, bodies.Telling)
+        body = bodies.decode(request.command.body, bodies.Announcement)
         name = body.broker_name
         record = body.record
         if self._saving.statistics().tasks_waiting >= SAVING_MAX:

@@ -133,10 +133,10 @@ class BrokerRequests:
             )
             raise
         self._stats.registrations[registered.result] += 1
-        answered = headers.RegisterBrokerResponseHeader(
+        result = headers.RegisterBrokerResponseHeader(
             ha_server_addr=registered.ha_server_addr, master_addr=registered.master_addr
         )
-        response = Response(ext=to_ext(answered))
+        response = Response(ext=to_ext(result))
         order = self._kv.namespace(ORDER_NAMESPACE)
         if registered.result == "rejected":
             log.warning("broker.ignored", broker=header.broker_name, address=header.broker_addr)

@@ -187,7 +187,7 @@ class ClientRoll:
         body = ProxyClients(part=NO_PART, restarted=[client.describe()])
         deadline = trio.current_time() + RESPONSE_S
 
-        async def tell(broker_name: str) -> None:
+        async def notify(broker_name: str) -> None:
             with suppress(MasterAway):  # then that broker's reservations last until they run out
                 code = RequestCode.PROXY_CLIENTS
                 await self._masters.ask(
@@ -196,7 +196,7 @@ class ClientRoll:
 
         async with trio.open_nursery() as nursery:
             for name in self._masters.names():
-                nursery.start_soon(tell, name)
+                nursery.start_soon(notify, name)
 
     def name_soon(self, _address: str = "") -> None:
         """Send the list with the next tick: a master on a new connection knows no client."""

@@ -28,7 +28,7 @@ async def announce(
 ) -> None:
     """Send heartbeats until `stopping` is set, and then leave the lists."""
 
-    async def tell(nameserver: str) -> None:
+    async def send_heartbeat(nameserver: str) -> None:
         expiries = tls.expiries()
         header = ProxyHeartbeatRequestHeader(
             name=name,
@@ -45,7 +45,7 @@ async def announce(
 
     async def beat(nameserver: str) -> None:
         while True:
-            await tell(nameserver)
+            await send_heartbeat(nameserver)
             await trio.sleep(PROXY_HEARTBEAT_S)
 
     async with trio.open_nursery() as beating:
@@ -56,4 +56,4 @@ async def announce(
     with trio.move_on_after(GOODBYE_S):
         async with trio.open_nursery() as leaving:
             for nameserver in nameservers:
-                leaving.start_soon(tell, nameserver)
+                leaving.start_soon(send_heartbeat, nameserver)

@@ -259,11 +259,11 @@ class GrpcConnection:
             is_compressed = received[0] != 0
             if is_compressed:
                 _fail_compressed(call)
-                _tell_lost(call)  # An earlier message of a stream has started its handler.
+                _report_lost(call)  # An earlier message of a stream has started its handler.
             elif size - PREFIX > call.bytes_max:
                 text = f"a request of {size - PREFIX} bytes, limit {call.bytes_max}"
                 call.fail(RESOURCE_EXHAUSTED, text)
-                _tell_lost(call)
+                _report_lost(call)
             elif size <= len(received):
                 self._start(call, size)
             else:
@@ -302,7 +302,7 @@ class GrpcConnection:
         if not call.is_started:
             call.fail(INTERNAL, "the request ended before its message was complete")
         elif call.is_stream:
-            _tell_lost(call)
+            _report_lost(call)
 
     def _refuse(self, call: GrpcCall, code: StatusCode, text: str) -> None:
         """Refuse at once: a call beyond a limit must not wait and take more."""
@@ -365,7 +365,7 @@ class GrpcConnection:
         if call.received:
             self._drop_request(call)
         if call.is_lost:
-            _tell_lost(call)
+            _report_lost(call)
             self._release(call)
             return
         if call.is_timed:
@@ -467,7 +467,7 @@ class GrpcConnection:
             self._release(call)
         elif not call.is_started:
             self.finish(call, "reset", b"", NO_ERROR)
-        _tell_lost(call)
+        _report_lost(call)
 
     def _release(self, call: GrpcCall) -> None:
         """Stop counting a finished call against the limits."""
@@ -583,7 +583,7 @@ def _is_reading(call: GrpcCall) -> bool:
     return (call.is_stream or not call.is_started) and call.trailers is None and not call.is_lost
 
 
-def _tell_lost(call: GrpcCall) -> None:
+def _report_lost(call: GrpcCall) -> None:
     on_lost = call.on_lost
     call.on_lost = None
     if on_lost is not None:

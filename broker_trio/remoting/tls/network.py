@@ -95,7 +95,7 @@ class TlsNetwork:
     async def accept(
         self, plain: trio.abc.Stream, first: bytes, turns: HandshakeTurns
     ) -> TlsStream:
-        """Answer a handshake that began with `first`; see `TlsStream.handshake`.
+        """Accept a handshake that began with `first`; see `TlsStream.handshake`.
 
         Raises `trio.BrokenResourceError` if it fails. The caller closes `plain`.
         """

@@ -16,10 +16,10 @@ from broker_trio.model.addresses import host_of
 from broker_trio.model.parse.addresses import is_ip
 
 HANGING_S: Final = 0.5  # a lookup counts as the cause of a timeout once it has taken this long
-UNANSWERED_MAX: Final = 1_024
+PENDING_LOOKUPS_MAX: Final = 1_024
 NO_RESPONSE: Final = "the resolver does not respond"
 
-_unanswered_since: dict[str, float] = {}
+_pending_since: dict[str, float] = {}
 
 
 class LookupFailed(OSError):
@@ -40,16 +40,16 @@ async def look_up(host: str) -> str:
     """
     if is_ip(host):
         return host
-    if len(_unanswered_since) >= UNANSWERED_MAX:
-        _unanswered_since.clear()
+    if len(_pending_since) >= PENDING_LOOKUPS_MAX:
+        _pending_since.clear()
     # The entry stays if the caller is cancelled, until a later lookup gets a response.
-    _unanswered_since.setdefault(host, time.monotonic())
+    _pending_since.setdefault(host, time.monotonic())
     try:
         found = await anyio.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except (OSError, ValueError) as error:  # ValueError: not a name that resolvers accept
-        _unanswered_since.pop(host, None)
+        _pending_since.pop(host, None)
         raise LookupFailed(host, error) from error
-    _unanswered_since.pop(host, None)
+    _pending_since.pop(host, None)
     ips = {socket_address[0] for *_, socket_address in found}
     return ips.pop() if len(ips) == 1 else host
 
@@ -57,7 +57,7 @@ async def look_up(host: str) -> str:
 def explain_timeout(address: str, otherwise: str) -> str:
     """Return why a request to `host:port` timed out: a lookup that hangs, or else `otherwise`."""
     host = host_of(address)
-    since = _unanswered_since.get(host)
+    since = _pending_since.get(host)
     if since is None or time.monotonic() - since < HANGING_S:
         return otherwise
     return str(LookupFailed(host, NO_RESPONSE))

@@ -164,7 +164,9 @@ class DeletedSegments:
                 state.deleted_bases = [other for other in state.deleted_bases if other != base]
         if self._has_pending_topics():
             with trio.move_on_after(LOOKUP_S):
-                # Just after a start, the holds keep the whole log until they have read it.
+                # Just after a start, timers, transactions and reservations hold the whole log,
+                # until they have read which records they need. The saved offset is then the
+                # better estimate.
                 offset = max(state.pending_from, await self._retention.held_from())
                 offset = min(offset, self._log.max_offset)
                 state.pending_from = offset - offset % self._log.segments.segment_bytes

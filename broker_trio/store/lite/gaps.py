@@ -1,6 +1,6 @@
 """Finds out why a lite topic has no message at an offset, before its reader skips that offset.
 
-`LiteReader` calls `explain_unit` if a unit leads to no valid record, and `explain_hole` if offsets
+`LiteReader` calls `explain_unit` if a unit leads to no valid record, and `explain_gap` if offsets
 have no unit.
 
 Units have no checksum, so only the commit log can tell a lost message from a damaged index. If the
@@ -67,12 +67,12 @@ async def explain_unit(
     return None if is_repaired else damaged
 
 
-async def explain_hole(
-    follower: LiteFollower, log: CommitLog, key: LiteKey, topic: LiteTopic, hole: range
+async def explain_gap(
+    follower: LiteFollower, log: CommitLog, key: LiteKey, topic: LiteTopic, missing: range
 ) -> LiteGap:
     """Search the log between the neighbours of offsets that have no unit.
 
-    An intact index has such holes where records were lost, and where Apache's broker has used up
+    An intact index has such gaps where records were lost, and where Apache's broker has used up
     an offset for a dead letter. So there are three outcomes:
 
     * The log has a message with one of these offsets: the index is damaged.
@@ -80,11 +80,11 @@ async def explain_hole(
       `damaged_at`, which the reader counts as damaged messages.
     * It has neither: a gap without `damaged_at`, which the reader just skips.
     """
-    if not hole:
+    if not missing:
         raise follower.file.report_damage(f"the units of {key[1]!r} are out of order")
-    following = follower.table.find_unit(topic.id, hole.stop)
+    following = follower.table.find_unit(topic.id, missing.stop)
     last = follower.applied_offset - 1 if following is None else following.position
-    before = await follower.file.read_units(topic.id, hole.start - 1, hole.start, 1)
+    before = await follower.file.read_units(topic.id, missing.start - 1, missing.start, 1)
     position = before[0].position if before else topic.first_position
     damaged_at = None
     while (position := max(position, log.min_offset)) <= min(last, log.written_offset - 1):
@@ -93,7 +93,7 @@ async def explain_hole(
         )
         entries = [entry for entry in chunk.entries if entry.physical_offset <= last]
         for _, message in follower.table.find_messages(entries):
-            if message.key == key and message.offset in hole:
+            if message.key == key and message.offset in missing:
                 problem = f"message {message.offset} of {key[1]!r} has no unit"
                 raise follower.file.report_damage(problem)
         if chunk.damaged_at is not None:
@@ -102,4 +102,4 @@ async def explain_hole(
             if entry.topic in {key[0], UNNAMED_TOPIC}:
                 damaged_at = entry.physical_offset
         position = chunk.end
-    return LiteGap(hole, damaged_at)
+    return LiteGap(missing, damaged_at)

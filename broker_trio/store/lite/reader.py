@@ -18,7 +18,7 @@ import trio
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.lite.file import LiteBacklog, NameFilter, index_is_busy
 from broker_trio.store.lite.follower import LiteFollower
-from broker_trio.store.lite.gaps import LiteGap, explain_hole, explain_unit
+from broker_trio.store.lite.gaps import LiteGap, explain_gap, explain_unit
 from broker_trio.store.lite.index import LiteIndex
 from broker_trio.store.lite.records import LiteKey, LiteMessage, find_message
 from broker_trio.store.lite.state import LiteTopic
@@ -108,7 +108,7 @@ class LiteReader:
                 return result
             gap = await explain_unit(follower, self._log, key, topic, units)
         else:
-            gap = await explain_hole(follower, self._log, key, topic, range(offset, next_offset))
+            gap = await explain_gap(follower, self._log, key, topic, range(offset, next_offset))
         return None if gap is None else self._skip_gap(key, topic, gap)
 
     async def fetch_units(self, starts: Sequence[tuple[int, int]]) -> bool:
@@ -131,7 +131,7 @@ class LiteReader:
             return offset
         end = topic.end
         units = await follower.file.read_units(topic.id, offset, end, UNITS_FETCHED)
-        if not units:  # a hole, behind which all units may be unsaved
+        if not units:  # a gap, behind which all units may be unsaved
             if not await follower.commit():
                 raise index_is_busy("has no space on the disk")
             units = await follower.file.read_units(topic.id, offset, end, UNITS_FETCHED)

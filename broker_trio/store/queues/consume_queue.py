@@ -11,7 +11,7 @@ unit with `LOST_CODE` stands for a message whose record was lost to damage.
 Invariants:
 
 * Unit k refers to the record whose queueOffset is k, or is a pre-blank, or has `LOST_CODE`. A put
-  never leaves a hole (Apache's broker logs it and shifts every later message of the queue). A queue
+  never leaves a gap (Apache's broker logs it and shifts every later message of the queue). A queue
   without readable messages begins anew at that offset. In any other the missing units are rebuilt,
   and if the log has no room for their records, the put raises `StoreCorrupt`.
 * 0 <= min_offset <= max_offset. Both only grow, except in `truncate`, `recover` and `begin_at`,
@@ -122,7 +122,7 @@ class ConsumeQueue:
     # -- writing ----------------------------------------------------------------------------------
 
     def put(self, queue_offset: int, physical_offset: int, size: int, tags_code: int) -> bool:
-        """Add a unit; False if the queue has it already. Raises `StoreCorrupt` for a hole.
+        """Add a unit; False if the queue has it already. Raises `StoreCorrupt` for a gap.
 
         `add_next_units` adds the next unit of a queue without this method.
         """
@@ -464,7 +464,7 @@ class ConsumeQueue:
 
         Those records are dispatched again. `near`: a recent end of the queue, if one is known.
 
-        Below `durable` every unit was on disk once, so the valid units have no hole from the first
+        Below `durable` every unit was on disk once, so the valid units have no gap from the first
         file on, and a binary search finds their end. The last unit must refer to a record that the
         log has there, else it is removed, too. A queue without units begins at 0, until its first
         record says otherwise. Returns the first removed unit. Blocks; raises `OSError`.

@@ -69,7 +69,7 @@ class UnnamedLosses:
     def cut(self, physical_end: int) -> None:
         self.spans = [span for span in self.spans if span[0] < physical_end]
 
-    def fill_hole(self, queue: ConsumeQueue, next_offset: int, before: int) -> bool:
+    def fill_gap(self, queue: ConsumeQueue, next_offset: int, before: int) -> bool:
         """Extend the queue to `next_offset`, if placeholders before this position explain that."""
         missing = range(queue.max_offset, next_offset)
         if not missing or (self.log_min and not queue.max_offset):

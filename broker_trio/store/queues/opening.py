@@ -257,7 +257,7 @@ class QueueStart:
         """
         filled = []
         for queue, mark in self._expected.items():
-            if unnamed.fill_hole(queue, mark.max_offset, before=mark.physical_end):
+            if unnamed.fill_gap(queue, mark.max_offset, before=mark.physical_end):
                 filled.append(queue)
             elif queue.min_offset == queue.max_offset < mark.max_offset:
                 queue.begin_at(mark.max_offset)

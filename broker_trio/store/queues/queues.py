@@ -233,7 +233,7 @@ class ConsumeQueues:
     # -- putting ----------------------------------------------------------------------------------
 
     def put_all(self, entries: list[Entry]) -> None:
-        """Add the units of dispatched records, in log order. Raises `StoreCorrupt` for a hole.
+        """Add the units of dispatched records, in log order. Raises `StoreCorrupt` for a gap.
 
         Raises `OSError` if the buffers are full and cannot be written; the units stay in memory.
         Records that the queues have already are ignored, so any part of the log may be dispatched
@@ -273,10 +273,10 @@ class ConsumeQueues:
         """Put a record that does not simply continue its queue; return whether it got a unit.
 
         * A placeholder gets the unit of the message that it names. One that names none gets no
-          unit, and is remembered to explain later holes.
+          unit, and is remembered to explain later gaps.
         * The first record of an unknown queue creates that queue.
         * A new message under an offset that was used makes its queue begin again.
-        * A record that skips offsets leaves a hole. If remembered placeholders explain it, it is
+        * A record that skips offsets leaves a gap. If remembered placeholders explain it, it is
           filled with units for lost messages. Else `ConsumeQueue.put` handles it.
         * A record that the queue has already is ignored.
         """
@@ -297,7 +297,7 @@ class ConsumeQueues:
             queue = table.add(table.new(topic, queue_id))
         with self._buffers.counting(queue):
             if offset > queue.max_offset:
-                self._unnamed.fill_hole(queue, offset, before=position)
+                self._unnamed.fill_gap(queue, offset, before=position)
             is_put = queue.put(offset, position, size, code)
         if is_put:
             self._buffers.mark_dirty(queue)

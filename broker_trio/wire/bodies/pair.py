@@ -2,7 +2,7 @@
 
     code                from         to                   request         response
     26001 PAIR_CONFIRM  master       nameserver, slave    ConfirmRequest  EpochRecordResponse
-    26002 PAIR_RECORD   master       nameserver, replica  Telling         EpochRecordResponse
+    26002 PAIR_RECORD   master       nameserver, replica  Announcement         EpochRecordResponse
     26003 PAIR_STATUS   anyone       nameserver, replica  Naming          MemberStatus or Table
     26004 PAIR_ORDER    CLI, master  replica              PairAction      MemberStatus
     26005 PAIR_ADOPT    CLI          nameserver           Adoption        MemberStatus
@@ -83,7 +83,7 @@ class ConfirmRequest(msgspec.Struct, frozen=True, kw_only=True):
     probe: ProbeRequest | None = None
 
 
-class Telling(msgspec.Struct, frozen=True, kw_only=True):
+class Announcement(msgspec.Struct, frozen=True, kw_only=True):
     """Announces an epoch record, which the receiver checks and saves before it responds.
 
     The replica that made the record, and is or wants to be the master, sends it to the nameservers
@@ -95,7 +95,7 @@ class Telling(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class EpochRecordResponse(msgspec.Struct, frozen=True, kw_only=True):
-    """A nameserver's or a replica's response to a `ConfirmRequest` or a `Telling`."""
+    """A nameserver's or a replica's response to a `ConfirmRequest` or a `Announcement`."""
 
     yes: bool  # it confirms the epoch, or has accepted the record
     why: str = ""  # the reason for a refusal, if it gives one
@@ -197,7 +197,7 @@ def decode(data: bytes, kind: type[T], *, bytes_max: int = REQUEST_BYTES_MAX) ->
 
 def names_of(value: msgspec.Struct) -> Iterator[str]:
     """Yield the broker names in a body."""
-    if isinstance(value, ConfirmRequest | Telling | PairAction):
+    if isinstance(value, ConfirmRequest | Announcement | PairAction):
         yield value.broker_name
     if isinstance(value, Table | Adoption):
         yield from value.records
@@ -209,7 +209,7 @@ def epoch_records_of(value: msgspec.Struct) -> Iterator[EpochRecord]:
     Those in `MemberStatus.kept`, a replica's state on disk, are left out. A new store has an empty
     record there, which would count as malformed.
     """
-    if isinstance(value, Telling):
+    if isinstance(value, Announcement):
         yield value.record
     if isinstance(value, Table | Adoption):
         yield from value.records.values()

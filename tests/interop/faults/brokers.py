@@ -217,7 +217,7 @@ def let_everybody_in(site: Site) -> None:
     slave.start()
 
 
-def lock_the_door(site: Site) -> None:
+def block_the_port(site: Site) -> None:
     slave = site.pair.slave
     slave.stop()
     config = slave.directory / "config.toml"
@@ -326,7 +326,7 @@ BROKERS: Final = {
         "the slave is started with `allow_insecure_listen`",
         raises={"InsecureListen"},
         do=let_everybody_in,
-        undo=lock_the_door,
+        undo=block_the_port,
         finds={"InsecureListen": INSECURE},
     ),
 }

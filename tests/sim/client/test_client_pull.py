@@ -85,13 +85,13 @@ async def test_hand_built_queue_is_found_at_the_next_master(
         pair.kill("b0", power=True)
         await Operator(pair).promote("b1")
 
-        async def has_answered():
+        async def has_responded():
             with suppress(NoAnswer, Unreachable):
                 assert await puller.bounds(queue) == before
                 return True
             return False
 
-        await until(has_answered, 15, pause_s=0.5)
+        await until(has_responded, 15, pause_s=0.5)
 
 
 @simulated(32)

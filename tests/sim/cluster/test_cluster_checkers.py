@@ -8,7 +8,7 @@ from broker_trio.sim.clock import START_MS
 from tests.simulator.checkers.acknowledged import AcknowledgedIsReadable, RefusedIsNotStored
 from tests.simulator.checkers.consumers import (
     EverythingIsDelivered,
-    HeldPullsAnswered,
+    HeldPullsResumed,
     NeverEarly,
     OffsetsInsideQueue,
 )
@@ -88,7 +88,7 @@ ALL: list[Checker] = [
     OffsetsInsideQueue(),
     EverythingIsDelivered(["c"]),
     NeverEarly(),
-    HeldPullsAnswered(),
+    HeldPullsResumed(),
 ]
 
 
@@ -245,8 +245,8 @@ def test_delayed_message_at_the_wrong_time(history: History) -> None:
 def test_held_pull_that_sleeps_on(history: History) -> None:
     """100 ms after the acknowledgement at the latest."""
     history.deliveries[1] = got(2, 2.2)
-    assert broken(history, HeldPullsAnswered()) == "I14"
-    HeldPullsAnswered(since=2.5).check(history)
+    assert broken(history, HeldPullsResumed()) == "I14"
+    HeldPullsResumed(since=2.5).check(history)
 
 
 def retried(times: int, at: float, *, topic: str = "%RETRY%g") -> SimDelivery:

@@ -417,7 +417,8 @@ SAVED_LOCALLY = [
     LocalRow("ns0", PUT_KEY),
     LocalRow("ns0", of_java(Code.DELETE_KV_CONFIG, **KEY), put_key),
     LocalRow(
-        "ns0", of_pair(Code.PAIR_RECORD, pair_bodies.Telling(broker_name="other", record=RECORD))
+        "ns0",
+        of_pair(Code.PAIR_RECORD, pair_bodies.Announcement(broker_name="other", record=RECORD)),
     ),
     LocalRow(
         "ns0",

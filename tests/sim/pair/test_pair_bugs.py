@@ -113,9 +113,9 @@ def counts_one_nameserver(patch: pytest.MonkeyPatch) -> None:
     )
 
 
-def tells_all_of_a_switchover(patch: pytest.MonkeyPatch) -> None:
+def announces_a_switchover_to_all(patch: pytest.MonkeyPatch) -> None:
     """Nameservers hear of a switchover that the old master did not agree to (rule 14)."""
-    patch.setattr(Machine, "may_tell_nameservers", Machine.may_announce)
+    patch.setattr(Machine, "may_announce_to_nameservers", Machine.may_announce)
 
 
 def speaks_at_once(patch: pytest.MonkeyPatch) -> None:
@@ -268,7 +268,7 @@ DIRECTED: list[tuple[Patch, str, int]] = [
     (does_not_wait, "isolated", 0),
     (counts_one_nameserver, "isolated", 0),
     (epochs_without_a_master, "rivals", 2),
-    (tells_all_of_a_switchover, "handover", 3),
+    (announces_a_switchover_to_all, "handover", 3),
     (speaks_at_once, "too_soon", 5),
     (ignores_the_floor, "again", 26),
     (counts_from_the_response, "late", 1),

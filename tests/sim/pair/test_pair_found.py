@@ -270,7 +270,7 @@ async def test_nameserver_that_lost_its_records_does_not_pick_between_two_master
 
 async def give_record(world: World, record: EpochRecord, *names: str) -> None:
     """These nameservers have taken the epoch record."""
-    body = bodies.encode(bodies.Telling(broker_name=NAME, record=record))
+    body = bodies.encode(bodies.Announcement(broker_name=NAME, record=record))
     command = Command(RequestCode.PAIR_RECORD, body=body, serialize=Serialize.CBOR)
     async with RemotingClient(through(world.network.host("operator"))) as client:
         for name in names:

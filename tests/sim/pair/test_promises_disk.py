@@ -43,7 +43,10 @@ from tests.simulator.cluster.pair import NAME
 from tests.simulator.scenarios.catalogue import run
 
 REPLICATION_PORT = f":{BROKER_PORT + 1}"
-ASKED = {RequestCode.PAIR_CONFIRM: bodies.ConfirmRequest, RequestCode.PAIR_RECORD: bodies.Telling}
+ASKED = {
+    RequestCode.PAIR_CONFIRM: bodies.ConfirmRequest,
+    RequestCode.PAIR_RECORD: bodies.Announcement,
+}
 
 
 class Tap:

@@ -113,7 +113,7 @@ class NeverEarly:
 
 
 @final
-class HeldPullsAnswered:
+class HeldPullsResumed:
     """I14: a consumer that waits has each acknowledged message within 100 ms."""
 
     def __init__(self, *, since: float = 0.0) -> None:

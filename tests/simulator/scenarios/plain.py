@@ -19,7 +19,7 @@ from broker_trio.sim.world import World
 from tests.simulator.checkers.acknowledged import AcknowledgedIsReadable, RefusedIsNotStored
 from tests.simulator.checkers.consumers import (
     EverythingIsDelivered,
-    HeldPullsAnswered,
+    HeldPullsResumed,
     NeverEarly,
     OffsetsInsideQueue,
 )
@@ -98,7 +98,7 @@ async def long_poll(world: World, *, plant: Plant = sound) -> PassedRun:
     await trio.sleep(WARM_S)
     producer.go(20)
     await producer.done()
-    checkers = [*always(consumers, sync=sync), HeldPullsAnswered(since=WARM_S)]
+    checkers = [*always(consumers, sync=sync), HeldPullsResumed(since=WARM_S)]
     return await conclude(cluster, consumers, checkers, topics=(TOPIC,))
 
 

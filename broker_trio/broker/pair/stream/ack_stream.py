@@ -57,7 +57,7 @@ class AckStream:
             if self._connection.must_drain:
                 self.wake()
 
-    def answer_heartbeat(self) -> None:
+    def acknowledge_heartbeat(self) -> None:
         self._owes_heartbeat_ack = True
         self.send_progress()
 

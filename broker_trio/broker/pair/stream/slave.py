@@ -393,7 +393,7 @@ class Slave:
             self._flush_chunk(chunk)
             self._stats.bytes_received += len(chunk.data)
         elif self._ack_stream is not None:  # A chunk without data is a heartbeat.
-            self._ack_stream.answer_heartbeat()
+            self._ack_stream.acknowledge_heartbeat()
         store.raise_bound(chunk.confirm)
         if self.problems.pop(source.address, None):  # the first good chunk after a failure
             self._refusals.forget(source.address)

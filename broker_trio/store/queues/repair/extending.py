@@ -112,7 +112,7 @@ class _QueueExtension:
                 await self._write_runs()
         await self._write_runs()
         for queue in self._written:
-            self._fill_hole(queue, queue.min_offset)
+            self._fill_gap(queue, queue.min_offset)
         await self.flush()
         for queue in self._written:
             self._check_unchanged(queue)
@@ -179,7 +179,7 @@ class _QueueExtension:
             if queue is None or run.min_offset >= queue.min_offset:
                 continue
             self._check_unchanged(queue)
-            self._fill_hole(queue, run.min_offset)
+            self._fill_gap(queue, run.min_offset)
             earlier = self._written.get(queue)
             first = run.min_offset
             if earlier is not None and earlier.max_offset == run.min_offset:
@@ -197,7 +197,7 @@ class _QueueExtension:
                 await trio.lowlevel.checkpoint()
                 self._check_unchanged(queue)
 
-    def _fill_hole(self, queue: ConsumeQueue, next_offset: int) -> None:
+    def _fill_gap(self, queue: ConsumeQueue, next_offset: int) -> None:
         """Bridge the messages that an unnamed placeholder stands for.
 
         Their units refer to the end of the record before, which keeps the order. If that is not

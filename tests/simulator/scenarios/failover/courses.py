@@ -72,7 +72,7 @@ async def cut_while_nameservers_restart(run: Unattended) -> None:
     await run.stays(MASTER, 3.0)
 
 
-async def master_gets_no_answers(run: Unattended) -> None:
+async def master_gets_no_responses(run: Unattended) -> None:
     """The master's requests arrive but the responses do not, so it loses its lease and role."""
     for name in NAMESERVERS:
         run.cut(name, MASTER, one_way=True)
@@ -308,7 +308,7 @@ async def paused(run: Unattended) -> None:
 PLAYS: Final = (
     Play(back_at_once, changes_max=2),  # the epoch records of both may cross on the wire
     Play(cut_while_nameservers_restart, changes_max=0),
-    Play(master_gets_no_answers, changes_max=1),
+    Play(master_gets_no_responses, changes_max=1),
     Play(cut_from_slave, changes_max=0),
     Play(cut_to_slave, changes_max=0),
     Play(heard_by_a_minority, changes_max=1),

@@ -224,7 +224,7 @@ class Unattended:
 
     async def deliver(self, record: EpochRecord, name: str) -> None:
         """Bring an epoch record to one host, as the last message of its master that got through."""
-        body = bodies.encode(bodies.Telling(broker_name=NAME, record=record))
+        body = bodies.encode(bodies.Announcement(broker_name=NAME, record=record))
         command = Command(RequestCode.PAIR_RECORD, body=body, serialize=Serialize.CBOR)
         port = BROKER_PORT if name in self.pair.broker_names else NAMESERVER_PORT
         async with RemotingClient(through(self.network.host(HOST))) as client:

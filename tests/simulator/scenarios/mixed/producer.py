@@ -69,7 +69,7 @@ class MixedProducer:
         self._model = model
         self._tasks = tasks
         self._running = 0
-        client.answer_checks(TOPIC, self._answer_check, group="shop")
+        client.answer_checks(TOPIC, self._respond_to_check, group="shop")
 
     def begin(self, step: MixedStep) -> None:
         self.run_in_background(partial(self._send_all, step))
@@ -170,5 +170,5 @@ class MixedProducer:
         if message.may_arrive:
             message.acknowledge()
 
-    async def _answer_check(self, half: Received) -> bool:
+    async def _respond_to_check(self, half: Received) -> bool:
         return self._model.messages[half.body.decode()].may_arrive

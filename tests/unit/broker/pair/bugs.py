@@ -71,10 +71,10 @@ class GoesOn(Machine):
         return False
 
 
-class TellsAllOfSwitchover(Machine):
+class AnnouncesSwitchoverToAll(Machine):
     """Tells nameservers of a switchover that the old master did not agree to."""
 
-    def may_tell_nameservers(self) -> bool:
+    def may_announce_to_nameservers(self) -> bool:
         return self.may_announce()
 
 
@@ -264,7 +264,7 @@ BUGS = [
             "write 0", "SEND_OK 0", *takes("(2, 1)", 0, 1), *gives_lease(1, "(2, 1)", 0, 1),
             "tick*4", *gives_lease(1, "(2, 1)", 0, 1), "write 1", "SEND_OK 1",
         ],
-        {"machine": TellsAllOfSwitchover},
+        {"machine": AnnouncesSwitchoverToAll},
     ),
     Bug(
         "witness wait",

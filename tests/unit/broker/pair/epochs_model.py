@@ -275,7 +275,7 @@ class Search:
                 text = "; ".join(filter(None, (order, *(slave.text for slave in slaves))))
                 ends = [self._take_effect(replicas, proposer, slaves, has_message, text)]
                 # A proposal writes nothing, and the others follow it only if they may be told.
-                if not writes and (proposer.may_tell_replicas() or parts == others):
+                if not writes and (proposer.may_announce_to_replicas() or parts == others):
                     ends.append(End(Replica(proposer.state, has_message), text))
                 for end in filter(None, ends):
                     each = (*parts[:index], end.master, *parts[index:])
@@ -324,7 +324,9 @@ class Search:
     ) -> "End | None":
         """Put the record in force with as few nameservers as possible, and acknowledge."""
         confirmers = tuple(one.replica.state.store_id for one in slaves if one.confirms)
-        leased = self._lease(proposer.state, confirmers if proposer.may_tell_replicas() else ())
+        leased = self._lease(
+            proposer.state, confirmers if proposer.may_announce_to_replicas() else ()
+        )
         if leased is None:
             return None
         master, grants = leased

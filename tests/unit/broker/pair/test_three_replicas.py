@@ -37,14 +37,14 @@ def test_no_long_history_breaks_a_promise(name):
     assert result.states > 10_000
 
 
-class TellsNewMember(Machine):
+class AnnouncesToNewMember(Machine):
     """Without rule 18."""
 
-    def may_tell_replicas(self):
+    def may_announce_to_replicas(self):
         return self.may_announce()
 
 
-class SwapsMembers(TellsNewMember):
+class SwapsMembers(AnnouncesToNewMember):
     """Without rule 17 either: one record replaces the slave, and the learner confirms it."""
 
     def may_restore(self, follower, *, copies):
@@ -86,7 +86,7 @@ WEAKENED = {
     "11: a new member needs the log": (Rules(EstablishesAnything), LOST),
     "17: two records": (Rules(SwapsMembers), LOST),
     "17: nothing is acknowledged between": (Rules(DropsToOneCopy, may_degrade=False), ONE_COPY),
-    "18: a new member is told last": (Rules(TellsNewMember), LOST),
+    "18: a new member is told last": (Rules(AnnouncesToNewMember), LOST),
     "19: a forced record leaps": (replace(FORCE, machine=ForcesWithoutLeap), LOST),
     "19: no other record does": (replace(FORCE, machine=FollowsLeap), LOST),
 }

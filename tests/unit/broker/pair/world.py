@@ -151,7 +151,7 @@ class World:
             record = machine.current
             if machine.may_announce() and record not in self.sent_to_replicas:
                 self.sent_to_replicas.append(record)
-            if machine.may_tell_nameservers() and record not in self.sent_to_nameservers:
+            if machine.may_announce_to_nameservers() and record not in self.sent_to_nameservers:
                 self.sent_to_nameservers.append(record)
             late = getattr(machine, "late", None)  # a planted bug announces before it promises
             if late is not None and late not in self.sent_to_replicas:

@@ -43,7 +43,7 @@ async def test_level_above_the_setting_is_logged_and_delivered(autojump_clock, d
         await broker.parts.persister.persist_all()
     async with running("schedule", disk=disk, store=with_levels(1, 2)) as broker:
         with capture_logs() as logs:
-            broker.parts.schedule.tell_foreign()
+            broker.parts.schedule.warn_of_foreign_levels()
         assert [(one["event"], one["messages_of_other_delay_levels"]) for one in logs] == [
             ("broker.undelivered", 1)
         ]

@@ -383,7 +383,7 @@ async def test_a_sender_s_count_of_checks_does_not_count(autojump_clock, disk, b
         assert (await shop.broker.ask_later(26301, {})).code == 0
 
 
-async def answer_checks_with_unknown(shop, session, seconds):
+async def respond_to_checks_with_unknown(shop, session, seconds):
     """Answer as a Java producer does whose local transaction is still running."""
     answered = len(session.sent)
     for _ in range(seconds):
@@ -406,7 +406,7 @@ async def test_checks_go_to_the_sender_while_it_answers(autojump_clock, other_ad
             shop.broker.parts.closed(shop.session)
             shop.session = FakeSession("10.9.9.9:7000")
             shop.join(shop.session)
-        await answer_checks_with_unknown(shop, shop.session, 7)
+        await respond_to_checks_with_unknown(shop, shop.session, 7)
         assert (len(shop.session.sent), len(other.sent)) == (60, 0)
         await trio.sleep(4)
         assert (len(shop.session.sent), len(other.sent)) == (80, 20)

@@ -41,7 +41,7 @@ def nameserver(disk: MemoryDisk | None = None, **section: object) -> Nameserver:
 async def tell(
     server: Nameserver, record: EpochRecord, name: str = "broker-a"
 ) -> bodies.EpochRecordResponse:
-    body = bodies.encode(bodies.Telling(broker_name=name, record=record))
+    body = bodies.encode(bodies.Announcement(broker_name=name, record=record))
     response = server.start(RequestCode.PAIR_RECORD, None, body)
     response = await response() if callable(response) else response
     return bodies.decode(response.body, bodies.EpochRecordResponse)
@@ -61,7 +61,7 @@ async def test_a_record_is_confirmed_once_it_is_on_disk():
     later = server.start(
         RequestCode.PAIR_RECORD,
         None,
-        bodies.encode(bodies.Telling(broker_name="broker-a", record=first)),
+        bodies.encode(bodies.Announcement(broker_name="broker-a", record=first)),
     )
     assert not confirms(server, first.epoch)
     await later()
@@ -167,9 +167,9 @@ async def test_only_the_recorded_master_is_shown_as_master():
 )
 def test_invalid_epoch_record_is_refused(change):
     wrong = msgspec.structs.replace(record(1), **change)
-    body = bodies.encode(bodies.Telling(broker_name="broker-a", record=wrong))
+    body = bodies.encode(bodies.Announcement(broker_name="broker-a", record=wrong))
     with pytest.raises(RemoteProtocolError, match="malformed"):
-        bodies.decode(body, bodies.Telling)
+        bodies.decode(body, bodies.Announcement)
     server = nameserver()
     assert server.ask(RequestCode.PAIR_RECORD, None, body).code == ResponseCode.SYSTEM_ERROR
 
