@@ -12,7 +12,7 @@ from broker_trio.sim.world import World
 from tests.sim.clients import TOPIC, client, numbered, send
 from tests.simulated import simulated
 from tests.simulator.cluster.cluster import SimCluster
-from tests.simulator.cluster.pair import MODES, NAME, Pair
+from tests.simulator.cluster.pair import NAME, TWO_DISKS, Pair
 from tests.simulator.cluster.pair_operator import Operator
 from tests.unit.client.cancelling import cancelled_at
 from tests.waiting import until
@@ -76,7 +76,7 @@ async def test_hand_built_queue_is_found_at_the_next_master(
     world: World,
 ) -> None:
     """Nobody asked for the topic's queues, so its route had not been kept, nor asked for again."""
-    pair = Pair(world, MODES[0])
+    pair = Pair(world, TWO_DISKS)
     await pair.wait_healthy()
     await send(pair, numbered(1))
     async with client(pair, "c1") as mq:

@@ -7,6 +7,7 @@ from broker_trio.broker.failover.survey import Survey, Surveyed
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.time import until
 from tests.simulator.cluster.cluster import sound
+from tests.simulator.cluster.pair import TWO_CACHES
 from tests.simulator.scenarios.catalogue import silence
 from tests.simulator.scenarios.failover.run import (
     MASTER,
@@ -114,7 +115,7 @@ async def lost_proposal_is_no_failover(run: Unattended) -> None:
 @pytest.mark.parametrize(
     "play",
     [
-        Play(handover_waits_for_no_flusher, "C"),
+        Play(handover_waits_for_no_flusher, (TWO_CACHES,)),
         Play(restore_refuses_no_send),
         Play(slave_with_late_statuses_stays_restored, changes_max=1),
         Play(old_refusal_starts_no_failover),

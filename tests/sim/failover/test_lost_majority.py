@@ -7,7 +7,7 @@ from broker_trio.client.admin.pairs.plans import plan_recovery
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.model.pair import PairState
 from broker_trio.sim.simulate import simulate
-from tests.simulator.cluster.pair import MODES, NAME, Pair
+from tests.simulator.cluster.pair import NAME, TWO_DISKS, Pair
 from tests.simulator.cluster.pair_operator import RISK, Operator
 from tests.simulator.cluster.producer import SimProducer
 
@@ -56,7 +56,7 @@ async def run_without(pair, operator, names):
 )
 def test_survivor_serves_and_returning_hosts_change_nothing(takeover, survivor, absent, loss):
     async def scenario(world):
-        pair = Pair(world, MODES[0])
+        pair = Pair(world, TWO_DISKS)
         for settings in pair.settings.values():
             settings["takeover"] = takeover
         operator = Operator(pair)

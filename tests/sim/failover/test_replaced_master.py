@@ -12,7 +12,7 @@ from tests.sim.admin_calls import create
 from tests.sim.auto_pair import OldRoute, auto_pair, send_of
 from tests.sim.clients import TOPIC, Member, client
 from tests.simulated import simulated
-from tests.simulator.cluster.pair import BROKERS, MODES, Pair
+from tests.simulator.cluster.pair import BROKERS, TWO_DISKS, Pair
 from tests.simulator.cluster.pair_operator import HOST as OPERATOR
 from tests.simulator.cluster.pair_operator import Operator
 from tests.waiting import until
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.medium
 
 
 async def start_pair(world, takeover):
-    pair = Pair(world, MODES[0])
+    pair = Pair(world, TWO_DISKS)
     for name in BROKERS:
         pair.settings[name]["takeover"] = takeover
     await pair.wait_healthy()

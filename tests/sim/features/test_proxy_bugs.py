@@ -15,7 +15,7 @@ from broker_trio.proxy.status import StatusCode
 from broker_trio.sim.time import until
 from tests.simulated import simulated
 from tests.simulator.checkers.verdict import Violation
-from tests.simulator.cluster.pair import MODES, Pair
+from tests.simulator.cluster.pair import TWO_DISKS, Pair
 from tests.simulator.scenarios.catalogue import run
 from tests.simulator.scenarios.features.run import client_on
 from tests.simulator.scenarios.proxy import requests
@@ -119,7 +119,7 @@ def test_a_planted_bug_is_found(monkeypatch, bug, scenario, first, message):
 @simulated(1)
 async def test_failover_fails_only_the_sends_in_flight(world, power):
     """One client sends in turns, and goes on within half a second of the new master."""
-    pair, results = Pair(world, MODES[0]), []
+    pair, results = Pair(world, TWO_DISKS), []
     for keys in pair.settings.values():
         keys.update(takeover="auto")
     await pair.wait_healthy()

@@ -10,7 +10,7 @@ from tests.sim.clients import TOPIC, Member, client, numbered, send
 from tests.sim.groups.balances import EXPIRING, balance, exact
 from tests.simulated import simulated
 from tests.simulator.cluster.cluster import SYNC, SimCluster
-from tests.simulator.cluster.pair import MODES, Pair
+from tests.simulator.cluster.pair import ONE_CACHE, Pair
 from tests.simulator.cluster.pair_operator import Operator
 from tests.waiting import until
 
@@ -200,7 +200,7 @@ async def test_skips_survive_a_power_loss_just_after_a_reset(cluster: SimCluster
 
 @simulated(7)
 async def test_skips_survive_a_failover(world: World) -> None:
-    pair = Pair(world, MODES[-1])
+    pair = Pair(world, ONE_CACHE)
     await pair.start()
     await pair.wait_healthy()
     expected = await skip_twice(pair)

@@ -26,7 +26,7 @@ from tests.sim.admin_calls import TARGET, asking, create, only, reading, why, wo
 from tests.sim.clients import TOPIC, Member, client, numbered, send
 from tests.simulated import simulated
 from tests.simulator.cluster.cluster import SMALL, SimCluster
-from tests.simulator.cluster.pair import MODES, Pair
+from tests.simulator.cluster.pair import TWO_DISKS, Pair
 from tests.waiting import until
 
 pytestmark = pytest.mark.medium
@@ -496,7 +496,7 @@ async def test_refused_pulls_are_not_blamed_on_the_member(cluster: SimCluster, a
 
 @simulated(20)
 async def test_a_pair_without_a_master_points_to_its_status(world: World) -> None:
-    pair = Pair(world, MODES[0])
+    pair = Pair(world, TWO_DISKS)
     await pair.start()
     await send(pair, ["m"])
     await reading(pair)

@@ -6,12 +6,12 @@ from broker_trio.remoting.bridge import through
 from broker_trio.remoting.client import RemotingClient
 from tests.simulated import simulated
 from tests.simulator.cluster.direct_sender import RoutedSender
-from tests.simulator.cluster.pair import MODES, Pair
+from tests.simulator.cluster.pair import TWO_DISKS, Pair
 
 
 @simulated(1)
 async def test_route_lasts_as_long_as_the_slave_follows_the_master(world):
-    pair = Pair(world, MODES[0])
+    pair = Pair(world, TWO_DISKS)
     await pair.wait_healthy()
     async with RemotingClient(through(world.network.host("client"))) as client:
         sender = RoutedSender(pair, "t", client)

@@ -13,7 +13,7 @@ from broker_trio.broker.pair.acks import AckOutcome, Acks
 from broker_trio.sim.simulate import simulate
 from broker_trio.sim.world import World
 from tests.simulator.cluster.history import AttemptOutcome as Ended
-from tests.simulator.cluster.pair import MODES, Mode, Pair
+from tests.simulator.cluster.pair import MODES, TWO_CACHES, Mode, Pair
 from tests.simulator.cluster.producer import SimProducer
 from tests.simulator.scenarios.catalogue import silence
 
@@ -76,7 +76,7 @@ def test_acks_cut_bursts_into_parts(parts: Parts) -> None:
     """The stream's chunks end where they end; what each ack covers is answered at once."""
 
     async def main(world: World) -> None:
-        pair = Pair(world, MODES[1])
+        pair = Pair(world, TWO_CACHES)
         await pair.wait_healthy()
         producer = SimProducer(pair, "p", "t", pause_s=0.0, burst=BURST)
         producer.go(40)
@@ -104,4 +104,4 @@ def test_checker_finds_a_burst_that_does_not_wait(
     sound = Acks.wait_burst
     monkeypatch.setattr(Acks, "wait_burst", wait_burst)
     with silence(), pytest.raises(AssertionError, match=r"Outcome\.ACKED"):
-        simulate(3, bursts(MODES[1], parts))
+        simulate(3, bursts(TWO_CACHES, parts))

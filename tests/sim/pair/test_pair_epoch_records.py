@@ -18,7 +18,7 @@ from tests.sim.store.store_workload import SYNC, Workload
 from tests.simulated import simulated
 from tests.simulator.checkers.stored import check_all
 from tests.simulator.cluster.cluster import SMALL
-from tests.simulator.cluster.pair import BROKERS, MODES, Pair
+from tests.simulator.cluster.pair import BROKERS, TWO_DISKS, Pair
 from tests.simulator.cluster.pair_operator import Operator
 
 pytestmark = pytest.mark.medium
@@ -33,7 +33,7 @@ class SendersToPair(Senders):
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
-        self.pair = Pair(world, MODES[0], store=STORE)
+        self.pair = Pair(world, TWO_DISKS, store=STORE)
         self.operator = Operator(self.pair)
 
     def send(self, name: str, workload: Workload) -> None:

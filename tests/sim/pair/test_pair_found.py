@@ -25,7 +25,7 @@ from broker_trio.sim.world import World
 from broker_trio.wire.bodies import pair as bodies
 from broker_trio.wire.frames.command import Command, Serialize
 from tests.simulated import simulated
-from tests.simulator.cluster.pair import MODES, NAME, Pair
+from tests.simulator.cluster.pair import NAME, ONE_CACHE, TWO_CACHES, TWO_DISKS, Pair
 from tests.simulator.cluster.pair_operator import Operator
 from tests.simulator.cluster.producer import SimProducer
 
@@ -105,7 +105,7 @@ async def test_slave_may_return_without_its_unflushed_tail(world: World) -> None
     """pair_switchover, seed 11: its master took the shorter log for an old copy of the disk, and
     refused the slave for ever; but only acks of in-sync replicas are promises."""
     # ASYNC_FLUSH, async: the slave's machine loses power with a tail that it acked unflushed.
-    pair = Pair(world, MODES[3])
+    pair = Pair(world, ONE_CACHE)
     await pair.wait_healthy()
     producer = SimProducer(pair, "p", "t", pause_s=0.0)
     producer.go(60)
@@ -129,7 +129,7 @@ async def test_slave_may_return_without_its_unflushed_tail(world: World) -> None
 async def test_delay_offsets_go_back_with_a_log_that_is_cut(world: World) -> None:
     """pair_eio, seed 74700848333383: a replica cut a tail with a delivered delayed message, and was
     promoted before its master's offsets applied. Its own offset skipped that message."""
-    pair = Pair(world, MODES[3])
+    pair = Pair(world, ONE_CACHE)
     await pair.wait_healthy()
     producer = SimProducer(pair, "p", "t", pause_s=0.0, delays=(1,))
     producer.go(1)
@@ -154,7 +154,7 @@ async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -
     nameservers had taken it, refused the master's epoch record below its floor, and showed
     no master until somebody made a new record by hand: the master makes it now."""
     # An epoch record of the other member that never came into force stands at all nameservers.
-    pair = Pair(world, MODES[3])
+    pair = Pair(world, ONE_CACHE)
     operator = Operator(pair)
     await pair.wait_healthy()
     established, other = pair.kept("b0").settled, pair.kept("b1").store_id
@@ -186,7 +186,7 @@ async def test_a_fenced_slave_still_counts(world: World) -> None:
     """pair_mistakes, seed 24: fence and rejoin made the slave forget whom it followed; its acks
     counted no more until the stream broke, and `pair status` reported ok."""
     # The slave of a synchronous pair may own nothing for a moment, while its stream goes on.
-    pair = Pair(world, MODES[0])
+    pair = Pair(world, TWO_DISKS)
     operator = Operator(pair)
     await pair.wait_healthy()
     before = pair.apps["b0"].parts.pairing.replication.stats.attached
@@ -215,7 +215,7 @@ async def test_a_promoted_master_knows_the_topics_of_its_log(world: World) -> No
     """pair_clock, seed 2: a topic was made a moment before a switchover. Its new master had the
     messages and not the topic, so nobody found them; and the old one dropped its queues for it."""
     # The slave has the messages of a topic, and not yet the topic.
-    pair = Pair(world, MODES[3])
+    pair = Pair(world, ONE_CACHE)
     operator = Operator(pair)
     await pair.wait_healthy()
     producer = SimProducer(pair, "p", "t", pause_s=0.0)
@@ -247,7 +247,7 @@ async def test_nameserver_that_lost_its_records_does_not_pick_between_two_master
     disk. It read the master's epoch record and a higher one of the slave, proposed before, took the
     higher one and gave the slave a majority: a second master, without the messages of the first."""
     # Only nameservers: one holds a lone master's record, one a proposal that lacks what it has.
-    pair = Pair(world, MODES[1])
+    pair = Pair(world, TWO_CACHES)
     for name in pair.nameserver_names:
         pair.begin(name)
         await pair.ready(name)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.wire.integrity import DamageFinding
 from tests.simulated import simulated
-from tests.simulator.cluster.pair import BROKERS, MODES, Pair
+from tests.simulator.cluster.pair import BROKERS, TWO_DISKS, Pair
 from tests.simulator.cluster.pair_operator import Operator
 from tests.simulator.cluster.producer import SimProducer
 
@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.parametrize("takeover", ["manual", "
 
 
 async def restart_in_mode(world, *, takeover, before, after):
-    pair = Pair(world, MODES[0])
+    pair = Pair(world, TWO_DISKS)
     for settings in pair.settings.values():
         settings.update(takeover=takeover, mode=before)
     await pair.wait_healthy()

@@ -5,14 +5,14 @@ import trio
 
 from broker_trio.model.pair import PairState
 from broker_trio.sim.simulate import simulate
-from tests.simulator.cluster.pair import MODES, Pair
+from tests.simulator.cluster.pair import TWO_DISKS, Pair
 from tests.simulator.cluster.pair_operator import Operator
 
 
 @pytest.mark.parametrize("seed", range(4))
 def test_status_from_before_a_resume_does_not_bring_the_pause_back(seed):
     async def scenario(world):
-        pair = Pair(world, MODES[0])
+        pair = Pair(world, TWO_DISKS)
         for settings in pair.settings.values():
             settings["takeover"] = "auto"
         operator = Operator(pair)

@@ -12,7 +12,7 @@ from broker_trio.client.admin.pairs.verdict import verdict
 from broker_trio.model.route import Perm
 from broker_trio.ops.doctor.pairs import state_of
 from broker_trio.sim.simulate import simulate
-from tests.simulator.cluster.pair import MODES, NAME, Pair
+from tests.simulator.cluster.pair import NAME, TWO_DISKS, Pair
 from tests.simulator.cluster.pair_operator import HOST, Operator
 from tests.simulator.cluster.producer import SimProducer
 
@@ -76,7 +76,7 @@ def judge_under(faults, *, takeover):
     """Check both properties, and return the instruction."""
 
     async def scenario(world):
-        pair = Pair(world, MODES[0])
+        pair = Pair(world, TWO_DISKS)
         for settings in pair.settings.values():
             settings["takeover"] = takeover
         operator = Operator(pair)
@@ -122,7 +122,7 @@ def view_after(cuts, *, takeover="manual"):
     """What the operator sees three seconds after these links were cut."""
 
     async def scenario(world):
-        pair = Pair(world, MODES[0])
+        pair = Pair(world, TWO_DISKS)
         for settings in pair.settings.values():
             settings["takeover"] = takeover
         operator = Operator(pair)
@@ -182,7 +182,7 @@ def view_behind_firewall(sources=(), *, is_degraded=False):
     """What the operator sees of a manual pair, and the samples of a nameserver."""
 
     async def scenario(world):
-        pair = Pair(world, MODES[0])
+        pair = Pair(world, TWO_DISKS)
         operator = Operator(pair)
         await pair.wait_healthy()
         await trio.sleep(3)

@@ -6,7 +6,7 @@ import trio
 from broker_trio.sim.world import World
 from tests.simulated import simulated
 from tests.simulator.checkers.verdict import Violation
-from tests.simulator.cluster.pair import MODES, Pair
+from tests.simulator.cluster.pair import TWO_CACHES, Pair
 from tests.simulator.cluster.producer import SimProducer
 
 pytestmark = pytest.mark.medium
@@ -17,7 +17,7 @@ LOG = "commitlog/00000000000000000000"
 
 async def written(world: World, count: int) -> Pair:
     """A healthy pair with `count` messages."""
-    pair = Pair(world, MODES[1])
+    pair = Pair(world, TWO_CACHES)
     await pair.wait_healthy()
     producer = SimProducer(pair, "p", "t", pause_s=0.0)
     producer.go(count)

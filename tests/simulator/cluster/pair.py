@@ -19,6 +19,7 @@ While a master is degraded, `min`, the copies that it needs, is 1. A replica's `
 failover state machine, whose `may_write` returns None or the reason why not.
 """
 
+from collections.abc import Sequence
 from typing import ClassVar, Final, NamedTuple, final
 
 import msgspec
@@ -70,16 +71,22 @@ class Mode(NamedTuple):
         return SYNC if self.flushes else SMALL
 
 
-MODES: Final = (Mode("D", True, 2), Mode("C", False, 2), Mode("B", True, 1), Mode("A", False, 1))
+# Each is named after where a message is when SEND_OK is sent. The letters are those of the docs.
+TWO_DISKS: Final = Mode("D", flushes=True, copies=2)
+TWO_CACHES: Final = Mode("C", flushes=False, copies=2)
+ONE_DISK: Final = Mode("B", flushes=True, copies=1)
+ONE_CACHE: Final = Mode("A", flushes=False, copies=1)
+SYNCHRONOUS: Final = (TWO_DISKS, TWO_CACHES)
+ASYNCHRONOUS: Final = (ONE_DISK, ONE_CACHE)
+MODES: Final = (*SYNCHRONOUS, *ASYNCHRONOUS)
 
 
-def mode_of(world: World, letters: str = "DCBA", shift: int = 1) -> Mode:
-    """Return the seed's mode among `letters`, whose order does not matter.
+def mode_of(world: World, modes: Sequence[Mode] = MODES, shift: int = 1) -> Mode:
+    """Return the seed's mode among `modes`.
 
     The mode changes every `shift` seeds. A scenario that picks one of n scripts by the seed passes
     n, so that each script meets each mode.
     """
-    modes = [mode for mode in MODES if mode.letter in letters]
     return modes[world.seed // shift % len(modes)]
 
 
@@ -142,7 +149,7 @@ class Pair(SimCluster):
             tolerates=(StoreFailed,),
             plant=watched,
         )
-        self.watch = PairWatch(self.running_apps, self._peek, two_disks=mode.letter == "D")
+        self.watch = PairWatch(self.running_apps, self._peek, two_disks=mode == TWO_DISKS)
         self.watch.on_poll.append(self.cells.poll)
 
     def nameserver_config(self, node: Node) -> NameserverConfig:

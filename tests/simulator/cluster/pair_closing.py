@@ -33,7 +33,7 @@ from tests.simulator.checkers.store_files import check_store_files
 from tests.simulator.checkers.verdict import Checker, PassedRun, Violation, judge
 from tests.simulator.cluster.closing import QUIET_S, end_of, prove, until_caught_up
 from tests.simulator.cluster.consumer import SimConsumer
-from tests.simulator.cluster.pair import NAME, Pair
+from tests.simulator.cluster.pair import NAME, TWO_CACHES, Pair
 from tests.simulator.cluster.pair_operator import Operator
 from tests.simulator.cluster.reading import check_keys, drain, note_offsets, until_routed
 
@@ -68,7 +68,7 @@ async def conclude_pair(
         consumer.node.kill()
         await consumer.node.stopped()
     await check_nothing_in_flight(pair.world.nodes.values())
-    power = ("power",) if pair.mode.letter != "C" else ()  # C does not survive two power losses
+    power = ("power",) if pair.mode != TWO_CACHES else ()  # C does not survive two power losses
     await _end_both(pair, rng.choice((*power, "kill", "stop")))
     await pair.start()
     await until_healthy(pair, operator)

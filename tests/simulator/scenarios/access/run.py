@@ -18,7 +18,7 @@ from broker_trio.wire.frames.command import Command
 from tests.simulator.checkers.verdict import Violation
 from tests.simulator.cluster.cluster import Plant
 from tests.simulator.cluster.history import AttemptOutcome
-from tests.simulator.cluster.pair import mode_of
+from tests.simulator.cluster.pair import SYNCHRONOUS, mode_of
 from tests.simulator.scenarios.access.secured import SecuredCluster
 from tests.simulator.scenarios.pair.run import PairRun
 
@@ -32,7 +32,7 @@ class AccessRun:
 
     def __init__(self, world: World, plant: Plant) -> None:
         # Modes C and D replicate synchronously; the mode changes every fourth seed.
-        self.load = PairRun(world, mode_of(world, "DC", shift=4), plant, None, light=True)
+        self.load = PairRun(world, mode_of(world, SYNCHRONOUS, shift=4), plant, None, light=True)
         del self.load.producers[0]  # these runs are long, and one producer shows every refusal
         self.pair = self.load.pair
         self.rng = self.load.rng

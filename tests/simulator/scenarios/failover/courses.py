@@ -7,8 +7,8 @@ A slave takes over only if most nameservers do not hear the master. A master tha
 degrades. Either change begins with a proposal, a new epoch record that is in force only once others
 have accepted it.
 
-Courses in which a replica must be the master after a power loss run with SYNC_FLUSH only (mode
-"D"), because with ASYNC_FLUSH that replica stops counting as in sync (failover rule 9).
+Courses in which a replica must be the master after a power loss run with SYNC_FLUSH only
+(`TWO_DISKS`), because with ASYNC_FLUSH that replica stops counting as in sync (failover rule 9).
 
 `perform` starts the pair under load, runs the course, repairs all, and checks that no acknowledged
 message is lost. `MASTER` and `SLAVE` are the hosts by their first roles. `changes_max` limits how
@@ -35,6 +35,7 @@ from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 from tests.simulator.checkers.verdict import PassedRun
 from tests.simulator.cluster.cluster import Plant, sound
+from tests.simulator.cluster.pair import TWO_DISKS
 from tests.simulator.scenarios.failover.run import (
     DECIDED_S,
     MASTER,
@@ -315,10 +316,10 @@ PLAYS: Final = (
     Play(missed_by_a_minority, changes_max=0),
     Play(nameserver_without_opinion, changes_max=1),
     Play(seems_dead, changes_max=0),
-    Play(slave_back_first, "D", changes_max=1),
-    Play(master_back_first, "D", changes_max=0),
+    Play(slave_back_first, (TWO_DISKS,), changes_max=1),
+    Play(master_back_first, (TWO_DISKS,), changes_max=0),
     Play(alone_then_dead, changes_max=0),
-    Play(alone_then_back, "D", changes_max=0),
+    Play(alone_then_back, (TWO_DISKS,), changes_max=0),
     Play(alone_then_disk_lost, changes_max=0),
     Play(half_degraded, changes_max=1),
     Play(restart_in_mid_takeover, changes_max=1),

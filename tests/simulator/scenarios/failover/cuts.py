@@ -23,7 +23,7 @@ from broker_trio.wire.records.record import decode_record
 from tests.simulator.checkers.verdict import PassedRun, judge
 from tests.simulator.cluster.cluster import Plant, sound
 from tests.simulator.cluster.direct_sender import RESPONSE_S, RoutedSender
-from tests.simulator.cluster.pair import mode_of
+from tests.simulator.cluster.pair import SYNCHRONOUS, mode_of
 from tests.simulator.scenarios.failover.cut_advice import check_advice, check_not_ok
 from tests.simulator.scenarios.failover.cut_cases import (
     CASES,
@@ -74,7 +74,7 @@ async def hold(
     replicas: int = 2,
 ) -> PassedRun:
     """Run one case and judge it. The seed draws `held_s` if it is 0. Raises `Violation`."""
-    run = Unattended(world, mode_of(world, "DC"), plant, replicas)
+    run = Unattended(world, mode_of(world, SYNCHRONOUS), plant, replicas)
     pair = run.pair
     world.log("case", *map(str, cut), variation.outage, variation.has_sends, variation.blocking)
     for keys in pair.settings.values():

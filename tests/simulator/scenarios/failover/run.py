@@ -43,7 +43,7 @@ from tests.simulator.cluster.copies_watch import CopiesWatch
 from tests.simulator.cluster.direct_sender import RESPONSE_S, DirectSender
 from tests.simulator.cluster.failover_watch import AVAILABLE_S, FailoverWatch
 from tests.simulator.cluster.history import AttemptOutcome, SendAttempt
-from tests.simulator.cluster.pair import BROKERS, NAME, Mode, mode_of
+from tests.simulator.cluster.pair import BROKERS, NAME, SYNCHRONOUS, Mode, mode_of
 from tests.simulator.cluster.pair_operator import HOST
 from tests.simulator.scenarios.pair.run import ENDLESS, TOPIC, PairRun
 
@@ -306,7 +306,7 @@ class Play(NamedTuple):
     """Holds a script, the modes in which it runs, and further keys of `[replication]`."""
 
     script: Callable[[Unattended], Awaitable[None]]
-    letters: str = "DC"  # C and D replicate synchronously, A and B do not; B and D use SYNC_FLUSH
+    modes: tuple[Mode, ...] = SYNCHRONOUS
     settings: Mapping[str, object] = {}
     changes_max: int | None = None  # how often the master may change until the pair is healthy
 
@@ -319,7 +319,7 @@ async def perform(
     Consecutive seeds go through all plays, and then through all again in the next mode.
     """
     play = plays[world.seed % len(plays)]
-    run = Unattended(world, mode_of(world, play.letters, len(plays)), plant, replicas)
+    run = Unattended(world, mode_of(world, play.modes, len(plays)), plant, replicas)
     pair = run.pair
     world.log("play", play.script.__name__, pair.mode.letter)
     for keys in pair.settings.values():

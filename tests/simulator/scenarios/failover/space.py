@@ -13,8 +13,7 @@ picks one case from `PLAYS`. Most end with a new consumer group, which must stil
     check_causes    the reasons of all actions that a replica took by itself
     claim           a condition holds; I19 is recovery in time, I22 the rules of failover
 
-Letters such as "DCBA" name the modes in which a case runs. `changes_max` limits how often the
-master may change.
+`changes_max` limits how often the master may change.
 """
 
 import errno
@@ -32,7 +31,7 @@ from broker_trio.sim.world import World
 from tests.simulator.checkers.verdict import PassedRun
 from tests.simulator.cluster.cluster import Plant, sound
 from tests.simulator.cluster.consumer import SimConsumer
-from tests.simulator.cluster.pair import BROKERS
+from tests.simulator.cluster.pair import BROKERS, MODES
 from tests.simulator.cluster.producer import SimProducer
 from tests.simulator.scenarios.failover.faults import goes_on, no_send_fails, replaced
 from tests.simulator.scenarios.failover.run import (
@@ -278,10 +277,10 @@ async def beside_a_manual_replica(run: Unattended) -> None:
 
 
 PLAYS: Final = (
-    Play(stray_file, "DCBA", changes_max=1),
+    Play(stray_file, MODES, changes_max=1),
     Play(stray_file_larger_than_the_log, changes_max=1),
-    Play(no_inodes, "DCBA", changes_max=1),
-    Play(no_bytes, "DCBA", changes_max=1),
+    Play(no_inodes, MODES, changes_max=1),
+    Play(no_bytes, MODES, changes_max=1),
     Play(quota_exceeded, changes_max=1),
     Play(both_nearly_full, changes_max=0),
     Play(stray_file_comes_and_goes, changes_max=1),

@@ -14,7 +14,7 @@ from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 from tests.simulator.checkers.verdict import PassedRun
 from tests.simulator.cluster.cluster import Plant, sound
-from tests.simulator.cluster.pair import LEARNER
+from tests.simulator.cluster.pair import LEARNER, TWO_DISKS
 from tests.simulator.scenarios.failover.faults import goes_on, no_send_fails
 from tests.simulator.scenarios.failover.run import (
     DECIDED_S,
@@ -277,14 +277,14 @@ async def nameservers_are_gone(run: Unattended) -> None:
 PLAYS: Final = (
     Play(slave_fails, changes_max=0),
     Play(slave_fails_while_idle, changes_max=1),
-    Play(slave_disk_hangs, "D", changes_max=0),
+    Play(slave_disk_hangs, (TWO_DISKS,), changes_max=0),
     Play(slave_cut_from_master, changes_max=0),
     Play(slave_disk_replaced, changes_max=0),
     Play(master_then_successor, changes_max=2),
     Play(dangerous_cut, changes_max=1),
     Play(rolling_restart, changes_max=3),
     Play(slave_flaps, changes_max=0),
-    Play(both_stall, "D", changes_max=0),
+    Play(both_stall, (TWO_DISKS,), changes_max=0),
     Play(learner_fails, changes_max=0),
     Play(no_learner_is_left, changes_max=0),
     Play(learner_disk_hangs, changes_max=0),

@@ -2,7 +2,6 @@
 
 Each function is one script of faults and checks, and the seed picks one from `PLAYS`. `MASTER` and
 `SLAVE` are the hosts by their first roles. A *manual* replica has automatic failover switched off.
-The letters in `PLAYS` are modes.
 
 `perform` runs the script on a pair under load, then repairs all and checks for lost messages.
 `changes_max` limits how often the master may change. The scripts' checks raise `Violation`:
@@ -22,7 +21,7 @@ from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 from tests.simulator.checkers.verdict import PassedRun
 from tests.simulator.cluster.cluster import Plant, sound
-from tests.simulator.cluster.pair import BROKERS, RESTORE_MS
+from tests.simulator.cluster.pair import ASYNCHRONOUS, BROKERS, RESTORE_MS, TWO_DISKS
 from tests.simulator.scenarios.failover.faults import goes_on, no_send_fails
 from tests.simulator.scenarios.failover.run import (
     DECIDED_S,
@@ -217,14 +216,14 @@ async def careless_operator(run: Unattended) -> None:
 PLAYS: Final = (
     Play(beside_a_manual_replica),
     Play(never_alone, settings={"alone": "refuse"}, changes_max=1),
-    Play(async_without_limit, "BA", changes_max=0),
-    Play(async_within_limit, "BA", LAG_LIMIT, changes_max=1),
-    Play(async_beyond_limit, "BA", LAG_LIMIT, changes_max=0),
-    Play(async_clean_stop, "BA", changes_max=1),
+    Play(async_without_limit, ASYNCHRONOUS, changes_max=0),
+    Play(async_within_limit, ASYNCHRONOUS, LAG_LIMIT, changes_max=1),
+    Play(async_beyond_limit, ASYNCHRONOUS, LAG_LIMIT, changes_max=0),
+    Play(async_clean_stop, ASYNCHRONOUS, changes_max=1),
     Play(slow_disks, changes_max=0),
     Play(takeover_on_a_slow_disk, changes_max=1),
     Play(crawling_disk, changes_max=1),
-    Play(slave_stalls_again, "D", changes_max=0),
+    Play(slave_stalls_again, (TWO_DISKS,), changes_max=0),
     Play(rolling_restart, changes_max=2),
     Play(both_stopped, changes_max=1),
     Play(switchover, changes_max=2),

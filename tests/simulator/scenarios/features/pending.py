@@ -32,7 +32,7 @@ from tests.simulator.checkers.consumers import LIVE_S
 from tests.simulator.checkers.verdict import PassedRun, Violation
 from tests.simulator.cluster.closing import end_of
 from tests.simulator.cluster.cluster import SMALL, SYNC, Plant, SimCluster, sound
-from tests.simulator.cluster.pair import Pair, mode_of
+from tests.simulator.cluster.pair import SYNCHRONOUS, Pair, mode_of
 from tests.simulator.cluster.pair_operator import Operator
 from tests.simulator.scenarios.features.run import SENDER, client_on
 from tests.simulator.scenarios.features.timers import stored_messages
@@ -74,7 +74,7 @@ async def pending_full(world: World, *, plant: Plant = sound) -> PassedRun:
 async def pair_pending_full(world: World, *, plant: Plant = sound) -> PassedRun:
     """All kinds of pending work on two disks that fill up, and a change of master meanwhile."""
     world.broker_settings["transactions"] = CHECKS
-    pair = Pair(world, mode_of(world, "DC"), plant=plant)  # the synchronous modes
+    pair = Pair(world, mode_of(world, SYNCHRONOUS), plant=plant)
     operator = Operator(pair)
 
     async def change_master() -> str:

@@ -25,6 +25,7 @@ from broker_trio.sim.world import World
 from tests.simulator.checkers.verdict import PassedRun
 from tests.simulator.cluster.closing import conclude
 from tests.simulator.cluster.cluster import SYNC, Plant, SimCluster
+from tests.simulator.cluster.pair import TWO_DISKS
 from tests.simulator.cluster.producer import SimProducer
 from tests.simulator.scenarios.failover.faults import PLAYS
 from tests.simulator.scenarios.failover.run import MASTER, Play, Unattended, perform
@@ -160,7 +161,7 @@ async def in_pair(world: World, plant: Plant, workload: Workload) -> PassedRun:
 
             await workload(run.pair, faults)
 
-        return Play(both, "D")  # mode D: SYNC_FLUSH and synchronous replication
+        return Play(both, (TWO_DISKS,))
 
     scripts = (*(play.script for play in PLAYS), master_disk_full, *[walk] * 4, clients_hindered)
     return await perform(world, plant, [beside(script) for script in scripts])

@@ -29,6 +29,7 @@ from broker_trio.sim.world import World
 from tests.simulator.checkers.verdict import PassedRun, Violation
 from tests.simulator.cluster.cluster import Plant, sound
 from tests.simulator.cluster.history import AttemptOutcome, SendAttempt
+from tests.simulator.cluster.pair import MODES, TWO_CACHES
 from tests.simulator.cluster.pair_operator import HOST, RISK
 from tests.simulator.scenarios.pair.run import PairRun, trouble
 
@@ -48,7 +49,8 @@ async def pair_promises(world: World, *, plant: Plant = sound) -> PassedRun:
     row, column = divmod(world.seed % (len(ROWS) * len(promises.FAULTS)), len(promises.FAULTS))
     fault = promises.FAULTS[column]
     world.log("cell", ROWS[row], fault)
-    async with trouble(world, plant, letters=ROWS[row][0], on_call=False, light=True) as run:
+    modes = tuple(mode for mode in MODES if mode.letter == ROWS[row][0])
+    async with trouble(world, plant, modes=modes, on_call=False, light=True) as run:
         cell = Cell(run, degraded="degraded" in ROWS[row])
         if cell.degraded:
             await cell.degrade()
@@ -218,18 +220,18 @@ async def power(cell: Cell) -> None:
     """Like `kill`, but by a power loss, sometimes of both machines."""
     both = not cell.degraded and cell.rng.random() < 0.5
     await cell.pair.end(cell.master, power=True)
-    if cell.degraded and cell.run.mode.letter == "C":
+    if cell.degraded and cell.run.mode == TWO_CACHES:
         await cell.only_by_an_accepted_loss()
         await cell.run.up(cell.master)  # it lacks acknowledged messages, a loss that C allows
         return
     if not both:
-        await _back_or_promoted(cell, is_back_empty=cell.run.mode.letter == "C")
+        await _back_or_promoted(cell, is_back_empty=cell.run.mode == TWO_CACHES)
         return
     await cell.pair.end(cell.slave, power=True)
     await trio.sleep(SLACK_S)
     for name in cell.pair.broker_names:
         await cell.run.up(name)
-    if cell.run.mode.letter != "C":  # in C both logs may lack acknowledged messages
+    if cell.run.mode != TWO_CACHES:  # in C both logs may lack acknowledged messages
         await cell.acknowledged()
 
 
@@ -282,7 +284,7 @@ async def slave(cell: Cell) -> None:
         await cell.nothing_refused(LEASE_S)
         return
     await cell.refused_without_slave()
-    if loses_power and cell.run.mode.letter == "C":
+    if loses_power and cell.run.mode == TWO_CACHES:
         await _degrade_for_a_new_store(cell)
     else:
         await _slave_again(cell)

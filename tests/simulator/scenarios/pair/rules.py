@@ -38,6 +38,7 @@ from broker_trio.sim.time import until
 from broker_trio.sim.world import World
 from tests.simulator.checkers.verdict import PassedRun, Violation
 from tests.simulator.cluster.cluster import Plant, sound
+from tests.simulator.cluster.pair import ASYNCHRONOUS, MODES, SYNCHRONOUS, Mode
 from tests.simulator.cluster.pair_operator import RISK
 from tests.simulator.scenarios.pair.run import PairRun, trouble
 
@@ -55,11 +56,11 @@ async def pair_rules(world: World, *, plant: Plant = sound) -> PassedRun:
 
     Returns the run's counts, or raises `Violation`.
     """
-    script, letters = SCRIPTS[world.seed % len(SCRIPTS)]
+    script, modes = SCRIPTS[world.seed % len(SCRIPTS)]
     world.log("script", script.__name__)
     # No operator repairs the pair during the script (`on_call`). The mode changes only after all
     # scripts have had a seed (`shift`), so that each script meets each of its modes.
-    async with trouble(world, plant, letters=letters, on_call=False, shift=len(SCRIPTS)) as run:
+    async with trouble(world, plant, modes=modes, on_call=False, shift=len(SCRIPTS)) as run:
         await script(run)
     return run.verdict
 
@@ -338,16 +339,16 @@ async def _put_out(run: PairRun, name: str) -> None:
     run.pair.node(name).disk.put_in(None)
 
 
-# Each script, with the letters of the modes in which it runs; their order does not matter.
-SCRIPTS: Final[tuple[tuple[Callable[[PairRun], Awaitable[None]], str], ...]] = (
-    (isolated, "BA"),
-    (late, "BA"),
-    (rivals, "BA"),
-    (handover, "BA"),
-    (forgotten, "BA"),
-    (too_soon, "DC"),
-    (again, "DC"),
-    (blank, "DC"),
-    (unkept, "DC"),
-    (fenced, "DCBA"),
+# Each script, with the modes in which it runs.
+SCRIPTS: Final[tuple[tuple[Callable[[PairRun], Awaitable[None]], tuple[Mode, ...]], ...]] = (
+    (isolated, ASYNCHRONOUS),
+    (late, ASYNCHRONOUS),
+    (rivals, ASYNCHRONOUS),
+    (handover, ASYNCHRONOUS),
+    (forgotten, ASYNCHRONOUS),
+    (too_soon, SYNCHRONOUS),
+    (again, SYNCHRONOUS),
+    (blank, SYNCHRONOUS),
+    (unkept, SYNCHRONOUS),
+    (fenced, MODES),
 )

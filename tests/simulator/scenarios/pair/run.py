@@ -39,7 +39,7 @@ from tests.simulator.checkers.pair import (
 from tests.simulator.checkers.verdict import Checker, PassedRun
 from tests.simulator.cluster.cluster import Plant, sound
 from tests.simulator.cluster.consumer import SimConsumer
-from tests.simulator.cluster.pair import Mode, Pair, mode_of
+from tests.simulator.cluster.pair import MODES, Mode, Pair, mode_of
 from tests.simulator.cluster.pair_closing import conclude_pair
 from tests.simulator.cluster.pair_operator import Operator
 from tests.simulator.cluster.producer import SimProducer
@@ -149,7 +149,7 @@ async def trouble(
     world: World,
     plant: Plant = sound,
     *,
-    letters: str = "DCBA",
+    modes: tuple[Mode, ...] = MODES,
     on_call: bool = True,
     store: StoreConfig | None = None,
     shift: int = 1,
@@ -157,13 +157,12 @@ async def trouble(
 ) -> AsyncIterator[PairRun]:
     """Run a busy pair inside the block, and judge it at the end. Raises `Violation`.
 
-    `letters`: the modes from which the seed picks; the pick changes every `shift` seeds. A and B
-    replicate asynchronously, C and D synchronously, and B and D use SYNC_FLUSH.
+    `modes`: those from which the seed picks; the pick changes every `shift` seeds.
     `plant`: called with each broker, so that a test can put a bug into it. `sound` puts none.
     `on_call`: an operator follows the advice of `pair status` during the block.
     `light`: only two producers, for scenarios that are about refused sends.
     """
-    run = PairRun(world, mode_of(world, letters, shift), plant, store, light=light)
+    run = PairRun(world, mode_of(world, modes, shift), plant, store, light=light)
     async with busy(run, on_call=on_call):
         yield run
 
