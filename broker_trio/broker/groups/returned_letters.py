@@ -8,8 +8,8 @@ An operator sends a dead letter back to give its group another try. The offset o
 in the dead-letter queue marks how far all letters were sent back. If the operator selects only some
 letters, the offset cannot pass those that still wait, so this table keeps the later ones.
 
-Without this table, these letters count as waiting. They may then be sent back twice, and
-none is lost. So the file is optional.
+Without this table, these letters count as waiting. They may then be sent back twice, and none is
+lost. So the file is optional.
 """
 
 from bisect import bisect_left

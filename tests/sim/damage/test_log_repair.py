@@ -356,13 +356,13 @@ async def test_single_store_says_how_much_a_missing_segment_holds(autojump_clock
         await new_store(filled.disk, CONFIG).run()
 
 
-@pytest.mark.parametrize("was_rolled_back", [True, False])
-async def test_checksums_of_another_log_are_not_taken_for_damage(autojump_clock, was_rolled_back):
+@pytest.mark.parametrize("is_old_store", [True, False])
+async def test_checksums_of_another_log_are_not_taken_for_damage(autojump_clock, is_old_store):
     """An older release has cut the log and written it again, or a person has replaced it."""
     stale = await fill_store()
     filled = await fill_store(seed=1)
     paths = list(files(stale.disk, "broker_trio/checksums"))
-    if was_rolled_back:
+    if is_old_store:
         await forget_checksums(filled.disk)
     else:
         paths.append("broker_trio/watermarks.cbor")
