@@ -48,7 +48,6 @@ from ..plugin_utils.rmq_inventory import (
     variables,
 )
 from ..plugin_utils.rmq_inventory.security import changes, files, modes, recovery, rotation
-from ..plugin_utils.rmq_inventory.shipped_yaml import read_yaml
 
 # isort: split
 # Importing rmq_inventory has made the package importable.
@@ -252,14 +251,6 @@ FILTERS = (
     rotation.reload_seconds,
 )
 FILTERS_BY_NAME = {each.__name__: with_cached_hostvars(each) for each in FILTERS}
-# This module is loaded before Ansible forks its workers, so the file is parsed only once.
-REDIRECTS = read_yaml(controller.ROOT / "meta/runtime.yml")["plugin_routing"]["filter"]
-# The filters under the names of earlier releases, which meta/runtime.yml redirects.
-# filter_plugins/short_names.py offers them to operators' own plays.
-FILTERS_BY_OLD_NAME = {
-    old_name: FILTERS_BY_NAME[route["redirect"].removeprefix("broker_trio.cluster.")]
-    for old_name, route in REDIRECTS.items()
-}
 
 
 class FilterModule:

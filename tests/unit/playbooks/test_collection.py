@@ -5,10 +5,8 @@ tests/fleet/test_install_page.py deploys with the one that pip has installed.
 
 import fcntl
 import json
-import os
 import re
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
@@ -144,7 +142,7 @@ def test_destroy_command_of_the_scaling_page_passes_its_safety_check(
 def test_playbooks_and_drills_enable_the_same_callbacks() -> None:
     def enabled(directory: Path) -> dict[str, str]:
         paths = directory.glob("callback_plugins/*.py")
-        return {path.stem: path.read_text() for path in paths if path.stem != "progress"}
+        return {path.stem: path.read_text() for path in paths}
 
     ours = {path.stem for path in PLAYBOOKS.glob("plugins/callback/*.py")}
     assert enabled(PLAYBOOKS).keys() == ours - {"progress"} | {"default"}  # which is progress
@@ -191,7 +189,7 @@ def test_own_play_uses_roles_modules_and_data_of_the_collection(
     ]
     local = {
         "ansible_connection": "local", "ansible_python_interpreter": sys.executable,
-        "runtime_root": str(mine.with_name("opt")), "runtime_release": "0.8.0-0a",
+        "runtime_root": str(mine.with_name("opt")), "runtime_release": "0.13.0-0a",
         "host_now": {"facts": {"units": {}}},
     }  # fmt: skip
     own = {"hosts": "ns1", "gather_facts": False, "vars": local, "tasks": tasks}
@@ -208,68 +206,6 @@ def test_own_play_uses_roles_modules_and_data_of_the_collection(
     assert rules == str(site_packages / COLLECTION_PATH / "grafana/rules/backups.yml")
     assert drills == str(mine.with_name(".drills"))
     assert "PRIVATE KEY-----\n" not in done.stdout
-
-
-def topic_options(directory: Path) -> dict[str, object]:
-    """Options for `rmq_topic`, with a program that fails with words that we can recognize."""
-    program = directory / "program"
-    program.write_text("#!/bin/sh\necho the program was asked >&2\nexit 1\n")
-    program.chmod(0o755)
-    return {"name": "orders", "nameservers": ["127.0.0.1:9876"], "program": str(program)}
-
-
-def play_with_short_names(directory: Path) -> dict[str, object]:
-    topic = topic_options(directory)
-    failover = {"pair": "broker-a", "addresses": ["127.0.0.1:10911"]}
-    failover |= {key: topic[key] for key in ("nameservers", "program")}
-    asked = [f"'the program was asked' in {result}.msg" for result in ("topic", "failover")]
-    tasks = [
-        {"rmq_topic": topic, "register": "topic", "ignore_errors": True},
-        {"rmq_failover": failover, "register": "failover", "ignore_errors": True},
-        {"assert": {"that": asked}},
-        {"assert": {"that": "'x' | bt_local == 'x' | broker_trio.cluster.operator_path"}},
-    ]
-    local = {"ansible_connection": "local", "ansible_python_interpreter": sys.executable}
-    return {"hosts": "ns1", "gather_facts": False, "vars": local, "tasks": tasks}
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("installed", [True, False], ids=["installed", "checkout"])
-def test_own_play_has_short_names_after_it_imports_a_playbook(
-    site_packages: Path, mine: Path, installed: bool
-) -> None:
-    book = [
-        {"import_playbook": "broker_trio.cluster.preflight", "when": False},
-        play_with_short_names(mine.parent),
-    ]
-    mine.with_name("own.yml").write_text(yaml.safe_dump(book))
-    collections = site_packages if installed else ROOT / ".collections"
-    done = play(collections, mine, "own.yml", "--limit=ns1", *NO_SSH)
-    assert (done.returncode, done.stdout.count("All assertions passed")) == (0, 2), done.stdout
-
-
-@pytest.mark.slow
-def test_ansible_cfg_gives_own_plays_short_names(mine: Path) -> None:
-    role = {"role": "nameserver", "when": False}
-    book = [play_with_short_names(mine.parent) | {"roles": [role]}]
-    mine.with_name("own.yml").write_text(yaml.safe_dump(book))
-    config = {"ANSIBLE_CONFIG": str(PLAYBOOKS / "ansible.cfg")}
-    config["ANSIBLE_STDOUT_CALLBACK"] = "progress"
-    done = play(ROOT / ".collections", mine, "own.yml", *NO_SSH, **config)
-    assert (done.returncode, "skipping" in done.stdout) == (0, False), done.stdout
-
-
-@pytest.mark.slow
-def test_ansible_cfg_gives_ad_hoc_commands_short_names(tmp_path: Path) -> None:
-    environment = {k: v for k, v in os.environ.items() if not k.startswith("ANSIBLE_")}
-    environment |= {"ANSIBLE_CONFIG": str(PLAYBOOKS / "ansible.cfg"), "LC_ALL": "C.UTF-8"}
-    words = ["localhost", "-m", "rmq_topic", "-a", json.dumps(topic_options(tmp_path))]
-    done = subprocess.run(
-        [Path(sys.executable).with_name("ansible"), *words],
-        cwd=tmp_path, env=environment, stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
-    )  # fmt: skip
-    assert "the program was asked" in done.stdout, done.stdout
 
 
 @pytest.mark.slow

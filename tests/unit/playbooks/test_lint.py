@@ -29,7 +29,7 @@ PARTS = {  # entries of playbooks/, those that take longest first
     "verbs": ["*.yml", "tasks", "vars"],
     "drills": ["drills"],
     "roles": ["roles"],
-    "plugins": ["meta", "plugins", "action_plugins", "callback_plugins", "filter_plugins"],
+    "plugins": ["meta", "plugins", "callback_plugins"],
     "inventories": ["../inventory"],
 }
 LINE_CHARS_MAX = 160
