@@ -1,8 +1,6 @@
-"""Reads INI inventories in the encodings in which editors save them, also on Windows.
+"""Reads INI inventories that begin with a byte order mark, as editors on Windows save them.
 
-Ansible's own plugin takes a byte order mark for a host's name. This one converts UTF-8 with such a
-mark, and UTF-16, to plain UTF-8 first. Any other encoding is refused with the offending line,
-unless it shows only in comments.
+Ansible's own plugin takes that mark for a host's name. A file that is not UTF-8 is refused.
 """
 
 import tempfile
@@ -13,10 +11,9 @@ from ansible.plugins.inventory.ini import InventoryModule as Ini
 
 DOCUMENTATION = """
 name: any_ini
-short_description: INI inventories in any common encoding
-description: The ini plugin, which reads UTF-16 and files with a byte order mark as well.
+short_description: INI inventories with or without a byte order mark
+description: The ini plugin, which reads UTF-8 with a byte order mark as well.
 """
-COMMENTS = (b"#", b";")
 
 
 class InventoryModule(Ini):
@@ -29,30 +26,21 @@ class InventoryModule(Ini):
         from ..plugin_utils import rmq_inventory  # noqa: F401, PLC0415 - finds the package
 
         # isort: split
-        from broker_trio.model.parse.text_files import decode_commented  # noqa: PLC0415
+        from broker_trio.model.parse.text_files import decode_text  # noqa: PLC0415
 
         data = read_decrypted(loader, path)
-        if is_plain_utf_8(data):
+        try:
+            decoded = decode_text(data).encode()
+        except ValueError as error:
+            raise AnsibleParserError(f"{path}: {error}") from None
+        if decoded == data:
             super().parse(inventory, loader, path, cache)
             return
-        try:
-            decoded = decode_commented(data, COMMENTS).encode()
-        except ValueError as error:
-            raise AnsibleParserError("Failed to parse inventory.") from error
         # Ansible's plugin reads only files. This one has the same name, for its error messages.
         with tempfile.TemporaryDirectory(prefix="utf-8-copy-") as directory:
             copy = Path(directory, Path(path).name)
             copy.write_bytes(decoded)
             super().parse(inventory, loader, str(copy), cache)
-
-
-def is_plain_utf_8(data):
-    """Whether the data is UTF-8 without a byte order mark. Zero bytes indicate UTF-16."""
-    try:
-        text = data.decode()
-    except UnicodeDecodeError:
-        return False
-    return not text.startswith("\ufeff") and "\0" not in text
 
 
 def read_decrypted(loader, path):

@@ -28,24 +28,20 @@ def read(path: Path, data: bytes) -> InventoryData:
         TEXT.encode(),
         codecs.BOM_UTF8 + TEXT.encode(),
         codecs.BOM_UTF8 + TEXT.partition("\n")[2].encode(),  # the mark is in front of a bracket
-        TEXT.encode("utf-16"),
         TEXT.replace("\n", "\r\n").encode("utf-8-sig"),
     ],
 )
-def test_ini_file_is_read_in_any_common_encoding(data: bytes, tmp_path: Path) -> None:
+def test_ini_file_is_read_with_a_byte_order_mark_and_crlf(data: bytes, tmp_path: Path) -> None:
     """Ansible's own reader makes a host, or a refusal without a cause, of a byte order mark."""
     found = read(tmp_path / "hosts.ini", data)
     assert list(found.hosts) == ["ns1"]
     assert found.groups["nameservers"].vars == {"cluster_name": "größe"}
 
 
-def test_latin_1_is_refused_by_its_line_unless_it_is_a_comment(tmp_path: Path) -> None:
-    """What nobody reads may be in any encoding, as ever."""
-    latin = TEXT.encode("latin-1")
-    with pytest.raises(AnsibleParserError, match=r"line 5 is not UTF-8 .* save it as UTF-8"):
-        read(tmp_path / "hosts.ini", latin)
-    found = read(tmp_path / "hosts.ini", latin.replace("größe".encode("latin-1"), b"x"))
-    assert list(found.hosts) == ["ns1"]
+@pytest.mark.parametrize("encoding", ["latin-1", "utf-16", "utf-16-le", "utf-32"])
+def test_other_encoding_is_refused_with_the_files_name(encoding: str, tmp_path: Path) -> None:
+    with pytest.raises(AnsibleParserError, match=r"hosts\.ini: .*save it as UTF-8"):
+        read(tmp_path / "hosts.ini", TEXT.encode(encoding))
 
 
 def test_the_configuration_has_files_of_windows_read() -> None:
