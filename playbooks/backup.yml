@@ -75,23 +75,12 @@
     - name: Read the releases of the hosts that copy
       broker_trio.cluster.rmq_host:
         root: "{{ runtime_root | default('/opt/broker-trio') }}"
-        python: "{{ runtime_python | default('', true) }}"
       register: backup_host
       when: backup_mine | length > 0
 
-    - name: Give an older release the commands for backups
-      when: backup_mine | length > 0 and not backup_host.facts.releases | broker_trio.cluster.backup_release
-      block:
-        - name: Store the host facts
-          ansible.builtin.set_fact:
-            host_now: "{{ host_now | default(backup_host) }}"
-
-        - name: Install a newer release beside it
-          ansible.builtin.include_role: {name: broker_trio.cluster.common, tasks_from: backup_release.yml, apply: {tags: [backup]}}
-
-        - name: End here in check mode, which has installed nothing
-          ansible.builtin.meta: end_host
-          when: ansible_check_mode
+    - name: Check the releases
+      ansible.builtin.import_tasks: tasks/require_release.yml
+      vars: {releases_read: [backup_host]}
 
     - name: Find the previous backup on the controller
       broker_trio.cluster.rmq_backup: &latest

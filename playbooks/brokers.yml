@@ -65,7 +65,7 @@
       loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       when: broker_each.instance in broker_stale | default([]) or restart_all | default(false)
 
-- name: Remove floating addresses that the inventory or the release no longer has
+- name: Remove floating addresses that the inventory no longer has
   hosts: "{{ groups | broker_trio.cluster.play_pattern(['brokers']) }}"
   gather_facts: false
   any_errors_fatal: true

@@ -10,16 +10,14 @@
   vars:
     # Computed; not for operators to set.
     secrets_moment: renew # the CA and the host's certificate, but not the cluster secret
-    wants_canary: >-
-      {{ inventory_hostname in hostvars | broker_trio.cluster.wanted_canary_hosts(groups)
-         and release_wanted | default('') | broker_trio.cluster.has_canary }}
+    wants_canary: "{{ inventory_hostname in hostvars | broker_trio.cluster.wanted_canary_hosts(groups) }}"
   pre_tasks:
     - name: Prepare the host
       ansible.builtin.include_tasks: tasks/stateless/prepare_canary.yml
       when: wants_canary and release_wanted is not defined
       tags: [always]
 
-    - name: Remove a canary that the inventory or the release no longer has
+    - name: Remove a canary that the inventory no longer has
       ansible.builtin.include_tasks: {file: tasks/stateless/remove.yml, apply: {tags: [canary_service]}}
       vars: {server_kind: canary}
       when: not wants_canary and 'canary' in host_now.facts.stateless | default([])

@@ -39,6 +39,15 @@
           capacity_host is {{ capacity_host | default('') }}; name one of {{ (groups['nameservers'] + groups['brokers']) | unique | join(', ') }}
         quiet: true
 
+    - name: Read the release of the host
+      broker_trio.cluster.rmq_host:
+        root: "{{ runtime_root | default('/opt/broker-trio') }}"
+      register: capacity_read
+
+    - name: Check the releases
+      ansible.builtin.import_tasks: tasks/require_release.yml
+      vars: {releases_read: [capacity_read]}
+
     - name: Take the lock of the cluster
       ansible.builtin.import_tasks: tasks/lock.yml
 

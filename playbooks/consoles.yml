@@ -10,7 +10,6 @@
   vars:
     # Computed; not for operators to set.
     secrets_moment: renew # the CA and the host's certificate, but not the cluster secret
-    has_console: "{{ wanted_release | broker_trio.cluster.has_console_and_proxy }}"
   pre_tasks:
     - name: Take the lock of the cluster
       ansible.builtin.import_tasks: tasks/lock.yml
@@ -23,26 +22,18 @@
 
         - name: Show the plan
           ansible.builtin.debug:
-            msg: "plan: {{ 'run the console of ' ~ wanted_release if has_console else 'no console, because ' ~ wanted_release ~ ' has none' }}"
+            msg: "plan: run the console of {{ wanted_release }}"
   roles:
     - role: broker_trio.cluster.base
     - role: broker_trio.cluster.runtime
-      when: has_console
     - role: broker_trio.cluster.console
-      when: has_console
   post_tasks:
     - name: Monitor a host that monitoring.yml does not visit
       ansible.builtin.include_tasks: tasks/stateless/node_exporter.yml
       when: needs_own_node_exporter
 
-    - name: Remove the console if the cluster's release has none
-      ansible.builtin.import_tasks: tasks/stateless/remove.yml
-      vars: {server_kind: console}
-      when: not has_console
-      tags: [console_service]
-
     - name: Show the console's address
       ansible.builtin.debug:
         msg: "console: {{ (hostvars[inventory_hostname] | broker_trio.cluster.stateless_service('console')).url }}"
-      when: has_console and ends_with_summary is not defined # The summary has the address.
+      when: ends_with_summary is not defined # The summary has the address.
       tags: [console_verify]

@@ -46,6 +46,10 @@
       any_errors_fatal: false
       register: host_read
 
+    - name: Check the releases
+      ansible.builtin.import_tasks: tasks/require_release.yml
+      vars: {releases_read: [host_read]}
+
     - name: Show the plan
       ansible.builtin.debug:
         msg: >-

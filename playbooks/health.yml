@@ -8,6 +8,17 @@
   vars_files: [vars/cluster.yml]
   tags: [health]
   tasks:
+    - name: Read the release of each host
+      broker_trio.cluster.rmq_host:
+        root: "{{ runtime_root | default('/opt/broker-trio') }}"
+      register: health_host
+      failed_when: false # the checks below report a host that cannot be read
+      ignore_unreachable: true
+
+    - name: Check the releases
+      ansible.builtin.import_tasks: tasks/require_release.yml
+      vars: {releases_read: [health_host]}
+
     - name: Check the servers
       ansible.builtin.import_tasks: tasks/check_servers.yml
       vars:

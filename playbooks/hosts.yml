@@ -25,14 +25,6 @@
         release_wanted: "{{ wanted_release }}"
       tags: [always]
 
-    - name: Fail if a release is too old for three replicas
-      ansible.builtin.assert:
-        that: hostvars | broker_trio.cluster.third_replica_problems(groups) | length == 0
-        fail_msg: "{{ hostvars | broker_trio.cluster.third_replica_problems(groups) | join('\n') }}"
-        quiet: true
-      run_once: true
-      tags: [always]
-
     - name: Show the plan
       ansible.builtin.debug:
         msg: "{{ hostvars | broker_trio.cluster.release_plan(ansible_play_hosts_all, bundle.release, bundle.path) }}"
@@ -45,13 +37,6 @@
       vars:
         changing_defaults: "{{ hostvars | broker_trio.cluster.list_changing_defaults(groups, ansible_play_hosts_all) }}"
       when: changing_defaults | length > 0
-      run_once: true
-      tags: [always]
-
-    - name: List the settings that an earlier release lacks
-      ansible.builtin.debug:
-        msg: "{{ hostvars | broker_trio.cluster.omitted_settings_note(groups, ansible_play_hosts_all) }}"
-      when: hostvars | broker_trio.cluster.omitted_settings_note(groups, ansible_play_hosts_all) | length > 0
       run_once: true
       tags: [always]
   roles:

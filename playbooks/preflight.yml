@@ -152,9 +152,6 @@
   vars:
     host_findings: "{{ hostvars | broker_trio.cluster.host_findings(groups, bundle if takes_bundle else {}) }}"
     changed_release: "{{ runtime_release | default('') or (bundle.release if brings_release | default(false) else '') }}"
-    # The topics of a cluster that does not respond are judged later, by topics.yml.
-    preflight_ignored_retentions: >-
-      {{ hostvars | broker_trio.cluster.ignored_retentions(groups, topics_listed, if_unknown=cluster_release | length > 0) }}
     # A host that cannot be read ends the run anyway, and a build takes a minute.
     wants_bundle: >-
       {{ preflight_needs_bundle | default(false)
@@ -170,6 +167,12 @@
     - name: Build the bundle if one is needed
       ansible.builtin.import_role: {name: broker_trio.cluster.common, tasks_from: bundle.yml}
 
+    - name: Check the releases
+      ansible.builtin.import_tasks: tasks/require_release.yml
+      vars:
+        releases_read: [host_now, releases_asked]
+        releases_wanted: "{{ releases_of_run }}"
+
     - name: Find clients that a change of auth_mode or tls_mode would lock out
       ansible.builtin.command:
         argv: "{{ [broker_program] + question.words + ['--json'] }}"
@@ -182,9 +185,6 @@
       failed_when: false # reported with all other mistakes
       run_once: true
 
-    - name: Look for retentions that an older release ignored
-      ansible.builtin.import_tasks: tasks/old_retentions.yml
-
     - name: Collect all problems
       ansible.builtin.set_fact:
         preflight_all: >-
@@ -193,7 +193,7 @@
              + ('grafana/rules' | broker_trio.cluster.shipped_path | broker_trio.cluster.missing_directories(groups))
              + ([bundle.problem] | select | list if wants_bundle else [])
              + (hostvars | broker_trio.cluster.floating_obstacles(ansible_play_hosts_all))
-             + (hostvars | broker_trio.cluster.security_change_problems(groups, ansible_play_hosts_all, wanted_release))
+             + (hostvars | broker_trio.cluster.security_change_problems(groups, ansible_play_hosts_all))
              + (lockouts_asked.results | default([]) | broker_trio.cluster.lockouts(hostvars[inventory_hostname]))
              + ([] if takes_bundle else
                 hostvars | broker_trio.cluster.release_problems(groups, ansible_play_hosts_all, cluster_release, releases_asked.results | default([])))

@@ -13,15 +13,10 @@
       ansible.builtin.include_tasks: tasks/stateless/prepare_proxy.yml
       when: hosts_prepared is not defined
       tags: [always]
-
-    - name: End here if the release has no proxy
-      ansible.builtin.meta: end_host
-      when: not wanted_release | broker_trio.cluster.has_console_and_proxy
-      tags: [always]
   roles:
     - role: broker_trio.cluster.grpc_proxy
 
-- name: Remove proxies that the inventory or the release no longer has
+- name: Remove proxies that the inventory no longer has
   hosts: "{{ groups | broker_trio.cluster.play_pattern(['nameservers', 'brokers'] + groups | broker_trio.cluster.proxy_hosts) }}"
   gather_facts: false
   any_errors_fatal: true

@@ -27,10 +27,10 @@
       vars:
         recover_unread: "{{ hostvars | broker_trio.cluster.hosts_outside_limit(groups['nameservers'] | union(groups['brokers'])) }}"
 
-    - name: Fail without a bucket, or with a release that cannot read one
+    - name: Fail without a bucket
       ansible.builtin.assert:
-        that: hostvars | broker_trio.cluster.jobs_of(groups, inventory_hostname, wanted_release) | select('match', 'ship@') | list | length > 0
-        fail_msg: a recovery needs broker_backup_bucket, and 0.10.0 or later on the hosts; the playbook restore takes a backup from a directory
+        that: hostvars | broker_trio.cluster.jobs_of(groups, inventory_hostname) | select('match', 'ship@') | list | length > 0
+        fail_msg: a recovery needs broker_backup_bucket; the playbook restore takes a backup from a directory
         quiet: true
       run_once: true
 

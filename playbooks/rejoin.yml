@@ -69,7 +69,7 @@
       run_once: true
       when: rebuild | default('') | length > 0
       vars:
-        rejoin_stores: "{{ (rejoin_before.stdout | default('{}', true) | from_json).stores | default(['this release does not verify its stores']) }}"
+        rejoin_stores: "{{ (rejoin_before.stdout | default('{}', true) | from_json).stores | default(['the pair did not report on its stores']) }}"
         rejoin_warning: "what is damaged on the master is lost by the rebuild: keep the old disk until broker-trio verify {{ pair }} has passed"
 
     - name: Degrade the pair if a replica is rebuilt

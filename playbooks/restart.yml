@@ -69,7 +69,7 @@
     server: "{{ hostvars[inventory_hostname] | broker_trio.cluster.stateless_service('proxy') }}"
   tags: [restart_proxies]
   tasks:
-    - name: Check for the proxy's unit # older releases have none
+    - name: Check for the proxy's unit # site.yml may not have deployed it yet
       ansible.builtin.stat:
         path: "{{ server.unit_file }}"
       register: restart_unit

@@ -153,10 +153,6 @@
         name: broker_trio.cluster.runtime
       when: inventory_hostname == restore_first.host
 
-    - name: Give an older release the commands for backups
-      ansible.builtin.include_role: {name: broker_trio.cluster.common, tasks_from: backup_release.yml, apply: {tags: [restore]}}
-      when: inventory_hostname == restore_first.host and not backup_release
-
     - name: Check the records of a backup on the host
       ansible.builtin.include_tasks: {file: tasks/check_backup.yml, apply: {tags: [restore]}}
       when: restore_is_on_host
@@ -177,7 +173,7 @@
 
     - name: Create the store from the backup
       broker_trio.cluster.rmq_restore:
-        program: "{{ backup_program }}"
+        program: "{{ wanted_program }}"
         folder: "{{ '' if ansible_check_mode else from if restore_is_on_host else restore_staging }}"
         digest: "{{ restore_checked.digest }}"
         data: "{{ restore_first.data }}"

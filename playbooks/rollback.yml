@@ -38,6 +38,12 @@
           {{ rollback_release | default(rollback_unfinished | first | default('') or rollback_now.facts.previous
           or hostvars | broker_trio.cluster.common_previous_release(ansible_play_hosts_all), true) }}
 
+    - name: Check the releases
+      ansible.builtin.import_tasks: tasks/require_release.yml
+      vars:
+        releases_read: [rollback_now]
+        releases_wanted: "{{ ansible_play_hosts_all | map('extract', hostvars, 'rollback_to') }}"
+
     - name: Fail if there is no previous release
       ansible.builtin.assert:
         that: rollback_to in rollback_known
@@ -45,16 +51,6 @@
         quiet: true
       vars:
         rollback_known: "{{ ansible_play_hosts_all | map('extract', hostvars, ['rollback_now', 'facts', 'releases']) | flatten | unique }}"
-
-    - name: Fail if the previous release cannot handle the pending messages, lite topics or damage
-      broker_trio.cluster.rmq_pending:
-        nameservers: "{{ nameserver_addresses }}"
-        program: "{{ broker_program }}"
-        release: "{{ rollback_to }}"
-      when:
-        - rollback_now.facts.release | default('', true) | broker_trio.cluster.has_timers_and_transactions
-        - rollback_to | broker_trio.cluster.is_older(rollback_now.facts.release | default('', true))
-        - not rollback_abandon | default(false) | bool
 
     - name: Select the previous release for the deployment
       ansible.builtin.set_fact:

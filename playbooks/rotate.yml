@@ -24,6 +24,10 @@
       ansible.builtin.import_tasks: tasks/require_hosts.yml
       vars: {hosts_read: host_now, hosts_need: it would be locked out by the rotation}
 
+    - name: Check the releases
+      ansible.builtin.import_tasks: tasks/require_release.yml
+      vars: {releases_read: [host_now]}
+
     - name: Fail if there are problems
       ansible.builtin.assert:
         that: rotate_problems | length == 0

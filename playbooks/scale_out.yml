@@ -6,7 +6,7 @@
   vars:
     preflight_needs_all: every host must learn of the change
     preflight_needs_bundle: "{{ takes_bundle and (runtime_release | default('')) | length == 0 }}"
-    preflight_more: "{{ hostvars | broker_trio.cluster.placement_problems(groups, preflight_ignored_retentions) }}"
+    preflight_more: "{{ hostvars | broker_trio.cluster.placement_problems(groups) }}"
 
 - name: Plan the addition and check that the cluster is healthy
   hosts: nameservers:brokers

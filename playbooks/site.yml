@@ -6,7 +6,7 @@
     preflight_needs_bundle: "{{ takes_bundle and (runtime_release | default('')) | length == 0 }}"
     preflight_more: >-
       {{ hostvars | broker_trio.cluster.nameserver_list_problems(groups)
-         + hostvars | broker_trio.cluster.placement_problems(groups, preflight_ignored_retentions) }}
+         + hostvars | broker_trio.cluster.placement_problems(groups) }}
 
 - name: Hosts
   ansible.builtin.import_playbook: hosts.yml

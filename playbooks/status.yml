@@ -16,6 +16,10 @@
       ignore_unreachable: true
       register: host_read
 
+    - name: Check the releases
+      ansible.builtin.import_tasks: tasks/require_release.yml
+      vars: {releases_read: [host_read]}
+
     - name: Sort the hosts by whether a release is installed
       ansible.builtin.group_by:
         key: "status_{{ 'asked' if host_read.facts.release | default('') | length > 0 else 'silent' }}"

@@ -9,7 +9,6 @@
   vars:
     declared_topics: "{{ topics | default([]) | broker_trio.cluster.normalized_entries('topics') }}"
     declared_groups: "{{ groups_of_consumers | default([]) | broker_trio.cluster.normalized_entries('groups_of_consumers') }}"
-    ignored_retentions: "{{ hostvars | broker_trio.cluster.ignored_retentions(groups, topics_listed) }}"
   tags: [topics]
   tasks:
     - name: Take the lock of the cluster
@@ -18,29 +17,21 @@
     - name: Find a host that can query the cluster
       ansible.builtin.import_tasks: tasks/find_asker.yml
 
-    - name: Look for retentions that an older release ignored
-      ansible.builtin.import_tasks: tasks/old_retentions.yml
-
-    - name: Fail if no pair fits a topic
+    - name: Fail if an entry has a mistake, or no pair fits a topic
       ansible.builtin.assert:
         that: topics_problems | length == 0
         fail_msg: "{{ topics_problems | join('\n') }}"
         quiet: true
       vars:
-        topics_problems: "{{ hostvars | broker_trio.cluster.placement_problems(groups, ignored_retentions) }}"
+        topics_problems: >-
+          {{ hostvars[inventory_hostname] | broker_trio.cluster.topic_problems + hostvars | broker_trio.cluster.placement_problems(groups) }}
       run_once: true
 
     - name: Show the plan
       ansible.builtin.debug:
-        msg: "{{ [topics_plan] + topics_warnings if topics_warnings else topics_plan }}"
-      vars:
-        topics_plan: >-
+        msg: >-
           plan: apply topics {{ declared_topics | map(attribute='name') | join(', ') | default('none', true) }}; consumer groups {{
             declared_groups | map(attribute='name') | join(', ') | default('none', true) }}; only differences are changed
-        topics_warnings: >-
-          {{ topics | default([]) | broker_trio.cluster.unknown_key_warnings('topics')
-             + hostvars | broker_trio.cluster.ignored_retention_warnings(groups, ignored_retentions)
-             + groups_of_consumers | default([]) | broker_trio.cluster.unknown_key_warnings('groups_of_consumers') }}
       run_once: true
 
     - name: Apply topics
@@ -52,16 +43,14 @@
         write_queues: "{{ topic.write_queues | default(omit) }}"
         coming: "{{ topics_brokers | default([]) }}"
         perm: "{{ topic.perm | default('rw') | lower }}"
-        retention_hours: "{{ topic | broker_trio.cluster.topic_retention_hours if has_retention else omit }}"
-        excluded: "{{ hostvars | broker_trio.cluster.excluded_brokers(groups, topic if has_retention else {}) }}"
+        retention_hours: "{{ topic | broker_trio.cluster.topic_retention_hours if topic.retention is defined else omit }}"
+        excluded: "{{ hostvars | broker_trio.cluster.excluded_brokers(groups, topic) }}"
         lite: "{{ topic.lite | default(false) }}"
         lite_expiration_minutes: "{{ topic.lite_expiration_minutes | default(-1) }}"
         attributes: "{{ topic.attributes | default({}) }}"
         even_with_messages: "{{ must_compare_all | default(topic.even_with_messages | default(false)) }}"
         max_unread: "{{ topic.max_unread | default(omit) }}"
         state: "{{ topic.state | default('present') | lower }}"
-      vars:
-        has_retention: "{{ topic.retention is defined and topic.name not in ignored_retentions }}"
       loop: "{{ declared_topics }}"
       loop_control: {loop_var: topic, label: "{{ topic.name }}"}
       delegate_to: "{{ asking_host }}"

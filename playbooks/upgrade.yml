@@ -1,6 +1,6 @@
 ---
 # Installs the bundle's release: on nameservers, slaves, then masters, which switch over first; one at a time.
-# The previous release stays installed for rollback.yml.
+# The previous release stays installed for rollback.yml. health.yml refuses hosts whose release is too old, and preflight.yml such a bundle.
 - name: Check that the cluster is healthy before any change
   ansible.builtin.import_playbook: health.yml
 

@@ -26,6 +26,15 @@
     drill_person: "{{ human | default(false) | bool }}"
     drill_person_s: 900 # that a person has to recover the cluster
   tasks:
+    - name: Read the release of the host
+      broker_trio.cluster.rmq_host:
+        root: "{{ runtime_root | default('/opt/broker-trio') }}"
+      register: drill_read
+
+    - name: Check the releases
+      ansible.builtin.import_tasks: ../tasks/require_release.yml
+      vars: {releases_read: [drill_read]}
+
     - name: Take the lock of the cluster
       ansible.builtin.import_tasks: ../tasks/lock.yml
       when: not drill_person | bool # who practises a recovery needs the playbooks

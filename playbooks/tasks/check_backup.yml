@@ -15,7 +15,7 @@
 
 - name: Check the backup's records on the host
   broker_trio.cluster.rmq_long_command:
-    argv: ["{{ backup_program }}", verify, --dir, "{{ from }}", --json]
+    argv: ["{{ wanted_program }}", verify, --dir, "{{ from }}", --json]
   register: restore_records_there
   failed_when: restore_records_there.unfinished is defined
   when: restore_is_on_host and inventory_hostname == restore_first.host

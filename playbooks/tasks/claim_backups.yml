@@ -8,4 +8,4 @@
     force: "{{ supersede | default(false) | bool }}"
   loop: "{{ claim_instances }}"
   loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
-  when: ('ship@' ~ broker_each.instance) in hostvars | broker_trio.cluster.jobs_of(groups, inventory_hostname, wanted_release)
+  when: ('ship@' ~ broker_each.instance) in hostvars | broker_trio.cluster.jobs_of(groups, inventory_hostname)

@@ -12,3 +12,7 @@
   ignore_unreachable: true
   ignore_errors: true # or run_once would end the play at a lost host all the same
   run_once: true
+
+- name: Check the releases
+  ansible.builtin.import_tasks: require_release.yml
+  vars: {releases_read: [asker_read]}

@@ -4,9 +4,6 @@
 - name: Make this broker a slave that can be stopped safely
   ansible.builtin.import_tasks: spare_broker.yml
 
-- name: Silence what the rules of an old release would report
-  ansible.builtin.import_tasks: silence_old_rules.yml
-
 - name: Restart the server while its alerts are silenced
   block:
     - name: Silence the alerts about this host

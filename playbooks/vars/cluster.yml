@@ -22,16 +22,16 @@ takes_bundle: "{{ brings_release | default(false) or cluster_release | default('
 wanted_release: >-
   {{ runtime_release | default('')
      or (lookup('ansible.builtin.vars', 'bundle').release if takes_bundle else host_now | broker_trio.cluster.deployed_release or cluster_release) }}
+releases_of_run: >- # those that the run may install, beside the ones that hosts run; some are empty
+  {{ ansible_play_hosts_all | map('extract', hostvars) | map(attribute='runtime_release', default='') | list
+     + [lookup('ansible.builtin.vars', 'bundle').release if takes_bundle else ''] }}
 installs_node_exporter: "{{ hostvars[inventory_hostname] | broker_trio.cluster.installs_node_exporter(groups) }}"
 needs_own_node_exporter: "{{ not group_names | intersect(['nameservers', 'brokers', 'proxies', 'monitors']) and installs_node_exporter }}"
 broker_program: "{{ runtime_root | default('/opt/broker-trio') }}/current/bin/broker-trio"
 # Not the link `current`: a unit with this program changes with the release, so that an upgrade restarts it.
 wanted_program: "{{ runtime_root | default('/opt/broker-trio') }}/{{ wanted_release }}/bin/broker-trio"
-backup_release: >- # empty on a host that needs backup_release.yml of the role common
-  {{ (host_now.facts.releases | default([]) + [common_backup_bundle.release | default('')]) | broker_trio.cluster.backup_release(wanted_release) }}
-backup_program: "{{ runtime_root | default('/opt/broker-trio') }}/{{ backup_release }}/bin/broker-trio"
 asking_host: "{{ asker_read.results | broker_trio.cluster.query_host }}" # after tasks/find_asker.yml
-my_floating: "{{ hostvars | broker_trio.cluster.floating_addresses(groups, inventory_hostname, wanted_release) | list }}" # instances with a floating address
+my_floating: "{{ hostvars | broker_trio.cluster.floating_addresses(groups, inventory_hostname) | list }}" # instances with a floating address
 cluster_is_secured: "{{ hostvars[groups['nameservers'][0]] | broker_trio.cluster.is_secured }}" # preflight checks that all hosts have the same modes
 cluster_auth: "{{ hostvars[groups['nameservers'][0]] | broker_trio.cluster.security_mode('auth') }}"
 cluster_tls: "{{ hostvars[groups['nameservers'][0]] | broker_trio.cluster.security_mode('tls') }}"

@@ -1,9 +1,10 @@
-"""Measures site.yml on five hosts (a pair, two nameservers and a monitor) beside that of 0.9.0.
+"""Measures site.yml on five hosts, beside that of the previous release.
 
     uv run --extra ops python -m tests.fleet.site_times
 
-After a deployment, the two installed packages take turns at runs that change nothing. It fails
-if ours needs more than half the CPU time, or misses a limit of time, which holds for idle cores.
+The hosts are a pair, two nameservers and a monitor. After a deployment, the two installed packages
+take turns at runs that change nothing. It fails if ours needs over a tenth more CPU time, or misses
+a limit of time, which holds for idle cores.
 """
 
 import os
@@ -18,10 +19,11 @@ from broker_trio.ops.lab.machines import Lab
 from broker_trio.ops.lab.plan import HostCounts
 from tests.fleet.controller import Controller, installed
 from tests.fleet.plays import Fleet, booted, figure
+from tests.releases import COMMITS, PREVIOUS_VERSION
 
 HOSTS: Final = HostCounts(pairs=1, nameservers=2, monitors=1)
-BASELINE: Final = "2dbf42b1"  # 0.9.0
-CPU_RATIO_MAX: Final = 0.5
+BASELINE: Final = COMMITS[PREVIOUS_VERSION]
+CPU_RATIO_MAX: Final = 1.1
 FIRST_S_MAX: Final = 120
 REPEATED_S_MAX: Final = 45
 ROUNDS: Final = 3
@@ -85,7 +87,7 @@ def compare(fleet: Fleet) -> list[str]:
     old = medians(old_runs)
     figure("site.yml without changes", ours=ours, old=old)
     missed = [
-        f"{key} is {ours[key]}, more than {CPU_RATIO_MAX} of 0.9.0's {old[key]}"
+        f"{key} is {ours[key]}, more than {CPU_RATIO_MAX} times {PREVIOUS_VERSION}'s {old[key]}"
         for key in ("controller_cpu_s", "hosts_cpu_s")
         if ours[key] > old[key] * CPU_RATIO_MAX
     ]

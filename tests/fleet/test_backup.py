@@ -11,7 +11,7 @@ from tests.fleet.controller import installed
 from tests.fleet.output import advised_playbook, assert_brief
 from tests.fleet.plays import Ledger, Play
 from tests.fleet.small_cluster import CLUSTER, KEPT, SENT, Small, agree, unharmed
-from tests.releases import COMMITS
+from tests.releases import COMMITS, PREVIOUS_VERSION
 from tests.waiting import wait_for
 
 pytestmark = pytest.mark.fleet
@@ -213,14 +213,18 @@ def test_damaged_backup_is_restored_only_if_its_loss_is_accepted(
     assert set(small.read("after-damage", len(SENT))) == set(SENT)
 
 
-def test_hosts_with_0_10_0_are_restored_and_backed_up(small: Small, saved: Saved) -> None:
-    """That release lacks the commands for directories, so a newer one is installed beside it."""
+def test_hosts_with_the_previous_release_are_restored_and_backed_up(
+    small: Small, saved: Saved
+) -> None:
     first, second = small.members
     left = "/var/backups/broker-trio/left"
     small.play("backup", backup_from="broker-a/1", backup_fetch=False, backup_folder=left)
     name = small.lab.execute(first, "ls", left).stdout.strip()
     small.play("destroy", cluster=CLUSTER)
-    options = {"from": f"{left}/{name}", "runtime_bundle": installed(COMMITS["0.10.0"]).bundle}
+    options = {
+        "from": f"{left}/{name}",
+        "runtime_bundle": installed(COMMITS[PREVIOUS_VERSION]).bundle,
+    }
     small.play("restore", pair="broker-a", from_host=True, **options)
     assert set(small.read("on-the-old-release", len(SENT))) == set(SENT)
 
@@ -231,4 +235,7 @@ def test_hosts_with_0_10_0_are_restored_and_backed_up(small: Small, saved: Saved
     small.lab.execute(second, "systemctl", "start", "broker-trio-backup@broker-a-2")
     assert "broker-a-2" in small.lab.execute(second, "ls", "/var/backups/broker-trio").stdout
     for host in small.members:
-        assert "0.10.0" in small.lab.execute(host, "readlink", "/opt/broker-trio/current").stdout
+        assert (
+            PREVIOUS_VERSION
+            in small.lab.execute(host, "readlink", "/opt/broker-trio/current").stdout
+        )

@@ -117,16 +117,18 @@ def test_a_host_without_python_hides_no_other_mistake(small: Fleet) -> None:
     assert small.play("preflight").changed_tasks == set()
 
 
-def test_unknown_key_is_named_and_the_command_lines_spelling_applied(
+def test_unknown_key_is_refused_and_the_command_lines_spelling_applied(
     small: Fleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     topic = {"name": "chats", "queue": 16, "lite": True, "lite_expiration": "12h"}
     group = {"name": "bots", "lite-parent": "chats", "lite-mode": "wildcard"}
     monkeypatch.setitem(small.variables, "topics", [topic])
     monkeypatch.setitem(small.variables, "groups_of_consumers", [group])
-    warning = "topics: unknown key queue of 'chats' is ignored, is it queues?"
-    assert warning in small.play("preflight").output
-    assert warning in small.play("topics").output
+    refusal = "topics: chats: unknown key queue, is it queues?"
+    assert refusal in small.play("preflight", good=False).failures
+    assert refusal in small.play("topics", good=False).failures
+    del topic["queue"]
+    assert small.play("topics").changed_tasks
 
     topics = [{"name": "chats", "lite": True, "lite_expiration_minutes": 720}]
     groups = [{"name": "bots", "lite_parent": "chats", "lite_mode": "wildcard"}]
@@ -136,7 +138,8 @@ def test_unknown_key_is_named_and_the_command_lines_spelling_applied(
 def test_every_attribute_is_applied_once_and_a_wrong_one_changes_nothing(small: Fleet) -> None:
     declared = declare_all_attributes("tagged", "taggers")
     assert small.play("topics", **declared).changed_tasks
+    assert small.play("topics", **declared).changed_tasks == set()
     declared["topics"][0]["attributes"]["message.typ"] = "FIFO"
-    again = small.play("topics", **declared)
-    assert "attribute message.typ cannot be set for a topic" in again.output
+    again = small.play("topics", good=False, **declared)
+    assert "attribute message.typ cannot be set for a topic" in again.failures
     assert again.changed_tasks == set()

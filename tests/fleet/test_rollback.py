@@ -1,7 +1,7 @@
-"""A rollback to a release that cannot serve all data needs the operator's consent.
+"""Upgrades and rollbacks go no further back than 0.13.0.
 
-A rollback to the previous release needs none. test_journey.py runs it after a finished upgrade, and
-this file after an unfinished one, and after one that has changed the cluster's defaults.
+test_journey.py rolls back after a finished upgrade, and this file after an unfinished one, and
+after one that has changed the cluster's defaults.
 """
 
 import json
@@ -17,7 +17,7 @@ from tests.fleet.small_cluster import KEPT, SENT, Small
 from tests.releases import COMMITS, PREVIOUS_VERSION
 
 pytestmark = pytest.mark.fleet
-WITHOUT_LITE_TOPICS = "0.8.0"
+TOO_OLD = "0.12.0"
 
 
 def read_releases(fleet: Small) -> set[str]:
@@ -25,24 +25,44 @@ def read_releases(fleet: Small) -> set[str]:
     return {Path(fleet.lab.execute(host, *words).stdout.strip()).name for host in fleet.hosts}
 
 
+def assert_refused(play: Play, cause: str) -> None:
+    assert cause in play.failures
+    assert "Go through 0.13.0" in play.failures
+    assert play.changed_tasks == set()
+
+
 @pytest.mark.usefixtures("lab_can_run")
-def test_rollback_abandons_lite_topics_only_with_consent(tmp_path: Path) -> None:
+def test_old_release_is_refused_until_it_has_gone_through_0_13_0(tmp_path: Path) -> None:
     with booted("rollback", HostCounts(pairs=1, nameservers=1)) as lab:
-        fleet = Small(lab, installed(COMMITS[WITHOUT_LITE_TOPICS]).bundle, tmp_path)
+        fleet = Small(lab, installed(COMMITS[TOO_OLD]).bundle, tmp_path)
+        fleet.controller = installed(COMMITS["0.13.0"])
         fleet.play("site")
         (old,) = read_releases(fleet)
+        fleet.program("produce", KEPT, text="".join(f"{each}\n" for each in SENT))
+
+        fleet.controller = installed()
+        fleet.bundle = installed().bundle
+        assert_refused(fleet.play("upgrade", good=False), f"runs release {old}")
+        assert_refused(fleet.play("upgrade", "--check", good=False), f"runs release {old}")
+        assert_refused(fleet.play("site", good=False), f"runs release {old}")
+        assert read_releases(fleet) == {old}
+
+        fleet.controller = installed(COMMITS["0.13.0"])
+        fleet.bundle = installed(COMMITS["0.13.0"]).bundle
+        fleet.play("upgrade")
+        (oldest_supported,) = read_releases(fleet)
+
+        fleet.controller = installed()
+        fleet.bundle = installed(COMMITS[TOO_OLD]).bundle
+        assert_refused(fleet.play("upgrade", good=False), f"would install release {old}")
+        assert_refused(fleet.play("rollback", good=False), f"would install release {old}")
+        assert read_releases(fleet) == {oldest_supported}
+
         fleet.bundle = installed().bundle
         fleet.play("upgrade")
-        (new,) = read_releases(fleet)
-        fleet.program("produce", KEPT, text="".join(f"{each}\n" for each in SENT))
-        fleet.program("topic", "create", "chats", "--lite")
-
-        refused = fleet.play("rollback", good=False)
-        assert "has no lite topics, and the cluster has some (chats" in refused.failures
-        assert read_releases(fleet) == {new} != {old}
-
-        fleet.play("rollback", rollback_abandon=True, rollback_release=old)
-        assert read_releases(fleet) == {old}
+        assert read_releases(fleet).isdisjoint({old, oldest_supported})
+        fleet.play("rollback", rollback_release=oldest_supported)
+        assert read_releases(fleet) == {oldest_supported}
         assert set(fleet.read("after-rollback", len(SENT))) == set(SENT)
 
 

@@ -26,15 +26,15 @@ def list_brokers(fleet: Fleet, topic: str) -> list[str]:
     return [row["name"] for row in route["brokers"]]
 
 
-def test_retention_that_0_10_ignored_does_not_stop_a_deployed_cluster(fleet: Fleet) -> None:
+def test_retention_that_no_pair_keeps_is_refused_for_an_existing_topic(fleet: Fleet) -> None:
     fleet.play("site")
     (declared,) = [topic for topic in fleet.variables["topics"] if topic["name"] == TOPIC]
     declared["retention"] = "30d"
     try:
-        again = fleet.play("site")
+        again = fleet.play("site", good=False)
     finally:
         del declared["retention"]
-    assert f"the retention of {TOPIC} is not kept" in " ".join(again.output.split())
+    assert f"topic {TOPIC} needs a retention of 30d" in again.failures
     assert again.changed_tasks == set()
 
 

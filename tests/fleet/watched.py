@@ -89,7 +89,7 @@ class Watched(Fleet):
 
     @property
     def canary_count(self) -> int:
-        """The monitor has one, unless the cluster's release is older than the canary."""
+        """Count the canaries that are installed on the monitor."""
         units = self.lab.execute(self.monitor_host.name, "ls", "/etc/systemd/system").stdout.split()
         return units.count("broker-trio-canary.service")
 

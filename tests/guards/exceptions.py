@@ -79,6 +79,7 @@ BY_IMPORT = {
     "scale_out.yml": "brokers.yml",
     "replace_nameserver.yml": "scale_out.yml",
     "upgrade.yml": "site.yml",
+    "rollback.yml": "site.yml",
     "drift.yml": "site.yml",
 }
 """Playbooks that can lose messages only by the playbook that they import."""

@@ -360,7 +360,6 @@ GUARDED = [
         "decommission.yml", "the last count", ways.decommission, send_order, prepare=(catch_up,),
         faults={**BLIND, "another broker frozen": freeze(SINGLE)}, only_checks=True,
     ),
-    playbook("rollback.yml", "pending work", ways.roll_back, add_timer, only_checks=True),
     playbook(
         "failover.yml", "promotion", ways.fail_over_to_slave, leave_slave_behind, **LOST_MASTER
     ),

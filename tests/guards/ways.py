@@ -234,11 +234,6 @@ def decommission(stage: Stage, meanwhile: Step | None) -> Outcome:
     return _judge({**last, "failed": True, "msg": last["reasons"]} if last.get("reasons") else last)
 
 
-def roll_back(stage: Stage, meanwhile: Step | None) -> Outcome:
-    """The check of a rollback to a release without timers. The plan is a run in check mode."""
-    return declare("rmq_pending", release="0.6.0-0a")(stage, meanwhile)
-
-
 def fail_over_to_slave(stage: Stage, meanwhile: Step | None) -> Outcome:
     addresses = [address_of(MASTER), address_of(SLAVE)]
     options = {"pair": MASTER, "addresses": addresses, "to": f"{MASTER}/2"}

@@ -6,9 +6,9 @@
 
 - name: Find the hosts of each step
   ansible.builtin.set_fact:
-    drill_plan: "{{ drill_row.steps | broker_trio.cluster.drill_steps(drill_run.content | b64decode | from_json, hostvars, groups, drill_person | bool) }}"
+    drill_plan: "{{ drill_run.content | b64decode | from_json | broker_trio.cluster.drill_steps(hostvars, groups, drill_person | bool) }}"
 
-# It comes from the controller, because the host may run an older release.
+# It comes from the controller, because the host may run another release.
 - name: Copy the conductor to this host
   ansible.builtin.shell:
     cmd: umask 022 && base64 --decode > /run/broker-trio-drill.pyz

@@ -124,7 +124,7 @@ class ActionModule(ActionBase):
     def _record_run(self, what):
         """Add an event of this run to the cluster's timeline, if possible.
 
-        The exit code is ignored, because the release may be missing or old, or the cluster down.
+        The exit code is ignored, because the release may be missing, or the cluster down.
         """
         if not self.options["program"]:
             return

@@ -61,8 +61,8 @@ def load_plugins() -> None:
 
 def load_data() -> None:
     """Fill the caches of the files that our filters read."""
-    from ..plugin_utils.rmq_inventory import releases, systems, variables  # noqa: PLC0415
+    from ..plugin_utils.rmq_inventory import amounts, systems, variables  # noqa: PLC0415
 
     variables.specs()
     systems.known()
-    releases.settings_since()
+    amounts.load_quantities()

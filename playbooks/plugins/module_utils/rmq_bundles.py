@@ -28,7 +28,10 @@ def cpu_of(file: str) -> str:
 
 
 def served(manifest: dict[str, Any]) -> dict[str, list[str]]:
-    """The `pythons` and `cpus` that a bundle has wheels for. Up to 0.7 it had one Python."""
+    """The `pythons` and `cpus` that a bundle has wheels for.
+
+    A host keeps the bundles of all releases that it has run, and those up to 0.7 name one `python`.
+    """
     cpus = {cpu_of(wheel["file"]) for wheel in manifest["wheels"]} - {""}
     return {"pythons": manifest.get("pythons") or [manifest["python"]], "cpus": sorted(cpus)}
 

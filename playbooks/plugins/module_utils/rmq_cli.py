@@ -12,12 +12,8 @@ from itertools import takewhile
 from typing import Any
 
 PROGRAM = "/opt/broker-trio/current/bin/broker-trio"
-USAGE_ERROR = 2
 UNKNOWN_OUTCOME = 5
 NOTHING_DONE = ", nothing was done"
-# An older release exits with 2 for a wrong value too, so only Click's text shows what it lacks.
-CLICK_UNKNOWN_OPTION = "no such option"
-CLICK_UNKNOWN_COMMAND = "no such command"
 MEANINGS = {
     1: "failed",
     2: "usage error",
@@ -55,16 +51,6 @@ class CommandResult:
     def advice(self):
         """What the command suggests doing, which it prints after "next:" below an error."""
         return " ".join(self.text.partition("\n next: ")[2].split())
-
-    @property
-    def lacks_option(self):
-        """Whether the installed release is older than an option of the command."""
-        return self.code == USAGE_ERROR and CLICK_UNKNOWN_OPTION in self.text.lower()
-
-    @property
-    def lacks_command(self):
-        """Whether the installed release is older than the command."""
-        return self.code == USAGE_ERROR and CLICK_UNKNOWN_COMMAND in self.text.lower()
 
     @property
     def meaning(self):
@@ -132,14 +118,10 @@ class Cli:
     def change(self, accepted, *words):
         """Run a command that refuses to make messages unreadable, unless that is `accepted`.
 
-        In check mode the command runs with --dry-run. An older release lacks these options: there
-        the command runs unchecked, and check mode returns None.
+        In check mode the command runs with --dry-run.
         """
         more = ["--yes"] * accepted + ["--dry-run"] * self.module.check_mode
-        result = self.ask(*words, *more)
-        if result.lacks_option:
-            return None if self.module.check_mode else self.must(*words)
-        return self.checked(result, [*words, *more])
+        return self.must(*words, *more)
 
     def must(self, *words, **options):
         """Run a command and return its JSON. A non-zero exit code fails the module."""

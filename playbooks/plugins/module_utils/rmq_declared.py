@@ -22,7 +22,6 @@ OPTIONS = {
     "coming": {"type": "list", "elements": "str", "default": []},
     "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
 }
-NOT_APPLIED = "%s %s: this release does not apply the inventory's attributes; 0.13.0 does"
 NOT_COMPARED = "%s %s: its attributes on %s were not checked; see broker-trio cluster list"
 
 
@@ -98,12 +97,7 @@ class Declared:
         if differs and not check and self.lite_options():
             for broker in sorted(before):
                 words = [self.kind, "create", self.params["name"], *self.lite_options()]
-                words += ["--broker", broker]
-                result = self.cli.ask(*words, *consent)
-                # Before 0.13.0, `create` neither counts this loss nor takes a limit for it.
-                if result.lacks_option:
-                    result = self.cli.ask(*words)
-                self.cli.checked(result, words)
+                self.cli.must(*words, "--broker", broker, *consent)
         plan = self.change("change", *self.change_options()) if differs else None
         if missing and not check:
             # One command creates it if it is new and belongs on all brokers; else one per broker.
@@ -127,13 +121,9 @@ class Declared:
         """
         name = self.params["name"]
         option = ["--attributes", json.dumps(self.params["attributes"])]
-        words = [self.kind, "change", name, *option, "--dry-run"]
-        result = self.cli.ask(*words)
-        output = {} if result.lacks_option else self.cli.checked(result, words)
-        if "attribute_changes" not in output:
-            self.module.warn(NOT_APPLIED % (self.kind, name))
-            return {}
-        compared = output["attribute_changes"]
+        compared = self.cli.must(self.kind, "change", name, *option, "--dry-run")[
+            "attribute_changes"
+        ]
         silent = sorted(set(before) - set(compared))
         if silent:
             self.module.warn(NOT_COMPARED % (self.kind, name, ", ".join(silent)))

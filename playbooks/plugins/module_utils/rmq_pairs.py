@@ -3,40 +3,27 @@
 The module rmq_state polls a pair's status to wait until the slave is in sync, for example between
 the restarts of an upgrade. rmq_survivors reads it to decide whether a promotion must be forced.
 Modules run in the host's system Python, which cannot import broker_trio, so they rely on what the
-installed command concludes. That may be an older release without some keys, and the functions then
-fall back to what it does report.
+installed command concludes.
 
 They use these keys of the status:
 
     in_sync            whether there is a master whose slave is in sync
-    instruction.verb   one word for what an operator should do next
     owner              NAME/ID of the master, or "" if no replica has a lease
     replicas           each replica that responded, by address; its own `witnesses` are the
                        nameservers in its configuration
     witnesses          each nameserver that responded, by address; `forgot` means that it has lost
                        its records of which replica is master
-    silent             the error of each server that did not respond, by address
-    timed_out          those of them that did not even refuse the connection
+    timed_out          the servers that neither responded nor refused the connection
 """
 
 from typing import Any
 
 Status = dict[str, Any]  # of a pair, or of one of its replicas
 
-# The master's `state` in 0.4, which lacks the key `owner`. It is paused during a switchover.
-LEADING_IN_0_4 = ("owner", "owner, paused")
-# Each of these verbs is given only while the slave is in sync. Apart from `ok`, they name another
-# problem: a full disk (free), a damaged store (verify), a master that refuses sends or has no route
-# (blocked), a broker closed to producers (drained), or a replication mode not in effect (apply).
-IN_SYNC_BEFORE_0_12 = ("ok", "free", "verify", "blocked", "drained", "apply")
-TIMEOUTS_BEFORE_0_12 = ("timed out", "no answer within")  # These releases gave only a text.
-
 
 def is_in_sync(status: Status) -> bool:
     """Whether there is a master whose slave is in sync, so that planned work may go on."""
-    if "in_sync" in status:
-        return bool(status["in_sync"])
-    return status.get("instruction", {}).get("verb") in IN_SYNC_BEFORE_0_12
+    return bool(status.get("in_sync"))
 
 
 def named(status: Status, pair: str) -> dict[str, Status]:
@@ -46,18 +33,15 @@ def named(status: Status, pair: str) -> dict[str, Status]:
     return dict(sorted(("%s/%d" % (pair, each["replica_id"]), each) for each in replicas))
 
 
-def master_of(status: Status, pair: str) -> str:
+def master_of(status: Status) -> str:
     """NAME/ID of the master that has a lease; empty where none does."""
-    if "owner" in status:
-        return str(status["owner"])
-    replicas = named(status, pair)
-    return next((name for name in replicas if replicas[name]["state"] in LEADING_IN_0_4), "")
+    return str(status.get("owner", ""))
 
 
 def role_of(status: Status, pair: str, name: str) -> str:
     """Return master, slave or learner. Only a pair with a third replica has a learner."""
     replicas = named(status, pair)
-    master = master_of(status, pair)
+    master = master_of(status)
     if name == master:
         return "master"
     leader = replicas.get(master, {})
@@ -70,7 +54,7 @@ def learner_problem(status: Status, pair: str, addresses: list[str]) -> str:
 
     Otherwise a replica was added, moved or removed, which the master learns only by its restart.
     """
-    known = named(status, pair).get(master_of(status, pair), {}).get("replica_set")
+    known = named(status, pair).get(master_of(status), {}).get("replica_set")
     if known is None or not set(known["ids"]) <= set(addresses):
         return ""
     return str(known.get("learner_problem", ""))
@@ -90,18 +74,12 @@ def find_unlisted(status: Status, pair: str, addresses: list[str]) -> list[str]:
 
 def has_pair_timed_out(status: Status) -> bool:
     """Whether a server of the pair neither responded nor refused the connection."""
-    return _has_timed_out(status, " ".join(status.get("silent", {}).values()))
+    return bool(status.get("timed_out"))
 
 
 def has_nameserver_timed_out(row: dict[str, Any]) -> bool:
     """Whether the nameserver in a row of `cluster nameservers --json` has timed out."""
-    return _has_timed_out(row, row.get("error", ""))
-
-
-def _has_timed_out(reported: dict[str, Any], errors: str) -> bool:
-    if "timed_out" in reported:
-        return bool(reported["timed_out"])
-    return any(text in errors for text in TIMEOUTS_BEFORE_0_12)
+    return bool(row.get("timed_out"))
 
 
 def has_majority(status: Status, replica: Status) -> bool:

@@ -14,7 +14,7 @@ description:
   - Consumer and delay offsets are copied first, then the commit log as far as it is confirmed and on disk, then topics
     and groups. So no offset points beyond the copy, and no delayed message is wrongly taken for delivered.
   - Consume queues and the key index are left out, since they are derived from the commit log. So is the store id.
-  - It runs I(program) or, if that is older than 0.11.0, a later release beside it or in Ansible's Python.
+  - It runs I(program) or, where there is none, as on the controller, the package in Ansible's Python.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Reports how many bytes would be copied.}

@@ -140,11 +140,6 @@ def watch(wait):
 def describe_problem(result):
     if result["rc"] == 0:
         return ""
-    if CommandResult(result["rc"], None, result["stderr"]).lacks_command:
-        return (
-            "the cluster's release cannot measure its capacity: "
-            "first run ansible-playbook -i INVENTORY broker_trio.cluster.upgrade"
-        )
     # The error follows the lines of progress. Click writes its own with a capital letter.
     text = re.split(r"(?im)^error: ", result["stderr"])[-1]
     failed = CommandResult(result["rc"], None, text)

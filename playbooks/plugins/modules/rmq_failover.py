@@ -82,8 +82,9 @@ import time
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.rmq_cli import OPTIONS, USAGE_ERROR, Cli
+from ..module_utils.rmq_cli import OPTIONS, Cli
 
+USAGE_ERROR = 2
 REFUSED = 3
 UNREACHABLE = 4
 

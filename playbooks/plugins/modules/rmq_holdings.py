@@ -2,9 +2,8 @@
 """Counts messages that would be lost with a broker: unread and delayed ones, dead letters.
 
 The playbook decommission uses it to wait until a broker may be removed. It polls `broker-trio
-cluster holdings`, whose `reasons` say what is still needed. An older release gives only lists by
-kind: `unread` by a group, `unowned` (no group reads the topic), `dead_letters`, `undecided`
-transactions, and `promised` (the topic's own retention lasts `until_ms`).
+cluster holdings`, whose `reasons` say what is still needed. Its `promised` lists the topics
+whose own retention lasts `until_ms`.
 """
 
 DOCUMENTATION = r"""
@@ -56,7 +55,6 @@ holdings:
   type: dict
 """
 
-import json
 import time
 
 from ansible.module_utils.basic import AnsibleModule
@@ -67,28 +65,13 @@ POLL_S = 1.0
 
 
 def promises_of(holdings, abandon):
-    return [each for each in holdings.get("promised", ()) if each["topic"] not in abandon]
-
-
-def list_reasons(holdings):
-    """Why the broker may not be removed, as the command words it: each with `topic` and `text`."""
-    if "reasons" in holdings:
-        return holdings["reasons"]
-    # Releases before 0.12.0 have only the counts.
-    found = [
-        {"topic": each["topic"], "text": "%s: %s" % (kind, json.dumps(each))}
-        for kind in ("unread", "unowned", "dead_letters", "undecided", "promised")
-        for each in holdings.get(kind, ())
-    ]
-    if holdings["delayed"]:
-        found.append({"topic": "", "text": "delayed: %d" % holdings["delayed"]})
-    return found
+    return [each for each in holdings["promised"] if each["topic"] not in abandon]
 
 
 def split_reasons(holdings, abandon):
     """The texts of the reasons that count, and of those whose topics may be lost."""
     kept, abandoned = [], []
-    for reason in list_reasons(holdings):
+    for reason in holdings["reasons"]:
         is_abandoned = reason["topic"] and reason["topic"] in abandon
         (abandoned if is_abandoned else kept).append(reason["text"])
     return kept, abandoned

@@ -88,7 +88,6 @@ facts:
 import contextlib
 import glob
 import hashlib
-import json
 import os
 import re
 import shutil
@@ -108,8 +107,8 @@ from ..module_utils.rmq_restored import PARTS
 from ..module_utils.rmq_secured import security_facts, text_of
 from ..module_utils.rmq_system import system_facts
 
-# As the playbooks write it.
-NAMESERVERS_LINE = re.compile(r"^nameservers = (\[.*\])$", re.MULTILINE)
+# As the playbooks write them. Those of 0.13.0 write a list on one line.
+NAMESERVERS_LIST = re.compile(r"^nameservers = \[(.*?)\]$", re.MULTILINE | re.DOTALL)
 SECTION = re.compile(r"^\[(store|replication)\]$(.*?)(?=^\[|\Z)", re.MULTILINE | re.DOTALL)
 MODE_LINE = re.compile(r'^(flush_disk_type|when_disk_full|takeover) = "(\w+)"$', re.MULTILINE)
 DRILL_METRICS = "/var/lib/broker-trio-drills/broker-trio-drills.prom"
@@ -252,9 +251,9 @@ def read_nameservers(pattern="/etc/broker-trio/*.toml"):
     found = {}
     for path in sorted(glob.glob(pattern)):
         with open(path) as text:
-            listed = NAMESERVERS_LINE.search(text.read())
+            listed = NAMESERVERS_LIST.search(text.read())
         if listed:
-            found[os.path.basename(path)[: -len(".toml")]] = json.loads(listed.group(1))
+            found[os.path.basename(path)[: -len(".toml")]] = re.findall(r'"(.*?)"', listed.group(1))
     return found
 
 

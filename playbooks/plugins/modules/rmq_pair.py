@@ -27,11 +27,11 @@ options:
       - C(fence) bars a replica from being master.
       - C(rejoin) lifts that fence.
       - C(degrade) lets a master acknowledge sends with one copy while its slave is down.
-      - C(restore) undoes C(degrade), so that the slave counts as in sync again. It restores no backup.
+      - C(undegrade) undoes C(degrade), so that the slave counts as in sync again.
       - C(adopt) copies the epoch records, which name each pair's master, to nameservers that have none.
     type: str
     required: true
-    choices: [switchover, promote, fence, rejoin, degrade, restore, adopt]
+    choices: [switchover, promote, fence, rejoin, degrade, undegrade, adopt]
   replicas:
     description:
       - The replicas to act on, each as NAME/ID, such as C(broker-a/2).
@@ -89,7 +89,7 @@ from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.rmq_cli import OPTIONS, Cli
 
-VERBS = ["switchover", "promote", "fence", "rejoin", "degrade", "restore", "adopt"]
+VERBS = ["switchover", "promote", "fence", "rejoin", "degrade", "undegrade", "adopt"]
 OF_PAIR = ("rejoin", "adopt")  # These are subcommands of `broker-trio pair`.
 
 

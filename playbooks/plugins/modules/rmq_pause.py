@@ -10,7 +10,7 @@ module: rmq_pause
 short_description: Pause or resume the automatic failover of a pair
 description:
   - Runs C(pair pause) or C(pair resume). A pause ends by itself, so it is not reported as a change.
-  - A pair of which no replica runs, or whose release has no automatic failover, needs no pause.
+  - A pair of which no replica runs needs no pause.
   - Any other failure is a warning, because a pause only avoids needless changes of the master.
 author: [broker_trio]
 attributes:
@@ -64,10 +64,9 @@ def main():
         module.exit_json(changed=False, replicas=[])
     words = ["pause", pair, "--for", "%ds" % seconds] if seconds else ["resume", pair]
     result = cli.ask("pair", *words, "--replica", ";".join(module.params["addresses"]))
-    # Two failures get no warning: a pause that reaches no replica, since none can then take over,
-    # and a release without this command, since it has no automatic failover.
+    # A pause that reaches no replica gets no warning, since none can then take over.
     is_needless = seconds and result.code == UNREACHABLE
-    if result.code and not is_needless and not result.lacks_command:
+    if result.code and not is_needless:
         module.warn("broker-trio pair %s: %s" % (" ".join(words), result.problem))
     module.exit_json(changed=False, replicas=(result.data or {}).get("replicas", []))
 

@@ -150,7 +150,7 @@ def watch_start(module, wait):
     recovery = ""
     # The old process of a restart is not asked: it may not know the secrets that are on disk now.
     if params["http"] and read_state(module, params["unit"]) == "activating":
-        with suppress(OSError):  # Up to 0.9.0, the port may open only after the recovery.
+        with suppress(OSError):  # The process may not have opened its port yet.
             problem, recovery = read_readiness(params["http"], wait)
     if not problem:
         wait.note_progress()  # Nothing shows a stall, so systemd decides how long to wait.

@@ -17,7 +17,7 @@ description:
   - I(state=compared) comes before the file is written, so that no later start applies a file that was refused.
     If the file would delete unread messages, it fails, unless I(max_unread) or I(delete_unread) accepts that.
     It also fails if the broker would refuse the file.
-  - A broker that is stopped, does not respond, or is older than 0.11.0 is not compared. A start applies its file.
+  - A broker that is stopped or does not respond is not compared. A start applies its file.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: "Compares, and reloads nothing."}
@@ -100,7 +100,6 @@ from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.rmq_cli import OPTIONS, Cli
 
-USAGE = 2
 REFUSED = 3
 GROWN = (
     "the loss has grown since it was counted, so the settings were not applied: %s. "
@@ -112,7 +111,7 @@ STORE_SECTION = re.compile(r"^\[store\]$.*?(?=^\[|\Z)", re.MULTILINE | re.DOTALL
 def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
     """Compare the running broker with its new file, and fail if that file must not be written.
 
-    A broker that is stopped, too old or silent is not compared, and its restart applies the file.
+    A broker that is stopped or silent is not compared, and its restart applies the file.
     The module fails if the broker would refuse the file, or if `find_refusal` objects to a loss of
     unread messages. An accepted loss is a warning.
 
@@ -124,28 +123,22 @@ def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
     if not cli.is_installed or module.run_command(["systemctl", "is-active", params["unit"]])[0]:
         return report_uncounted(params, "it is not running")
     result = cli.ask("cluster", "config", address, "--compare", "-", stdin=params["content"])
-    if result.code == USAGE:  # The running release lacks the option.
-        return report_uncounted(params, "its release is older than 0.11.0")
     if result.code:
         # The broker runs, but gave no comparison. This run may be what fixes it, so that is an
         # error only with `must_compare`, which the playbook drift sets.
         problem = "the settings in force on %s were not compared: %s" % (address, result.problem)
         if params["must_compare"]:
             cli.fail(problem)
-        if not (result.data or {}).get("too_old"):  # Its restart applies the file.
-            module.warn(problem)
+        module.warn(problem)
         return report_uncounted(params, result.problem)
     preview = result.data["replicas"][address]
     if preview["refusal"]:
         cli.fail("%s refuses these settings: %s" % (address, preview["refusal"]), rc=REFUSED)
     compared = {"changes": preview["changes"], "is_live": not preview["needs_restart"]}
     losses = result.data["losses"]
-    # Release 0.12.0 counts the messages of topics without a group, but lists no loss for them.
-    if not losses and result.data.get("unread"):
-        losses = ["%s would delete %d unread messages" % (address, result.data["unread"])]
     if losses:
         text = "with %s, %s" % (describe_changes(preview["changes"]), "; ".join(losses))
-        refusal = find_refusal(module, cli, preview["changes"], result.data.get("unread"))
+        refusal = find_refusal(module, cli, preview["changes"], result.data["unread"])
         if refusal:
             cli.fail("%s: %s" % (text, refusal), rc=REFUSED)
         module.warn(text)
@@ -155,19 +148,17 @@ def compare(module: AnsibleModule, cli: Cli) -> dict[str, Any]:
 
 
 def find_refusal(
-    module: AnsibleModule, cli: Cli, changes: list[dict[str, str]], unread: "int | None"
+    module: AnsibleModule, cli: Cli, changes: list[dict[str, str]], unread: int
 ) -> str:
-    """Say why a loss stops the run and how to accept it, or return "" to let the run go on.
-
-    `unread` is None with release 0.11.0, which does not report it. No `max_unread` covers that.
-    """
+    """Say why a loss stops the run and how to accept it, or return "" to let the run go on."""
     params = module.params
     limit = params["max_unread"]
-    if params["delete_unread"] or (limit and unread is not None and unread <= limit):
+    if params["delete_unread"] or (limit and unread <= limit):
         return ""
-    accept = "accept any loss with -e broker_delete_unread=true"
-    if unread is not None:
-        accept = "accept this loss with -e broker_max_unread=%d, or %s" % (unread, accept)
+    accept = (
+        "accept this loss with -e broker_max_unread=%d, or accept any loss with "
+        "-e broker_delete_unread=true" % unread
+    )
     if limit:
         return "broker_max_unread=%d does not cover that, so %s" % (limit, accept)
     if undone := list_undone_keys(module, cli, changes):

@@ -268,7 +268,7 @@ class Inspection:
             self.add(unmet.PAIR, "%s runs, but the inventory lacks it: %s" % (name, advice))
 
     def measure_copies(self, pair, status):
-        """Note each slave's progress from the master's lags, which older releases report too."""
+        """Note each slave's progress from the master's lags."""
         for lag in status.get("slaves", []):
             if lag["bytes"] and not lag["in_sync"]:
                 slave = "%s/%d" % (pair, lag["replica_id"])

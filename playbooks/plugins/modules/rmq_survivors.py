@@ -113,9 +113,6 @@ class SurvivorPromotion:
         elif len(copies) > 1 or has_majority(status, copies[0]):
             advice = status["instruction"]["text"]
             self.lines.append("%s needs no forced promotion: %s" % (pair, advice))
-        elif "declared_lost" not in status:
-            text = "this needs 0.10.0 or later on the hosts; with theirs, use promote --fenced HOST"
-            self.cli.fail(text, rc=REFUSED)
         else:
             self.check_silent_stores(status, addresses)
             self.promote(copies[0], options)

@@ -61,7 +61,7 @@ options:
     default: -1
   even_with_messages: {description: Make the change even if messages become unreadable or lose their order., type: bool, default: false}
   max_unread:
-    description: Make the change only if it loses at most this many unread messages. Needs release 0.12.0 on the hosts.
+    description: Make the change only if it loses at most this many unread messages.
     type: int
   attributes:
     description:
@@ -103,7 +103,6 @@ UNDECLARED = (
     "topic %s has a retention that the inventory lacks, so it is put on no further broker: "
     "add retention: %dh"
 )
-UNCHECKED = "topic %s: this release does not check or change a retention; 0.11.0 does"
 EXPIRES_SOONER = "lite topics of %s would expire after %d minutes, read or not. At worst: %s"
 SILENT = "topic %s: not every broker has reported its retention; see broker-trio cluster list"
 
@@ -128,7 +127,6 @@ class Topic(Declared):
 
     kind = "topic"
     routed = ()  # the brokers of its route
-    knows_retention = True  # Releases before 0.11.0 store a retention, and do not report it.
 
     def on_brokers(self):
         route = self.cli.must("topic", "route", self.params["name"]) or {}
@@ -152,7 +150,7 @@ class Topic(Declared):
         }
         if self.params["lite"]:
             want["lite_expiration_minutes"] = self.params["lite_expiration_minutes"]
-        if self.params["retention_hours"] is not None and self.knows_retention:
+        if self.params["retention_hours"] is not None:
             want["retention_hours"] = self.params["retention_hours"]
         return want
 
@@ -194,17 +192,12 @@ class Topic(Declared):
     def read_retentions(self):
         """The topic's brokers as `topic describe` shows them; None if that cannot be known.
 
-        It cannot be known with a release before 0.11.0, or if a broker has not reported. If the
-        inventory declares a retention, the first is a warning, and the second fails the module.
+        That is so if a broker has not reported, which fails the module if the inventory declares a
+        retention.
         """
         name = self.params["name"]
-        described = self.cli.must("topic", "describe", name) or {}
+        described = self.cli.must("topic", "describe", name)
         is_declared = self.params["retention_hours"] is not None
-        if "retention" not in described:
-            self.knows_retention = False
-            if is_declared:
-                self.module.warn(UNCHECKED % name)
-            return None
         rows = {row["broker"]: row for row in (described["retention"] or {}).get("brokers", [])}
         unknown = not rows or any(row["hours"] is None for row in rows.values())
         if unknown or set(self.routed) - set(rows):
@@ -229,16 +222,7 @@ class Topic(Declared):
         return [] if hours is None else ["--retention", "%dh" % hours if hours else "none"]
 
     def run_create(self, *options):
-        hours = self.params["retention_hours"]
-        words = ["topic", "create", self.params["name"], *options, *self.consent_options()]
-        result = self.cli.ask(*words, *self.retention_options())
-        if hours is None or not result.lacks_option:
-            self.cli.checked(result, words)
-        elif hours:
-            self.module.warn(UNCHECKED % self.params["name"])
-            self.cli.must(*words, "--attributes", "+reserve.time=%d" % hours)
-        else:
-            self.cli.must(*words)
+        super().run_create(*options, *self.consent_options(), *self.retention_options())
 
     def consent_options(self):
         """The options that accept moved ordering keys, when the topic is put on a further broker."""
@@ -274,9 +258,7 @@ class Topic(Declared):
             self.cli.checked(result, ["topic", "delete", name, "--dry-run"])
             return consent
         loss = result.data["loss"]
-        # Releases before 0.12.0 do not report `deletion`. All stored messages count as unread
-        # then, because they may wait for a group that has not come yet.
-        unread = loss["deletion"]["unread"] if "deletion" in loss else loss["messages"]
+        unread = loss["deletion"]["unread"]
         # `uncounted` has the brokers that did not respond. They may have any number of messages.
         if not (unread or loss["uncounted"]):
             return consent

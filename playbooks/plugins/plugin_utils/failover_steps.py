@@ -4,7 +4,7 @@ A failover promotes the slave, and fences the old master. It has three steps:
 
     host: pair status ──▶ controller: plan_failover ──▶ host: fence, promote
 
-The module rmq_failover takes the first and the last step. Its host may run an older release, so the
+The module rmq_failover takes the first and the last step. Its host may run another release, so the
 module only observes and acts, and the controller's own broker_trio package decides in between.
 """
 

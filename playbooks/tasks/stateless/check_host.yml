@@ -25,6 +25,12 @@
   ansible.builtin.set_fact:
     cluster_release: "{{ hostvars[groups['nameservers'][0]].release_wanted | default(cluster_release) }}"
 
+- name: Check the releases
+  ansible.builtin.import_tasks: ../require_release.yml
+  vars:
+    releases_read: [host_now, releases_asked]
+    releases_wanted: "{{ releases_of_run }}"
+
 - name: Fail if there are problems
   ansible.builtin.assert:
     that: problems_here | length == 0

@@ -12,5 +12,5 @@
     name: "broker_trio.cluster.{{ each_role }}"
   loop: [base, runtime]
   loop_control: {loop_var: each_role}
-  when: wants_canary # again, now that the host's facts and release are known
+  when: wants_canary # again, now that the host's facts are known
   tags: [always] # the roles' own tags select their tasks

@@ -14,5 +14,4 @@
     name: "broker_trio.cluster.{{ each_role }}"
   loop: [base, runtime]
   loop_control: {loop_var: each_role}
-  when: wanted_release | broker_trio.cluster.has_console_and_proxy
   tags: [always] # the roles' own tags select their tasks

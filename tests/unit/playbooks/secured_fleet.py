@@ -41,12 +41,10 @@ class Running:
         self.facts = self.a0["host_now"]["facts"]
         self.program = self.facts["security"]["programs"]["broker-a-1"]
 
-    def problems(self, release: str = "", texts: dict[str, str] = TEXTS) -> str:
+    def problems(self, texts: dict[str, str] = TEXTS) -> str:
         found = f.cluster_problems(self.hostvars, self.groups, SETTINGS)
         found += f.tls_problems(self.hostvars, self.groups, "a0", texts, self.a0["host_now"])
-        return "\n".join(
-            found + f.security_change_problems(self.hostvars, self.groups, self.hosts, release)
-        )
+        return "\n".join(found + f.security_change_problems(self.hostvars, self.groups, self.hosts))
 
     def served(self, moment: str = "deploy", texts: dict[str, str] = TEXTS) -> str:
         files = {each["path"]: each["content"] for each in f.secret_files(self.a0, texts, moment)}

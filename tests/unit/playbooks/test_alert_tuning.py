@@ -23,7 +23,6 @@ from tests.unit.playbooks.rendered import Rendered
 
 f = filters()
 RULES = sorted((ROOT / "grafana/rules").glob("*.yml"))
-EMPTY_HOST = {"facts": {"witness": False, "stores": []}}
 OWN = """\
 groups:
   - name: brokers # as one of ours
@@ -125,15 +124,10 @@ def test_a_threshold_is_read_as_people_write_it(name: str, written: Any, part: s
 )  # fmt: skip
 def test_preflight_names_a_mistake_in_an_alert(alerts: Any, problem: str) -> None:
     assert problem in list_problems(prometheus_alerts=alerts)
-    hostvars, groups = pair_with(prometheus_alerts=alerts, host_now=EMPTY_HOST)
-    # The task that collects the problems asks for the cautions too.
-    assert f.blocking_problems(hostvars, groups) or not f.first_deployment_problems(
-        hostvars, groups
-    )
 
 
 @pytest.mark.parametrize(
-    ("alerts", "caution"),
+    ("alerts", "problem"),
     [
         ({"EventLoopLag": {"threshold": "5s"}}, "can never fire; write one below 5s"),
         ({"PutLatencyHigh": {"threshold": "1m"}}, "can never fire; write one below 10s"),
@@ -141,22 +135,16 @@ def test_preflight_names_a_mistake_in_an_alert(alerts: Any, problem: str) -> Non
         ({"HostInodesLow": {"threshold": "0%"}}, "can never fire; write one above 0%"),
     ],
 )
-def test_an_alert_that_cannot_fire_stops_only_a_first_deployment(alerts: Any, caution: str) -> None:
-    hostvars, groups = pair_with(prometheus_alerts=alerts, host_now=EMPTY_HOST)
-    assert list_problems(prometheus_alerts=alerts) == list_problems()
-    assert caution in "".join(f.first_deployment_problems(hostvars, groups))
-
-    hostvars["a0"]["host_now"] = {"facts": {"witness": False, "stores": ["/var/lib/a"]}}
-    assert f.first_deployment_problems(hostvars, groups) == []
-    assert caution in "".join(f.preflight_notes(hostvars, groups, is_upgrade=True))
+def test_an_alert_that_cannot_fire_is_refused_unless_it_is_disabled(
+    alerts: Any, problem: str
+) -> None:
+    assert problem in "".join(list_problems(prometheus_alerts=alerts))
+    disabled = {name: changes | {"enabled": False} for name, changes in alerts.items()}
+    assert list_problems(prometheus_alerts=disabled) == list_problems()
 
 
-def test_no_caution_names_a_threshold_in_reach_or_a_disabled_alert() -> None:
-    alerts = {
-        "EventLoopLag": {"threshold": "4s"},
-        "HostInodesLow": {"threshold": "0%", "enabled": False},
-    }
-    assert "never fire" not in "".join(f.preflight_notes(*pair_with(prometheus_alerts=alerts)))
+def test_threshold_in_reach_is_accepted() -> None:
+    assert list_problems(prometheus_alerts={"EventLoopLag": {"threshold": "4s"}}) == list_problems()
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,6 @@
 """An inventory's `attributes:` reach real brokers through topics.yml's tasks and their modules."""
 
-import json
+import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -11,7 +11,7 @@ from broker_trio.model.group import PAUSED_SINCE
 from broker_trio.model.settings.attribute_values import GROUP_VALUES, TOPIC_VALUES
 from tests.unit.cli.live import Live, live
 from tests.unit.playbooks.attributes import declare_all_attributes
-from tests.unit.playbooks.modules import OnCluster, Played, run
+from tests.unit.playbooks.modules import OnCluster, run
 from tests.unit.playbooks.playbooks import filters
 from tests.unit.playbooks.tasks import find_task
 
@@ -35,10 +35,9 @@ def apply(
 ) -> dict[str, Any]:
     """Run the task of topics.yml for one entry of the inventory."""
     task, module, item = TASKS[variable]
-    assert f.unknown_key_warnings([entry], variable) == []
     (normalized,) = f.normalized_entries([entry], variable)
     field = f"broker_trio.cluster.{module}"
-    given = {item: normalized, "ignored_retentions": []}
+    given = {item: normalized}
     params = find_task("topics.yml", task, field).evaluate(field, given)
     del params["program"]
     params.pop("excluded", None)  # The example inventory has other brokers.
@@ -137,24 +136,15 @@ def test_attribute_is_shown_changed_left_alone_and_removed(
         ),
     ],
 )
-def test_wrong_attribute_is_ignored_by_name(
+def test_wrong_attribute_is_refused_by_name(
     variable: str, keys: dict[str, Any], attributes: dict[str, Any], cause: str
 ) -> None:
     entries = [{"name": "a", **keys, "attributes": attributes}]
-    (warning,) = f.unknown_key_warnings(entries, variable)
-    assert warning.startswith(f"{variable}: an attribute of 'a' is ignored: ")
-    assert cause in warning
-
-    (read,) = f.normalized_entries(entries, variable)
-    right = dict(list(attributes.items())[:-1])
-    (without,) = f.normalized_entries([entries[0] | {"attributes": right}], variable)
-    assert read == {"attributes": {}} | without
-
-
-def test_wrong_attribute_does_not_take_the_retention_with_it() -> None:
-    entry = {"name": "a", "attributes": {"owner": "shop", "reserve.time": 720}}
-    (read,) = f.normalized_entries([entry], "topics")
-    assert read == {"name": "a", "retention": "720h", "attributes": {}}
+    (problem,) = f.topic_problems({variable: entries})
+    assert problem.startswith(f"{variable}: a: ")
+    assert cause in problem
+    with pytest.raises(ValueError, match=re.escape(cause)):
+        f.normalized_entries(entries, variable)
 
 
 def test_key_and_attribute_may_agree_in_any_spelling() -> None:
@@ -162,9 +152,9 @@ def test_key_and_attribute_may_agree_in_any_spelling() -> None:
     assert f.normalized_entries([entry], "topics") == [entry | {"attributes": {}}]
 
 
-def test_note_under_the_key_attributes_is_ignored_as_in_0_12() -> None:
+def test_note_under_the_key_attributes_is_refused() -> None:
     topics = [{"name": "a", "attributes": "ask the shop's team"}]
-    assert "is not a dictionary" in f.unknown_key_warnings(topics, "topics")[0]
+    assert "is not a dictionary" in f.topic_problems({"topics": topics})[0]
 
 
 def test_retention_as_an_attribute_needs_a_broker_that_keeps_it(cluster: Live) -> None:
@@ -187,21 +177,6 @@ def test_no_attribute_gets_round_the_checks_of_unread_lite_topics(cluster: Live)
         own_play = OnCluster(cluster, name="chats", attributes=attributes)
         assert "is set by broker-trio topic create" in run("rmq_topic", own_play)["msg"]
     assert read_stored(cluster, "topics", "chats") == before
-
-
-@pytest.mark.parametrize(
-    ("kind", "response"),
-    [("topic", (0, '{"done": false}', "")), ("group", (2, "", "No such option '--attributes'."))],
-)
-def test_older_release_gets_no_attributes_and_a_warning(
-    kind: str, response: tuple[int, str, str]
-) -> None:
-    attributes = {"any": 1}
-    dry_run = f"{kind} change a --attributes {json.dumps(attributes)} --dry-run"
-    played = Played({dry_run: response}, name="a", attributes=attributes)
-    assert "failed" not in run(f"rmq_{kind}", played)
-    assert played.asked[-1] == dry_run
-    assert "this release does not apply" in played.warned[0]
 
 
 def test_group_takes_attributes_with_signs(cluster: Live) -> None:

@@ -20,27 +20,22 @@ def pair(**variables: Any) -> Found:
     return cluster(a0={"broker_id": 0, **both}, a1={"broker_id": 1, **both})
 
 
-def written(found: Found, release: str = "") -> dict[str, Any]:
+def written(found: Found) -> dict[str, Any]:
     """The keys of [replication] on a0 that not every pair has."""
-    text = f.broker_toml(*found, "a0", f.instances_of(found[0]["a0"])[0], release)
+    text = f.broker_toml(*found, "a0", f.instances_of(found[0]["a0"])[0])
     return {k: v for k, v in tomllib.loads(text)["replication"].items() if k not in MANUAL_KEYS}
 
 
 def test_only_an_automatic_pair_is_told_whether_to_run_degraded() -> None:
     assert written(pair(broker_takeover="manual", broker_alone="refuse")) == {"takeover": "manual"}
     found = pair(broker_takeover="auto", broker_alone="refuse")
-    assert written(found, "0.10.0-0a") == {"takeover": "auto", "alone": "refuse"}
+    assert written(found) == {"takeover": "auto", "alone": "refuse"}
 
 
-@pytest.mark.parametrize("release", ["0.4.0-0a", "0.5.0-0a"])
-def test_an_older_release_gets_no_key_that_it_would_refuse(release: str) -> None:
-    """Not from broker_settings either, so that a rollback starts."""
-    more = {"replication": {"takeover_after_ms": 5_000, "lease_ms": 7_000}}
-    found = pair(broker_takeover="auto", broker_address=FLOATING, broker_settings=more)
+def test_floating_address_is_written_and_watched() -> None:
+    found = pair(broker_takeover="auto", broker_address=FLOATING)
     assert written(found)["floating_address"] == FLOATING
     assert f.floating_addresses(*found, "a0") == {"broker-a-1": [FLOATING, "10.0.0.4"]}
-    assert f.floating_addresses(*found, "a0", release) == {}
-    assert written(found, release) == {"lease_ms": 7_000}
 
 
 def on_one_host(**variables: Any) -> Found:
@@ -100,10 +95,10 @@ def test_only_a_pair_whose_replicas_are_both_worked_on_is_paused() -> None:
 
 @pytest.mark.parametrize(
     ("code", "text", "warns"),
-    [(0, "", False), (2, "No such command 'pause'.", False), (4, "", False), (1, "full", True)],
+    [(0, "", False), (4, "", False), (1, "full", True)],
 )
 def test_a_pause_never_stops_a_playbook(code: int, text: str, *, warns: bool) -> None:
-    """An old release and a stopped pair need none; another failure is a warning."""
+    """A stopped pair needs none; another failure is a warning."""
     words = "pair pause p --for 60s --replica h:1"
     played = Played({words: (code, "", text)}, pair="p", addresses=["h:1"], seconds=60)
     assert run("rmq_pause", played) == {"changed": False, "replicas": []}
@@ -134,11 +129,10 @@ DIRECT = BALANCED | {
 }
 
 
-def test_direct_return_is_left_out_for_a_rollback() -> None:
+def test_direct_return_is_written() -> None:
     found = pair(**DIRECT)
     instance = f.instances_of(found[0]["a0"])[0]
     assert "direct_return = true" in f.broker_toml(*found, "a0", instance)
-    assert "direct_return" not in f.broker_toml(*found, "a0", instance, "0.9.0-0a")
 
 
 @pytest.mark.parametrize("keys", [{"listen": "0.0.0.0:10914"}, {"probe": False}])
@@ -150,7 +144,7 @@ def test_broker_settings_may_add_to_the_balancers_section(keys: dict[str, Any]) 
     )
 
 
-def test_balancer_is_written_only_for_a_release_that_has_it() -> None:
+def test_balancer_is_written_with_its_sources() -> None:
     found = pair(**BALANCED)
     instance = f.instances_of(found[0]["a0"])[0]
     assert tomllib.loads(f.broker_toml(*found, "a0", instance))["balancer"] == {
@@ -158,7 +152,6 @@ def test_balancer_is_written_only_for_a_release_that_has_it() -> None:
         "sources": ["10.0.9.0/28"],
         "proxy_protocol": True,
     }
-    assert "balancer" not in f.broker_toml(*found, "a0", instance, "0.8.0-0a")
     assert f.cluster_problems(*found, SETTINGS) == []
     assert 10914 in f.ports_of(found[0]["a0"], ["brokers"])
 

@@ -22,8 +22,8 @@ def test_run_goes_on_without_its_bucket_but_not_with_an_unchecked_backup(tmp_pat
         "restore_is_on_host": True,
         "accept_loss": True,
         "from": str(tmp_path),
-        **dict.fromkeys(("wanted_program", "backup_program"), str(program)),
-        **dict.fromkeys(("wanted_release", "backup_release"), "0.11.0-0a"),
+        "wanted_program": str(program),
+        "wanted_release": "0.14.0-0a",
     }
     jobs = {task["name"]: task for task in tree(PLAYBOOKS / "roles/broker/tasks/broker_jobs.yml")}
     tasks = [

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.medium
 
 ACCOUNTS = "hostvars.ns1 | broker_trio.cluster.accounts_of"
 PROBLEMS = "hostvars | broker_trio.cluster.stateless_problems(groups)"
-SUMMARY = "hostvars | broker_trio.cluster.deployment_summary(groups, '0.10.0-0a')"
+SUMMARY = "hostvars | broker_trio.cluster.deployment_summary(groups, '0.13.0-0a')"
 SECRET_FILES = "hostvars | broker_trio.cluster.canary_secret_files(groups, 'monitor1')"
 
 
@@ -45,7 +45,7 @@ def wants_canary(hosts: Rendered, host: str) -> bool:
 
 def test_the_monitor_gets_a_canary_with_its_own_account(directory: Path) -> None:
     hosts = Rendered(directory)
-    texts = hosts.say("monitor1", "canary", "common_server_texts", wanted_release="0.10.0-0a")
+    texts = hosts.say("monitor1", "canary", "common_server_texts", wanted_release="0.13.0-0a")
     unit, text = texts["unit"], texts["settings"]
     config = load(CanaryConfig, text, {}, check)
     accounts = {one["name"]: one for one in hosts.say("ns1", "base", ACCOUNTS)}
@@ -109,12 +109,6 @@ def test_a_monitor_that_cannot_run_it_is_left_out_and_named(
 
     chosen = with_variables(directory, tmp_path, json.dumps({"monitors": group, "canaries": group}))
     assert wants_canary(chosen, "monitor2")
-
-
-def test_a_release_without_the_command_gets_no_canary(directory: Path) -> None:
-    hosts = Rendered(directory, facts={"ns1": {"release": "0.9.0-0a", "told": {"nameserver": {}}}})
-    assert not wants_canary(hosts, "monitor1")
-    assert scraped_canaries(hosts) == []
 
 
 def test_support_bundle_takes_the_scrape_secret_only_to_a_canarys_host(directory: Path) -> None:

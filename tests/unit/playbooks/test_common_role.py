@@ -8,7 +8,7 @@ from ansible.playbook.play import Play
 from tests.unit.playbooks.playbooks import OURS, PLAYBOOKS, ROOT, plugin, tree
 from tests.unit.playbooks.rendered import Rendered
 
-RELEASE = "0.12.0-0a"
+RELEASE = "0.13.0-0a"
 
 
 @pytest.fixture(scope="module")

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.medium
 OWN_HOST = (
     "consoles:\n  hosts:\n    web: {ansible_host: 10.20.0.41, console_names: [mq.example.org]}\n"
 )
-RELEASE = "0.8.0-0a"
+RELEASE = "0.13.0-0a"
 f = filters()
 
 
@@ -168,14 +168,6 @@ def test_a_running_console_does_not_take_its_own_port(monkeypatch: pytest.Monkey
     assert module.taken([80, 9880]) == {"80": "nginx.service"}
 
 
-def test_releases_before_0_8_have_no_console() -> None:
-    assert list(map(f.has_console_and_proxy, ("0.4.0-0a", "0.7.0-0a", RELEASE))) == [
-        False,
-        False,
-        True,
-    ]
-
-
 def test_only_a_rotation_of_the_ca_needs_the_consoles() -> None:
     groups = {"nameservers": [], "brokers": [], "consoles": ["web"]}
     assert f.rotation_problems({"web": {}}, groups, [], "inner") == []
@@ -193,6 +185,7 @@ def test_results_of_earlier_plays_are_not_unknown_variables(directory: Path) -> 
     }  # fmt: skip
     hosts = Rendered(directory, facts={"web": facts})
     hosts.variables.set_nonpersistent_facts("ns1", {"base_effect": {}})  # site.yml registers it
-    (task,) = [one for one in tree(PLAYBOOKS / "tasks/stateless/check_host.yml") if "vars" in one]
+    tasks = tree(PLAYBOOKS / "tasks/stateless/check_host.yml")
+    (task,) = [one for one in tasks if one["name"] == "Fail if there are problems"]
     given = {"host_tls_problems": [], "wanted_release": RELEASE}
     assert hosts.say("web", "base", task["vars"]["problems_here"].strip("{}"), **given) == []

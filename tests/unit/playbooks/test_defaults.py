@@ -164,13 +164,13 @@ def single(**variables: Any) -> Found:
     return cluster(a0={"broker_name": "broker-a", **variables})
 
 
-def give_file(found: Found, host: str, text: str, directory: Path, release: str = "") -> None:
+def give_file(found: Found, host: str, text: str, directory: Path) -> None:
     """Give a host the facts of a broker with this settings file."""
     path = directory / "broker.toml"
     path.write_text(text)
     (each,) = f.instances_of(found[0][host])
     modes = {each["instance"]: plugin("modules/rmq_host.py").read_modes(str(path))}
-    found[0][host] |= {"host_now": {"facts": {"modes": modes}}, "release_wanted": release}
+    found[0][host] |= {"host_now": {"facts": {"modes": modes}}}
 
 
 @pytest.mark.parametrize(
@@ -199,21 +199,20 @@ def test_plan_names_only_the_defaults_that_change_for_the_cluster(found, file, c
 
 
 def test_plan_names_only_the_brokers_that_the_run_changes(tmp_path):
-    found = cluster(**{name: {"broker_name": name} for name in ("old", "done", "left", "ancient")})
+    found = cluster(**{name: {"broker_name": name} for name in ("old", "done", "left")})
     done = f.broker_toml(*found, "done", f.instances_of(found[0]["done"])[0])
     give_file(found, "done", done, tmp_path)
     give_file(found, "old", OLD_SINGLE, tmp_path)
     give_file(found, "left", OLD_SINGLE, tmp_path)
-    give_file(found, "ancient", OLD_SINGLE, tmp_path, release="0.8.0-0a")
-    lines = f.list_changing_defaults(*found, ["old", "done", "ancient"])
+    lines = f.list_changing_defaults(*found, ["old", "done"])
     assert [line.partition(":")[0] for line in lines] == [
-        "new default in ancient, old",
+        "new default in old",
         "new default in old",
     ]
 
 
-def test_rollback_keeps_the_modes_although_the_older_release_has_other_defaults():
+def test_rollback_keeps_the_modes_although_the_previous_release_has_other_defaults():
     found = pair()
-    text = f.broker_toml(*found, "a0", f.instances_of(found[0]["a0"])[0], "0.13.0-0a")
+    text = f.broker_toml(*found, "a0", f.instances_of(found[0]["a0"])[0])
     modes = {'flush_disk_type = "SYNC_FLUSH"', 'when_disk_full = "refuse"', 'takeover = "auto"'}
     assert modes <= set(text.splitlines())

@@ -42,9 +42,8 @@ HOSTVARS: dict[str, dict[str, Any]] = {
 def steps_of(name: str, *, human: bool = False) -> list[dict[str, Any]]:
     drill = find(name)
     assert drill is not None
-    found: list[dict[str, Any]] = f.drill_steps(
-        describe_drill(drill)["steps"], RUN, HOSTVARS, GROUPS, human
-    )
+    run = {**RUN, "steps": describe_drill(drill)["steps"]}
+    found: list[dict[str, Any]] = f.drill_steps(run, HOSTVARS, GROUPS, human)
     return found
 
 
@@ -84,14 +83,14 @@ def test_faults_hit_the_current_master() -> None:
 def test_kill_proxy_hits_the_last_proxy_of_the_run() -> None:
     (target,) = steps_of("kill_proxy")[0]["targets"]
     assert (target["host"], target["words"]) == ("ns2", ["kill", "broker-trio-proxy.service"])
+    run = {**RUN, "steps": [{"do": "kill", "whom": "proxy"}]}
     with pytest.raises(ValueError, match="is not in the inventory"):
-        f.drill_steps([{"do": "kill", "whom": "proxy"}], RUN, HOSTVARS, {**GROUPS, "proxies": []})
+        f.drill_steps(run, HOSTVARS, {**GROUPS, "proxies": []})
 
 
-def test_the_steps_of_the_run_replace_those_of_the_row() -> None:
-    """Only the run knows whether its pair decides by itself."""
+def test_step_without_a_fault_has_no_targets() -> None:
     run = {**RUN, "steps": [{"do": "await", "whom": "slave"}]}
-    (step,) = f.drill_steps(describe_drill(DRILLS[0])["steps"], run, HOSTVARS, GROUPS)
+    (step,) = f.drill_steps(run, HOSTVARS, GROUPS)
     assert step == {"do": "await", "whom": "slave", "targets": []}
 
 

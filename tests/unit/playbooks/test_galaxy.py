@@ -90,7 +90,7 @@ def test_alert_rules_come_from_the_wheel(collections: Path, mine: Path) -> None:
 @pytest.mark.parametrize(
     ("file", "text", "cause"),
     [
-        ("broker_trio/__init__.py", '__version__ = "0.9.0"', "has version 0.9.0"),
+        ("broker_trio/__init__.py", '__version__ = "0.13.0"', "has version 0.13.0"),
         ("sitecustomize.py", "import sys; sys.modules['broker_trio'] = None", "Python has none"),
     ],
     ids=["other version", "missing"],

@@ -7,7 +7,7 @@ import pytest
 from tests.unit.playbooks.playbooks import filters
 
 f = vars(filters())
-RELEASE = "0.9.0-aaaaaaaa"
+RELEASE = "0.13.0-aaaaaaaa"
 ADDRESSES = {name: f"10.0.0.{n}" for n, name in enumerate(["ns1", "ns2", "ns3", "a0", "a1"], 1)}
 
 
@@ -50,8 +50,8 @@ def test_run_goes_on_without_a_minority_or_one_replica(down: list[str]) -> None:
         (["a0", "a1"], "", "a0, a1 are unreachable, and no other replica of broker-a runs"),
         (
             ["ns3"],
-            "0.9.1-b",
-            "ns3 is unreachable, and a change to the release 0.9.1-b must reach every host",
+            "0.13.1-b",
+            "ns3 is unreachable, and a change to the release 0.13.1-b must reach every host",
         ),
     ],
 )

@@ -119,7 +119,7 @@ def keepers_of(home: Path) -> list[Path]:
         ("fail", "-v", "broker-trio", ["work.yml began", "work.yml failed"]),
         ("debug", "--check", "broker-trio", []),
         ("debug", "-v", "not-installed", []),
-        ("debug", "-v", "python", []),  # It fails as a release without the command does.
+        ("debug", "-v", "python", []),  # It exits with an error.
     ],
 )
 async def test_run_is_recorded_and_neither_changes_nor_fails_for_it(

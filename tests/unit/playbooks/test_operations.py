@@ -13,9 +13,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from threading import Thread
 from typing import Any
-from unittest.mock import Mock
 
-import msgspec
 import pytest
 from ansible import context
 from ansible.inventory.manager import InventoryManager
@@ -23,10 +21,17 @@ from ansible.parsing.dataloader import DataLoader
 from ansible.vars.hostvars import HostVars
 from ansible.vars.manager import VariableManager
 
-from broker_trio.wire.integrity import DamageFinding
 from tests.unit.client.admin.pairs import views
 from tests.unit.playbooks.modules import NS, Played, run
-from tests.unit.playbooks.playbooks import PLAYBOOK_FILES, PLAYBOOKS, filters, page_of, plugin, tree
+from tests.unit.playbooks.playbooks import (
+    PLAYBOOK_FILES,
+    PLAYBOOKS,
+    filters,
+    inventory_module,
+    page_of,
+    plugin,
+    tree,
+)
 
 f = filters()
 UNIT = "broker-trio-broker@%s.service"
@@ -223,6 +228,10 @@ def test_configured_nameservers_are_read_from_broker_files(tmp_path: Path) -> No
     config.write_text('broker_name = "broker-a"\nnameservers = ["h:1", "i:2"]\n')
     (tmp_path / "nameserver.toml").write_text('name = "ns1"\n')
     assert module.read_nameservers(f"{tmp_path}/*.toml") == {"broker-a-1": ["h:1", "i:2"]}
+    nameservers = ["[fd00::1]:1", "i:2"]
+    settings = {"nameservers": nameservers, "replication": {"others": ["j:3"]}}
+    config.write_text(inventory_module("servers").to_toml(settings))
+    assert module.read_nameservers(f"{tmp_path}/*.toml") == {"broker-a-1": nameservers}
     stamp = tmp_path / "started-broker-a-1"
     stamp.write_text(f"release /opt/x/1\n{module.digest_of(str(config))}  {config}\n")
     late = lambda: module.late(["broker-a-1", "broker-b-1"], f"{tmp_path}/started-%s")  # noqa: E731
@@ -255,8 +264,7 @@ def test_check_mode_warns_instead_of_waiting() -> None:
     [
         ({"error": "any words", "timed_out": True}, True),
         ({"error": "the handshake timed out", "timed_out": False}, False),
-        ({"error": "no answer within 5 s"}, True),  # as before 0.12
-        ({"error": "Connection refused"}, False),
+        ({"error": "Connection refused", "timed_out": False}, False),
     ],
 )
 @pytest.mark.parametrize("kind", ["nameserver", "broker"])
@@ -371,24 +379,13 @@ def test_a_nameserver_that_does_not_show_the_broker_ends_it() -> None:
     assert f"broker-b is not shown by {NS[1]}" in result["msg"]
 
 
-HELD = {
-    "unread": [{"group": "billing", "topic": "orders", "messages": 7}],
-    "unowned": [{"group": "", "topic": "audit", "messages": 2}],
-    "dead_letters": [{"group": "billing", "topic": "%DLQ%billing", "messages": 1}],
-    "delayed": 3,
-}
-
-
-def test_holdings_of_a_release_that_words_no_reasons_still_count() -> None:
+def test_holdings_are_abandoned_only_by_their_topic() -> None:
     """Topics that may be lost are named one by one; a delay cannot be abandoned."""
     split = plugin("modules/rmq_holdings.py").split_reasons
-    reasons, abandoned = split(HELD, ["audit"])
-    assert [text.partition(":")[0] for text in reasons] == ["unread", "dead_letters", "delayed"]
-    assert abandoned == ['unowned: {"group": "", "topic": "audit", "messages": 2}']
-    assert split(HELD, ["audit", "%DLQ%billing", "orders", ""])[0] == ["delayed: 3"]
-    held = {**HELD, "undecided": [{"group": "shop", "topic": "paid", "messages": 2}]}
-    assert len(split(held, [])[0]) == 5
-    assert split(held, ["paid"])[0] == split(HELD, [])[0]
+    texts = {"orders": "7 unread", "audit": "2 without a group", "": "3 delayed"}
+    holdings = {"reasons": [{"topic": topic, "text": text} for topic, text in texts.items()]}
+    assert split(holdings, ["audit"]) == (["7 unread", "3 delayed"], ["2 without a group"])
+    assert split(holdings, ["audit", "orders", ""])[0] == ["3 delayed"]
 
 
 # -- destroy -------------------------------------------------------------------------------------
@@ -693,79 +690,6 @@ def test_options_of_a_page_exist(playbook: str) -> None:
     named = {row for row in rows if row.startswith((f"{playbook}_", "support_"))}
     assert len(named) >= 2
     assert named <= options_of(playbook)
-
-
-def rollback_refusal(release, *responses):
-    """The refusal and the warnings, after these responses of the command line."""
-    cli, warnings = Mock(**{"ask.side_effect": responses}), []
-    return plugin("modules/rmq_pending.py").refusal_of(cli, warnings.append, release), warnings
-
-
-def test_a_rollback_waits_for_each_kind_that_its_release_lacks():
-    """Also for a kind that the module has never heard of."""
-    rows = [("delay", 5, ""), ("delay", 1, "0.8"), ("timer", 2, "0.7"), ("lease", 3, "0.10")]
-    counts = [{"kind": kind, "messages": count, "since": since} for kind, count, since in rows]
-    register = Mock(code=0, data={"brokers": {"a": counts, "b": counts}, "problems": {}})
-    assert "(delay: 2, lease: 6)" in rollback_refusal("0.7.0-12ab", register)[0]
-    assert "(lease: 6)" in rollback_refusal("0.9.0-12ab", register)[0]
-    assert rollback_refusal("0.10.0-12ab", register) == ("", [])
-
-
-def test_a_rollback_from_a_release_without_a_register_waits_for_timers_and_transactions():
-    timers = Mock(code=0, data={"brokers": {"a": {"pending": {"t": 2}}}, "problems": {}})
-    undecided = Mock(code=0, data={"transactions": [{}], "problems": {}})
-    refusal, warnings = rollback_refusal("0.4.0-0a", Mock(code=2), timers, undecided)
-    assert ("(timer: 2, transaction: 1)" in refusal, warnings) == (True, [])
-
-
-def test_silent_cluster_stops_only_a_rollback_that_could_lose_its_data():
-    """Any other rollback may be what fixes that cluster."""
-    responses = {"cluster pending": (4, "", "error: no answer")}
-    problem = "`cluster pending` did not count the cluster: no answer"
-    assert problem in run("rmq_pending", Played(responses, release="0.9.0-0a"))["msg"]
-    recent = Played(responses, release="0.10.0-0a")
-    assert "failed" not in run("rmq_pending", recent)
-    assert recent.warned == [problem]
-
-
-def test_rollback_to_a_release_without_lite_topics_names_what_would_be_lost():
-    shares = [("a", 3), ("b", None)]
-    parents = [
-        {"topic": "chats", "broker": broker, "lite_topics": count, "groups": ["bots"]}
-        for broker, count in shares
-    ]
-    responses = {
-        "cluster pending": (0, '{"brokers": {}, "problems": {}}', ""),
-        "topic lite": (0, json.dumps({"parents": parents, "problems": {}}), ""),
-        "group lag bots": (0, '{"groups": [{"lag": 7}]}', ""),
-    }
-    refusal = run("rmq_pending", Played(responses, release="0.8.0-12ab"))["msg"]
-    assert "(chats: 3 lite topics, 7 unread messages of group bots)" in refusal
-    assert "-e rollback_abandon=true" in refusal
-    assert "msg" not in run("rmq_pending", Played(responses, release="0.9.0-12ab"))
-    responses["topic lite"] = (0, '{"parents": [], "problems": {}}', "")
-    assert "msg" not in run("rmq_pending", Played(responses, release="0.8.0-12ab"))
-
-
-@pytest.mark.parametrize(
-    ("outcome", "log_begin", "release", "cause"),
-    [
-        ("lost", 0, "0.9.0-0a", "a/1 has given up messages"),
-        ("damaged", 0, "0.9.0-0a", "a/1 has damage that waits for a repair"),
-        ("lost", 1_000, "0.9.0-0a", ""),
-        ("repaired", 0, "0.9.0-0a", ""),
-        ("lost", 0, "0.10.0-0a", ""),
-    ],
-)
-def test_rollback_is_refused_only_for_damage_that_its_release_would_meet(
-    outcome, log_begin, release, cause
-):
-    finding = DamageFinding(outcome=outcome, path="commitlog/0", problem="", position=900, size=100)
-    report = {"log_begin": log_begin, "damaged": [], "findings": []}
-    report["damaged" if outcome == "damaged" else "findings"] = [msgspec.to_builtins(finding)]
-    output = json.dumps({"replicas": [{"replica": "a/1", "report": report}]})
-    result = run("rmq_pending", Played({"verify --last": (1, output, "")}, release=release))
-    assert cause in result["msg"] if cause else "msg" not in result
 
 
 def read_host(name: str, release: str = "", *servers: str) -> dict[str, Any]:

@@ -234,27 +234,6 @@ def test_failed_work_removes_its_silences(alive: Alive, tmp_path: Path) -> None:
     assert (active(alive), active(alive, "expired")) == ([], ["Planned work on ns1 in c"] * 2)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(("release", "state"), [("0.7.0-1a", "suppressed"), ("0.8.0-1a", "active")])
-def test_upgrade_from_0_7_raises_no_ticket_for_its_restarts(
-    alive: Alive,  # noqa: F811
-    tmp_path: Path,
-    release: str,
-    state: str,
-) -> None:
-    variables = {"ansible_host": "127.0.0.1", "cluster_name": "c", "alertmanager_url": alive.url}
-    variables |= {"host_now": {"facts": {"release": release}}, "broker_each": {"name": "a"}}
-    tasks = [{"import_tasks": str(PLAYBOOKS / "tasks/silence_old_rules.yml")}]
-    (hosts := tmp_path / "hosts.yml").write_text(json.dumps({"all": {"hosts": {"a0": variables}}}))
-    (book := tmp_path / "book.yml").write_text(json.dumps([{"hosts": "all", "tasks": tasks}]))
-    done = ansible("ansible-playbook", "-i", str(hosts), str(book))
-    assert done.returncode == 0, done.stdout
-    alive.add("PairWentOnAlone", host="a0")
-    alive.add("PairWentOnAlone", host="b0", node_id="b")
-    expected = {"PairWentOnAlone@a0": state, "PairWentOnAlone@b0": "active"}
-    assert read_until(alive.states, expected) == expected
-
-
 def test_broken_alertmanager_is_only_a_warning() -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
@@ -266,12 +245,11 @@ def test_broken_alertmanager_is_only_a_warning() -> None:
 # -- jobs ------------------------------------------------------------------------------------------
 
 
-def test_hook_needs_a_pair_and_a_release_with_the_command() -> None:
+def test_hook_needs_a_pair() -> None:
     wanted = {"broker_hook": "true", "broker_backup_schedule": "daily"}
-    assert f.jobs_of(*pair(), "a0", "0.8.0-0a") == []
-    assert f.jobs_of(*pair(**wanted), "a0", "0.8.0-0a") == ["backup@broker-a-1", "hook@broker-a-1"]
-    assert f.jobs_of(*pair(**wanted), "a0", "0.7.0-0a") == ["backup@broker-a-1"]
-    assert f.jobs_of(*cluster(a0={"broker_name": "a", **wanted}), "a0", "") == ["backup@a-1"]
+    assert f.jobs_of(*pair(), "a0") == []
+    assert f.jobs_of(*pair(**wanted), "a0") == ["backup@broker-a-1", "hook@broker-a-1"]
+    assert f.jobs_of(*cluster(a0={"broker_name": "a", **wanted}), "a0") == ["backup@a-1"]
 
 
 @pytest.mark.parametrize(
@@ -298,7 +276,7 @@ def test_preflight_refuses_what_a_unit_cannot_take(name: str, value: object) -> 
 def test_systemd_knows_every_line_of_the_jobs_and_the_slice(tmp_path: Path) -> None:
     hosts = Rendered(ROOT / "inventory/example")
     more = {"broker_each": hosts.brokers("broker-a0")[0], "broker_job": "backup@broker-a-1"}
-    more |= {"broker_backup_schedule": "daily", "wanted_release": "0.8.0-0a"}
+    more |= {"broker_backup_schedule": "daily", "wanted_release": "0.13.0-0a"}
     more |= {"broker_restore_drill_schedule": "weekly"}
 
     def rendered(name: str) -> str:

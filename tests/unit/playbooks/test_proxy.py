@@ -12,7 +12,7 @@ from broker_trio.proxy.config import ProxyConfig, check
 from tests.unit.playbooks.playbooks import ROOT, filters, inventory_module
 from tests.unit.playbooks.rendered import Rendered
 
-RELEASE, OLD = "0.8.0-0a", "0.7.0-0a"
+RELEASE = "0.14.0-0a"
 OWN_HOST = "[proxies]\nedge ansible_host=10.20.0.41 grpc_proxy_names=mq.example.org\n"
 TARGETS = "lookup('ansible.builtin.template', role_path ~ '/templates/broker-trio.json.j2')"
 PER_CORE = {"grpc_proxy_worker_per_core": True}
@@ -95,25 +95,15 @@ def test_own_host_is_monitored_also_by_an_existing_prometheus(
     assert "server_name: mq\n" in jobs[0]["content"]
 
 
-def test_older_release_has_no_target_and_leaves_a_taken_port_alone(directory: Path) -> None:
-    facts = {"release": OLD, "units": {"a": "active"}, "taken": {"8081": "nexus.service"}}
-    hosts = Rendered(directory, facts={"ns1": facts})
-    assert scraped(hosts) == []
-    assert 8081 not in hosts.say("ns1", "base", "base_ports")
-    problems = inventory_module("hosts").port_problems
-    assert list(problems(facts, {}, ["nameservers"], OLD)) == []
-    (problem,) = problems(facts, {}, ["nameservers"], RELEASE)
+def test_taken_port_of_the_proxy_is_named() -> None:
+    facts = {"taken": {"8081": "nexus.service"}}
+    (problem,) = inventory_module("hosts").port_problems(facts, {}, ["nameservers"])
     assert "port 8081, which the gRPC proxy needs, is taken by nexus.service" in problem
 
 
-@pytest.mark.parametrize(
-    ("release", "more", "expected"),
-    [(RELEASE, {}, []), (OLD, {}, ["ns"]), (RELEASE, {"proxies": []}, ["ns"])],
-)
-def test_proxy_is_removed_with_its_release_or_its_group(
-    release: str, more: dict[str, list[str]], expected: list[str]
-) -> None:
-    hostvars = {"ns": {"release_wanted": release, "host_now": {"facts": {"stateless": ["proxy"]}}}}
+@pytest.mark.parametrize(("more", "expected"), [({}, []), ({"proxies": []}, ["ns"])])
+def test_proxy_is_removed_with_its_group(more: dict[str, list[str]], expected: list[str]) -> None:
+    hostvars = {"ns": {"host_now": {"facts": {"stateless": ["proxy"]}}}}
     assert f.proxies_to_remove(hostvars, {"nameservers": ["ns"], **more}, ["ns"]) == expected
 
 

@@ -10,7 +10,7 @@ from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar, trust_as_template
 
 from playbooks.plugins.plugin_utils.rmq_inventory.shipped_yaml import parse_yaml
-from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, tree
+from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, inventory_module, tree
 from tests.unit.playbooks.rendered import start_ansible
 
 f = filters()
@@ -134,14 +134,14 @@ def test_a_bundle_comes_from_a_host_that_keeps_it() -> None:
 
 
 def test_the_newest_bundle_is_the_one_of_the_highest_version(tmp_path: Path) -> None:
-    """0.10 comes after 0.9; of two with one version the younger file."""
-    names = ["broker-trio-0.9.0-py3.11.tar", "broker-trio-0.10.0-py3.11.tar"]
-    paths = [str(tmp_path / name) for name in [*names, "broker-trio-0.10.0-py3.12.tar"]]
+    """0.100 comes after 0.99; of two with one version the younger file."""
+    names = ["broker-trio-0.99.0-py3.11.tar", "broker-trio-0.100.0-py3.11.tar"]
+    paths = [str(tmp_path / name) for name in [*names, "broker-trio-0.100.0-py3.12.tar"]]
     for age, path in enumerate(paths):
         Path(path).touch()
         os.utime(path, (1000 - age, 1000 - age))
-    assert f.newest_bundle(paths) == paths[1]
-    assert f.newest_bundle([]) == ""
+    assert inventory_module("releases").newest_bundle(paths) == paths[1]
+    assert inventory_module("releases").newest_bundle([]) == ""
 
 
 def test_the_plan_is_one_line() -> None:
@@ -163,9 +163,8 @@ def test_the_plan_is_one_line() -> None:
 @pytest.mark.parametrize(
     ("wheel", "lacks"),
     [
-        ("0.8.0-py3-none-any", True),
-        ("0.8.0-cp311-abi3-linux_x86_64", False),
-        ("0.4.0-py3-none-any", False),
+        ("0.14.0-py3-none-any", True),
+        ("0.14.0-cp311-abi3-linux_x86_64", False),
     ],
 )
 def test_the_plan_names_a_bundle_without_the_native_module(
@@ -187,3 +186,18 @@ def test_a_bundle_is_asked_for_where_it_is_installed(playbook: str) -> None:
     """A cluster that runs is changed from any checkout, with or without a bundle in it."""
     (first,) = [each for each in tree(PLAYBOOKS / f"{playbook}.yml") if each["name"] == "Preflight"]
     assert first["vars"]["preflight_needs_bundle"].startswith("{{ takes_bundle and ")
+
+
+@pytest.mark.parametrize(
+    ("release", "other", "is_older"),
+    [
+        ("0.99.0-ff", "0.100.0-0a", True),
+        ("0.13.0-ff", "0.13.1-0a", True),
+        ("0.13.0-0a", "0.13.0-99", False),
+        ("0.13.0-0a", "0.13.0", False),
+        ("", "0.13.0", False),
+        ("0.13.0-0a", "", False),
+    ],
+)
+def test_releases_are_ordered_by_version_alone(release: str, other: str, is_older: bool) -> None:
+    assert inventory_module("releases").is_older(release, other) is is_older

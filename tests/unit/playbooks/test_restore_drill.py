@@ -18,10 +18,9 @@ PASSED = {"rc": 0, "stdout": json.dumps({"drills": [{}], "lines": ["a: PASS"]})}
 SKIPPED = {"rc": 0, "stdout": json.dumps({"drills": [], "lines": ["nothing was restored"]})}
 
 
-def test_a_release_without_the_command_gets_no_timer() -> None:
+def test_schedule_gives_a_timer() -> None:
     inventory = pair(broker_restore_drill_schedule="weekly")
-    assert f.jobs_of(*inventory, "a0", "0.10.0-0a") == ["restore-drill@broker-a-1"]
-    assert f.jobs_of(*inventory, "a0", "0.9.0-0a") == []
+    assert f.jobs_of(*inventory, "a0") == ["restore-drill@broker-a-1"]
 
 
 def test_the_command_follows_the_inventory() -> None:

@@ -62,11 +62,6 @@ def test_an_interrupted_step_is_finished_before_the_next() -> None:
     assert "was not finished" in cluster.problems()
 
 
-def test_a_release_without_accounts_needs_an_open_cluster() -> None:
-    assert "release 0.4.0-0a has no accounts" in Running().problems("0.4.0-0a")
-    assert Running("permissive", **both("disabled")).problems("0.4.0-0a") == ""
-
-
 @pytest.mark.parametrize(
     ("variables", "messages"),
     [

@@ -185,7 +185,7 @@ def test_units_are_hardened(unit: str, tmp_path: Path) -> None:
     role, _, name = unit.partition("/")
     if is_stateless := role in {"console", "grpc_proxy"}:
         hosts = Rendered(ROOT / "inventory/example")
-        text = hosts.say("ns1", role, "common_server_texts.unit", wanted_release="0.8.0-0a")
+        text = hosts.say("ns1", role, "common_server_texts.unit", wanted_release="0.13.0-0a")
     else:
         text = (PLAYBOOKS / "roles" / role / "templates" / f"{name}.service.j2").read_text()
     for expression, value in RENDERED.items():

@@ -89,7 +89,7 @@ BROKERS = command_result(
     brokers=[
         {
             "broker": "broker-a", "id": 0, "role": "master", "address": "10.0.0.3:10911",
-            "version": "0.4.0", "in_per_s": 12.34, "out_per_s": 0.0, "stored": 11579,
+            "version": "0.13.0", "in_per_s": 12.34, "out_per_s": 0.0, "stored": 11579,
             "disk_used_ratio": 0.9521, "refuses": "the disk is full: /srv/a",
         },
         {
@@ -114,7 +114,7 @@ def test_people_get_tables_and_lines() -> None:
         "ns3   10.0.0.5:9876                   connection refused",
         "",
         "host  replica     address         role    version  in/s  out/s  stored  disk",
-        "a1    broker-a/2  10.0.0.3:10911  master  0.4.0    12.3    0.0   11579  95 %  "
+        "a1    broker-a/2  10.0.0.3:10911  master  0.13.0   12.3    0.0   11579  95 %  "
         "refuses sends: the disk is full: /srv/a",
         "a0    broker-a/1  10.0.0.2:10911  slave                                       timed out",
         "      strange     10.0.0.9:1      master  V5"

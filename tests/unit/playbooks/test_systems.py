@@ -111,11 +111,11 @@ def test_unsupported_host_is_refused_only_while_it_is_new(host: dict[str, Any], 
 
 def test_new_host_that_the_clusters_release_does_not_serve_is_refused() -> None:
     old = facts(
-        releases=["0.7.0-ab"], serves={"0.7.0-ab": {"pythons": ["3.11"], "cpus": ["x86_64"]}}
+        releases=["0.13.0-ab"], serves={"0.13.0-ab": {"pythons": ["3.11"], "cpus": ["x86_64"]}}
     )
     hostvars, groups = read(ns1=old, a1=facts("debian", "13", python="3.13", cpu="aarch64"))
-    assert f.release_problems(hostvars, groups, list(hostvars), "0.7.0-ab", []) == [
-        "a1: has Python 3.13 on aarch64, 0.7.0-ab is for 3.11 on x86_64: broker-trio bundle "
+    assert f.release_problems(hostvars, groups, list(hostvars), "0.13.0-ab", []) == [
+        "a1: has Python 3.13 on aarch64, 0.13.0-ab is for 3.11 on x86_64: broker-trio bundle "
         ".bundles --python=3.11 --cpu=aarch64 --cpu=x86_64, "
         "then the playbook upgrade on the other hosts"
     ]
@@ -200,15 +200,15 @@ def test_table_admits_by_port_and_only_once_it_is_applied() -> None:
 
 
 def test_host_with_only_a_proxy_is_checked_like_a_server() -> None:
-    old = facts(releases=["0.8.0-ab"], serves={"0.8.0-ab": {"pythons": ["3.11"], "cpus": []}})
+    old = facts(releases=["0.13.0-ab"], serves={"0.13.0-ab": {"pythons": ["3.11"], "cpus": []}})
     hostvars, groups = read(ns1=old)
     rocky = {"facts": facts("rocky", "9.6", "rhel", python="3.9")}
     hostvars["p"] = {"inventory_hostname": "p", "ansible_host": "10.0.0.5", "host_now": rocky}
     groups |= {"proxies": ["p"], "monitors": ["ns1"]}
     assert f.cluster_groups(groups) == ["nameservers", "brokers", "monitors", "proxies"]
     assert f.missing_packages(hostvars["p"], groups) == ["python3.12"]
-    (problem,) = f.release_problems(hostvars, groups, ["ns1"], "0.8.0-ab", [])
-    assert problem.startswith("p: has Python 3.12 on x86_64, 0.8.0-ab is for 3.11")
+    (problem,) = f.release_problems(hostvars, groups, ["ns1"], "0.13.0-ab", [])
+    assert problem.startswith("p: has Python 3.12 on x86_64, 0.13.0-ab is for 3.11")
     needed = inventory_module("reach").needed_ports
     assert {("ns1", 9876), ("a1", 10911)} <= needed(hostvars, groups, "p")
     assert {("p", 8083), ("p", 9100)} <= needed(hostvars, groups, "ns1")
@@ -327,7 +327,7 @@ def test_mounts_are_named_as_systemd_names_them() -> None:
 
 
 def test_bundle_is_extended_only_for_a_python_that_it_lacks() -> None:
-    release = "0.10.0-ab"
+    release = "0.13.0-ab"
     serves = {release: {"pythons": ["3.11", "3.12", "3.13"], "cpus": ["x86_64"]}}
     hostvars, groups = read(
         a0=facts(python="3.14", serves=serves), a1=facts(python="3.13", serves=serves)

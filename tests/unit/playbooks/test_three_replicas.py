@@ -63,15 +63,6 @@ def test_preflight_warns_of_a_learner_that_cannot_step_in(
     assert is_warned == ("broker-a/3 on a2 copies the log, but never replaces" in notes)
 
 
-def test_a_release_without_third_replicas_is_refused_by_name() -> None:
-    for (hostvars, groups), count in ((three(), 1), (pair(), 0)):
-        hostvars["a0"]["release_wanted"] = "0.13.0-0a"
-        assert f.third_replica_problems(hostvars, groups) == []
-        hostvars["a1"]["release_wanted"] = "0.12.0-0b"
-        problems = f.third_replica_problems(hostvars, groups)
-        assert ["not 0.12.0-0b on a1:" in one for one in problems] == [True] * count
-
-
 def test_all_three_hosts_need_the_same_floating_address() -> None:
     hostvars, groups = three(broker_address="10.0.0.100")
     assert f.floating_addresses(hostvars, groups, "a2") == {

@@ -21,9 +21,9 @@ def _strict_umask() -> Iterator[None]:
 
 def test_release_is_readable_by_the_units_user(tmp_path: Path) -> None:
     """The directories that an installation creates are open to others."""
-    played = Played({}, root=str(tmp_path), release="0.8.0-ab", digest="", state="installed")
+    played = Played({}, root=str(tmp_path), release="0.13.0-ab", digest="", state="installed")
     run("rmq_release", played, install=lambda _, path: Path(path).mkdir())
-    assert (tmp_path / "0.8.0-ab").stat().st_mode & 0o777 == 0o755
+    assert (tmp_path / "0.13.0-ab").stat().st_mode & 0o777 == 0o755
 
 
 def test_created_parent_directories_can_be_entered(tmp_path: Path) -> None:

@@ -26,7 +26,7 @@ import yaml
 from broker_trio.model.parse.ratios import percent_text, read_ratio
 from broker_trio.model.parse.sizes import read_size
 from broker_trio.model.parse.text_files import read_text
-from broker_trio.model.parse.times import read_duration, refuse_ambiguity
+from broker_trio.model.parse.times import read_duration
 from broker_trio.model.parse.words import read_boolean
 
 from .amounts import write_prometheus_duration
@@ -79,7 +79,6 @@ def _read_number(value: Any) -> float:
 
 def _read_threshold(kind: str, value: Any) -> float:
     if kind == "duration":  # An alert has no unit in its name, so a bare number is refused.
-        refuse_ambiguity(value)
         return read_duration(str(value))
     return {"size": read_size, "ratio": read_ratio, "number": _read_number}[kind](value)
 
@@ -118,7 +117,21 @@ def _read_changes(name: str, written: Any) -> Changes:
             changes |= _read_change(name, key, value)
         except ValueError as error:
             raise ValueError(f"{name}: {key}: {str(error).removeprefix(f'{key}: ')}") from None
+    if "threshold" in changes and changes.get("enabled", True):
+        _refuse_unreachable(name, changes["threshold"], written["threshold"])
     return changes
+
+
+def _refuse_unreachable(name: str, number: float, written: Any) -> None:
+    """Raise `ValueError` for a threshold with which the alert can never fire."""
+    threshold = _load_thresholds()[name]
+    for side, is_within in (("below", operator.lt), ("above", operator.gt)):
+        if side in threshold and not is_within(number, bound := threshold[side]):
+            limit = percent_text(bound) if threshold["kind"] == "ratio" else f"{bound:g}s"
+            raise ValueError(
+                f"{name}: with the threshold {written!r} the alert can never fire; "
+                f"write one {side} {limit}, or enabled: false"
+            )
 
 
 def _read_change(name: str, key: str, value: Any) -> Changes:
@@ -255,27 +268,6 @@ def list_alert_problems(variables: Variables) -> Iterator[str]:
         own_rule_files(variables)
     except ValueError as error:
         yield f"prometheus_rule_files: {error}"
-
-
-def list_alert_cautions(variables: Variables) -> Iterator[str]:
-    """Yield each threshold with which an enabled alert can never fire.
-
-    0.12.0 accepted these, so they must not stop the playbooks in a running cluster.
-    """
-    if any(list_alert_problems(variables)):
-        return  # The changes may be unreadable, and preflight stops for that.
-    for name, changes in _read_tuning(variables).items():
-        if "threshold" not in changes or not changes.get("enabled", True):
-            continue
-        threshold = _load_thresholds()[name]
-        for side, is_within in (("below", operator.lt), ("above", operator.gt)):
-            if side in threshold and not is_within(changes["threshold"], bound := threshold[side]):
-                limit = percent_text(bound) if threshold["kind"] == "ratio" else f"{bound:g}s"
-                written = option(variables, "prometheus_alerts")[name]["threshold"]
-                yield (
-                    f"prometheus_alerts: {name}: with the threshold {written!r} the alert can "
-                    f"never fire; write one {side} {limit}, or enabled: false"
-                )
 
 
 def list_tuned_hosts(groups: Groups) -> list[str]:

@@ -24,7 +24,7 @@ from typing import Any
 
 from broker_trio.model.parse.quantities import Quantity
 from broker_trio.model.parse.sizes import read_size
-from broker_trio.model.parse.times import UNITS, read_duration, refuse_ambiguity
+from broker_trio.model.parse.times import UNITS, read_duration
 from broker_trio.model.settings.entries import list_entries, read_table
 
 from .shipped_yaml import read_yaml
@@ -68,8 +68,6 @@ def play_amount(value: Any, name: str) -> Any:
     if value == "":
         return value
     try:
-        if OF_PLAYS[name] is Quantity.SECONDS:
-            refuse_ambiguity(value)
         return OF_PLAYS[name].read(value)
     except ValueError as error:
         raise ValueError(f"{name}: {error}") from None
@@ -79,7 +77,6 @@ def write_prometheus_duration(value: Any) -> str:
     """A duration in Prometheus's notation: `30 days` is `30d`. Raises `ValueError`."""
     if PROMETHEUS_DURATION.fullmatch(text := str(value).strip()):
         return text
-    refuse_ambiguity(text)
     total_ms = round(1_000 * read_duration(text))
     units_ms = {unit: round(1_000 * UNITS[unit]) for unit in ("d", "h", "m", "s", "ms")}
     unit = next(unit for unit, ms in units_ms.items() if total_ms % ms == 0)
@@ -100,7 +97,7 @@ def write_prometheus_size(value: Any) -> str:
 
 
 @functools.cache
-def _load_quantities() -> Mapping[str, Mapping[str, str]]:
+def load_quantities() -> Mapping[str, Mapping[str, str]]:
     """Load what each setting with a unit measures, by inventory variable and dotted key.
 
     A value names a `Quantity`, such as "BYTES". For a setting with several amounts, its shape comes
@@ -119,7 +116,7 @@ def _map_amounts(
     """
 
     def visit(key: str, value: Any, quantity: Quantity | None) -> Any:
-        if name := _load_quantities()[variable].get(key):
+        if name := load_quantities()[variable].get(key):
             shape, _, name = name.rpartition(" of ")
             quantity = Quantity[name]
             value = _unfold(value, shape)
@@ -165,10 +162,3 @@ def list_unreadable(tree: Mapping[str, Any], variable: str) -> Iterator[str]:
             quantity.read(text)
         except ValueError as error:
             yield f"{variable}: {key}: {error}"
-
-
-def list_ambiguous(tree: Mapping[str, Any], variable: str) -> Iterator[str]:
-    """A line for each value in the settings that is read, but may mean something else."""
-    for key, quantity, text in _list_texts(tree, variable):
-        if warning := quantity.describe_ambiguity(text):
-            yield f"{variable}: {key}: {warning}"

@@ -11,10 +11,9 @@ proxy and canary are installed on a host.
 
 from typing import Any
 
-from ...module_utils.rmq_features import has_canary
 from .instances import Groups, HostVars, canary_hosts, facts_of, has_optional_canary
 from .security.files import tls_paths, tls_sources
-from .stateless import describe_target, list_mode_differences, releases_of_nameservers
+from .stateless import describe_target, list_mode_differences
 from .systems import python_problems
 
 
@@ -40,9 +39,7 @@ def find_canary_obstacle(hostvars: HostVars, groups: Groups, host: str) -> str:
 
 
 def wanted_canary_hosts(hostvars: HostVars, groups: Groups) -> list[str]:
-    """The canaries' hosts; none if the cluster is known to run a release without a canary."""
-    if not all(map(has_canary, releases_of_nameservers(hostvars, groups))):
-        return []
+    """The canaries' hosts, without the monitors that cannot run one."""
     return [
         host for host in canary_hosts(groups) if not find_canary_obstacle(hostvars, groups, host)
     ]

@@ -33,6 +33,7 @@ from .placement import retention_problems
 from .security.modes import mode_problems
 from .shipped_yaml import read_yaml
 from .stateless import stateless_problems
+from .topics import topic_problems
 from .validation import Known, mistakes, sound, unreadable
 
 KEY_CHARS_MIN = 16
@@ -148,6 +149,8 @@ def cluster_problems(hostvars: HostVars, groups: Groups, known: Known | None = N
     unsure = {each["name"] for each in instances if each["host"] in without_id}
     problems += pair_problems([each for each in instances if each["name"] not in unsure])
     problems += retention_problems(hostvars, groups)
+    for host in groups.get("nameservers", [])[:1]:  # topics.yml takes its variables
+        problems += topic_problems(hostvars[host])
     problems += shared_stores(instances)
     problems += address_problems(hostvars, groups, instances)
     problems += floating_problems(hostvars, groups)

@@ -8,7 +8,6 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from .instances import Groups, HostVars, all_instances, facts_of
-from .releases import lacking_settings
 from .servers import broker_tree
 from .variables import Variables, option
 
@@ -57,7 +56,6 @@ def list_changing_defaults(hostvars: HostVars, groups: Groups, hosts: Sequence[s
                 _has_former_value(present, default)
                 and not _is_chosen(variables, default)
                 and default.section in broker_tree(hostvars, groups, each["host"], each)
-                and setting not in lacking_settings("broker", variables["release_wanted"])
             ):
                 names.add(each["name"])
         if names:

@@ -133,14 +133,11 @@ def stranded_topic_problems(
     `only_here`. `abandon` are the topics that the operator has agreed to lose.
     """
     others = {name: one for name, one in pair_retentions(hostvars, groups).items() if name != pair}
-    # `promised` lists the topics whose own retention has not passed.
-    retentions = {one["topic"]: one["hours"] for one in holdings.get("promised", ())}
-    retentions |= holdings.get("retention_hours", {})  # 0.11.0 lacks it
     problems = []
     for topic in holdings["only_here"]:
         if topic in abandon:
             continue
-        hours = retentions.get(topic, NO_TOPIC_RETENTION)
+        hours = holdings["retention_hours"].get(topic, NO_TOPIC_RETENTION)
         way_out = _advise_on_move(topic, hours, place_topic(hours, others))
         give_up = shlex.quote(json.dumps({"decommission_abandon": [*abandon, topic]}))
         problems.append(

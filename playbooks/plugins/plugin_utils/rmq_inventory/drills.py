@@ -145,17 +145,14 @@ def hidden(targets: Sequence[Target], groups: Groups) -> list[Target]:
     return [hit.get(name, {"host": name, "words": ["nothing"]}) for name in names]
 
 
-def drill_steps(
-    steps: Sequence[Step], run: Run, hostvars: HostVars, groups: Groups, human: bool = False
-) -> list[Step]:
+def drill_steps(run: Run, hostvars: HostVars, groups: Groups, human: bool = False) -> list[Step]:
     """Return each step with its `targets`: the hosts on which fault.sh runs, and its arguments.
 
-    The steps in `run` are adapted to the pair's manual or automatic failover, so they are
-    preferred. `steps` is the fallback for an older release that wrote none. With `human`, a person
-    practises the diagnosis, so the play's output must not show which host is hit.
+    The steps in `run` are adapted to the pair's manual or automatic failover. With `human`, a
+    person practises the diagnosis, so the play's output must not show which host is hit.
     """
     found = []
-    for step in run.get("steps") or steps:
+    for step in run["steps"]:
         do = step["do"]
         targets = targets_of(step["whom"], run, hostvars, groups) if do in FAULTS else []
         targets = [{**each, "words": arguments_of(do, each, hostvars, groups)} for each in targets]

@@ -15,9 +15,7 @@ from typing import Any
 from broker_trio.model.addresses import floating_problem
 from broker_trio.ops.survival import ADVICE, survival
 
-from ...module_utils.rmq_features import has_automatic_failover, has_third_replica
 from .instances import THIRD_ID, Groups, HostVars, Instance, address_of, all_instances
-from .messages import playbook_command
 from .servers import broker_tree
 
 Pairs = dict[str, list[Instance]]
@@ -69,23 +67,6 @@ def learner_warnings(hostvars: HostVars, groups: Groups) -> list[str]:
     ]
 
 
-def third_replica_problems(hostvars: HostVars, groups: Groups) -> list[str]:
-    """Report pairs with a third replica whose hosts are to run a release that lacks them."""
-    problems = []
-    for name, replicas in pairs_of(hostvars, groups).items():
-        releases = {
-            one["host"]: hostvars[one["host"]].get("release_wanted", "") for one in replicas
-        }
-        old = [f"{one} on {host}" for host, one in releases.items() if not has_third_replica(one)]
-        if old and len(replicas) > 2:
-            problems.append(
-                f"{name} has three replicas, which need release 0.13, not {', '.join(old)}: upgrade "
-                "before you add the third, and before a rollback remove it with "
-                f"{playbook_command('remove_replica')} -e pair={name}"
-            )
-    return problems
-
-
 def pairs_to_pause(
     hostvars: HostVars, groups: Groups, host: str, worked_on: Sequence[str], only: str = ""
 ) -> dict[str, list[str]]:
@@ -103,15 +84,13 @@ def pairs_to_pause(
     }
 
 
-def floating_addresses(
-    hostvars: HostVars, groups: Groups, host: str, release: str = ""
-) -> dict[str, list[str]]:
+def floating_addresses(hostvars: HostVars, groups: Groups, host: str) -> dict[str, list[str]]:
     """Return [floating address, *the peers' host addresses] for each of a host's replicas with one.
 
-    An invalid address is left out, and so are all if `release` lacks automatic failover.
+    An invalid address is left out.
     """
     found = {}
-    for replicas in pairs_of(hostvars, groups).values() if has_automatic_failover(release) else ():
+    for replicas in pairs_of(hostvars, groups).values():
         for mine in (each for each in replicas if each["host"] == host):
             peers = [each for each in replicas if each is not mine]
             address = mine["floating"]

@@ -32,7 +32,6 @@ from ansible.plugins.loader import module_loader  # type: ignore[import-untyped]
 
 from broker_trio.model.parse.words import read_boolean
 
-from ...module_utils.rmq_features import has_console_and_proxy
 from .firewall import (
     cut_off,
     entries_of,
@@ -130,22 +129,16 @@ def taken(port: int | str, who: str) -> str:
     return f"port {port} is taken by {who}: stop that, or set another port in the inventory"
 
 
-def port_problems(
-    facts: Facts, variables: Variables, groups: Sequence[str], release: str
-) -> Iterator[str]:
-    """Yield an error for each needed port that another program uses.
-
-    The gRPC proxy's ports are needed only if `release` has a proxy.
-    """
+def port_problems(facts: Facts, variables: Variables, groups: Sequence[str]) -> Iterator[str]:
+    """Yield an error for each needed port that another process uses."""
     for port, who in sorted(facts["taken"].items()):
-        if int(port) not in proxy_ports(variables, groups):
-            if int(port) in ports_of(variables, groups):
-                yield taken(port, who)
-        elif has_console_and_proxy(release):
+        if int(port) in proxy_ports(variables, groups):
             yield (
                 f"port {port}, which the gRPC proxy needs, is taken by {who}: set grpc_proxy_port, "
                 "or list other hosts, or none, in the group proxies"
             )
+        elif int(port) in ports_of(variables, groups):
+            yield taken(port, who)
 
 
 def host_problems(
@@ -161,9 +154,7 @@ def host_problems(
     if facts["systemd"] < SYSTEMD_MIN:
         problems.append(f"systemd is {facts['systemd']}, needs {SYSTEMD_MIN} or newer")
     problems += clock_problems(facts, seen_at)
-    problems += port_problems(
-        facts, variables, groups, bundle.get("release") or facts.get("release", "")
-    )
+    problems += port_problems(facts, variables, groups)
     if not facts["has_address"]:
         problems.append(
             f"{address_of(variables)} is not an address of this host; write one that it has, such "

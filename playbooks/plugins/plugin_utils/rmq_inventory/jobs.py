@@ -16,23 +16,11 @@ playbook changes anything.
 
 import re
 
-from ...module_utils.rmq_features import has_bucket_backup, has_hook, has_restore_drill
 from .bucket import bucket_mistakes
 from .instances import Groups, HostVars, instances_of, peer_of
 from .messages import Found
 from .variables import option
 
-# The program of `backup_program_files`.
-JOB_LAUNCHER = """\
-import json, os, sys
-
-with open(sys.argv[1]) as file:
-    job = json.load(file)
-words = ["backup", "take", "--config", job["settings"], "--to", job["directory"]]
-words += ["--keep", job["keep"], "--metrics", job["metrics"], "-n", ";".join(job["nameservers"])]
-words += ["--max-age-hours", max(1, job["max_age_s"] // 3600)]
-os.execv(job["program"], [job["program"], *map(str, words)])
-"""
 RANGES = {
     "broker_cpu_weight": range(1, 10_001),
     "broker_backup_keep_days": range(1, 3_651),
@@ -55,33 +43,24 @@ FORMS = {
 }
 
 
-def jobs_of(hostvars: HostVars, groups: Groups, host: str, release: str) -> list[str]:
-    """Return the jobs that a broker's host should have, without those that `release` lacks.
+def jobs_of(hostvars: HostVars, groups: Groups, host: str) -> list[str]:
+    """Return the jobs that a broker's host should have.
 
     Only a broker with a peer (a master or its slave) gets a hook.
     """
     variables = hostvars[host]
     found = []
     for each in instances_of(variables):
-        if option(variables, "broker_backup_bucket") and has_bucket_backup(release):
+        if option(variables, "broker_backup_bucket"):
             found.append(f"ship@{each['instance']}")
         if option(variables, "broker_backup_schedule"):
             found.append(f"backup@{each['instance']}")
-        if option(variables, "broker_restore_drill_schedule") and has_restore_drill(release):
+        if option(variables, "broker_restore_drill_schedule"):
             found.append(f"restore-drill@{each['instance']}")
-        runs_hook = option(variables, "broker_hook") and has_hook(release)
+        runs_hook = option(variables, "broker_hook")
         if runs_hook and peer_of(hostvars, groups["brokers"], each["name"], each["id"]):
             found.append(f"hook@{each['instance']}")
     return found
-
-
-def backup_program_files(directory: str) -> list[dict[str, str]]:
-    """Return a backup program as a file to write, for operators' own plays from release 0.10.0.
-
-    The program reads that release's JSON description of a backup job, and runs `broker-trio backup
-    take` with its values. Our playbooks do not use it.
-    """
-    return [{"path": f"{directory}/__main__.py", "content": JOB_LAUNCHER}]
 
 
 def job_mistakes(hostvars: HostVars, groups: Groups) -> list[Found]:

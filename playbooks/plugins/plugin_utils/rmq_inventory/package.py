@@ -23,7 +23,7 @@ from .shipped_yaml import read_yaml
 
 NAME = "broker_trio"
 # Dependencies of broker_trio that Ansible's Python must have, in order to use a checkout.
-LIBRARIES = ("msgspec", "cbor2")
+LIBRARIES = ("msgspec", "cbor2", "tomli_w")
 COLLECTION = Path(__file__).resolve().parents[3]
 
 

@@ -8,7 +8,7 @@
     failback     `failback_plan`        which pairs to switch back
 
 All but `restore_loss` read the output of `broker-trio pair status --json`, which has what both
-replicas and the nameservers report. The hosts may run an older release. So only the servers'
+replicas and the nameservers report. The hosts may run another release. So only the servers'
 statuses are taken from that output, as a `PairView`, and the controller's own broker_trio package
 judges them.
 

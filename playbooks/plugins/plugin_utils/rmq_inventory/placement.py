@@ -7,9 +7,6 @@ that is not reserved (`broker_reserved`). A topic that no pair fits is *unplaced
 That rule is `place_topic`, which the commands apply to the running brokers. Here it finds mistakes
 before a host is changed, and covers pairs that do not run yet.
 
-Release 0.10.0 ignored a topic's `retention`. So an unplaced topic that exists already, in an
-inventory that may be that old, is *ignored*: it causes a warning instead of an error.
-
 Here a single broker counts as a pair too. site.yml, scale_out.yml and topics.yml report
 `placement_problems`, and topics.yml creates each topic on all but its `excluded_brokers`.
 Retentions are in hours, and `NO_TOPIC_RETENTION` (0) stands for a topic without one. `declared_of`
@@ -17,7 +14,7 @@ gives the inventory's variables of each broker on a host.
 """
 
 import json
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from jinja2.exceptions import UndefinedError
@@ -132,61 +129,10 @@ def _find_unplaced(hostvars: HostVars, groups: Groups) -> dict[str, int]:
     return {name: hours for name, hours in retentions.items() if not place_topic(hours, pairs)}
 
 
-def old_unplaced_topics(hostvars: HostVars, groups: Groups) -> list[str]:
-    """Return the unplaced topics, if the inventory may have been written for release 0.10.0.
-
-    An inventory that gives a broker broker_retention or broker_reserved is newer.
-    """
-    unplaced = list(_find_unplaced(hostvars, groups))
-    if not unplaced:
-        return []
-    hosts = [hostvars[host] for host in groups.get("brokers", [])]
-    is_new = any(retention_settings(one, name) for one in hosts for name in _list_names(one))
-    return [] if is_new else unplaced
-
-
-def ignored_retentions(
-    hostvars: HostVars, groups: Groups, listed: Mapping[str, Any], *, if_unknown: bool = False
-) -> list[str]:
-    """Return the ignored topics: those of `old_unplaced_topics` that exist in the cluster.
-
-    `listed` is the task result of `broker-trio topic list --json`. If that failed, `if_unknown`
-    says whether all of them count as existing.
-    """
-    unplaced = old_unplaced_topics(hostvars, groups)
-    try:
-        existing = json.loads(listed["stdout"])["topics"]
-    except (KeyError, ValueError):
-        return unplaced if if_unknown else []
-    return [name for name in unplaced if name in existing]
-
-
-def ignored_retention_warnings(
-    hostvars: HostVars, groups: Groups, ignored: Collection[str]
-) -> list[str]:
-    if not ignored:
-        return []
-    unplaced = _find_unplaced(hostvars, groups)
-    retentions = {name: hours for name, hours in unplaced.items() if name in ignored}
-    (problem,) = _describe_unplaced(hostvars, groups, retentions)
-    return [f"topics: the retention of {', '.join(ignored)} is not kept: {problem}"]
-
-
-def placement_problems(
-    hostvars: HostVars, groups: Groups, ignored: Collection[str] = ()
-) -> list[str]:
-    """Topics that no pair of the inventory may take, except the `ignored` ones."""
-    unplaced = _find_unplaced(hostvars, groups)
-    retentions = {name: hours for name, hours in unplaced.items() if name not in ignored}
-    return _describe_unplaced(hostvars, groups, retentions)
-
-
-def _describe_unplaced(
-    hostvars: HostVars, groups: Groups, retentions: Mapping[str, int]
-) -> list[str]:
-    """Say why no pair takes the topics that have these retentions, and what to do."""
+def placement_problems(hostvars: HostVars, groups: Groups) -> list[str]:
+    """Say why no pair of the inventory may take a topic, and what to do."""
     topic_by_hours: dict[int, str] = {}
-    for name, hours in retentions.items():
+    for name, hours in _find_unplaced(hostvars, groups).items():
         topic_by_hours.setdefault(hours, name)
     if not topic_by_hours:
         return []

@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Any
 
 from ...module_utils.rmq_bundles import manifest_in, served
-from .alerts import list_alert_cautions, list_tuned_hosts
 from .bucket import backup_warnings
 from .cluster import misspelt
 from .failover import learner_warnings, survival_notes
@@ -30,14 +29,12 @@ from .instances import (
 )
 from .messages import Found, per_mistake
 from .security.changes import mode_notes
-from .topics import topic_warnings
 from .unquoted import unquoted_warnings
-from .validation import ambiguity_warnings
 from .variables import SECRETS, Variables, option, specs
 from .zones import zone_warnings
 
 EXAMPLE_KEY = "an example that nobody should use"
-"""The secret that inventory/example had up to release 0.6, which is public."""
+"""The secret that inventory/example once had, which is public and may have been copied."""
 PUBLIC_KEY = (
     "broker_pair_key is the one of inventory/example, which is public: write what `head -c 32 "
     "/dev/urandom | base64` prints. The members of a running pair must then restart together"
@@ -101,11 +98,9 @@ def preflight_notes(hostvars: HostVars, groups: Groups, is_upgrade: bool = False
     survival = [] if is_upgrade else survival_notes(hostvars, groups)
     found = [*modes, *cautions(hostvars, groups), *survival]
     found += learner_warnings(hostvars, groups)
-    found += topic_warnings(hostvars[groups["nameservers"][0]])
     found += backup_warnings(hostvars, groups)
     found += zone_warnings(hostvars, groups)
     found += unquoted_warnings(hostvars, groups)
-    found += ambiguity_warnings(hostvars, groups)
     return found + down_notes(hostvars, groups)
 
 
@@ -118,8 +113,6 @@ def cautions(hostvars: HostVars, groups: Groups) -> list[str]:
         if host in groups["brokers"]:
             texts += unread_keys(variables)
             texts += [PUBLIC_KEY] if variables.get("broker_pair_key") == EXAMPLE_KEY else []
-        if host in list_tuned_hosts(groups):
-            texts += list_alert_cautions(variables)
         found += [(host, text) for text in texts]
     # Of only two replicas, one with a broker_id above 1 copies the master but is never in sync.
     instances = all_instances(hostvars, groups["brokers"])

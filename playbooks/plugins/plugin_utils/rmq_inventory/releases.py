@@ -7,68 +7,84 @@ a cluster by accident. By default, a host that:
     is new in a running cluster ──▶ gets the release that most hosts run
     is new in a new cluster ──────▶ gets the release of the newest bundle
 
-A release is called `<version>-<digest of its bundle>`. The variable `host_now` has what the module
-rmq_host read of a host.
+A release is called `<version>-<digest of its bundle>`. tasks/require_release.yml refuses one before
+`OLDEST_VERSION`. The variable `host_now` has what the module rmq_host read of a host.
 
 Among the `facts` in it, `release` is the host's current release, `previous` the one before, and
 `bundles` the releases whose bundles the host keeps. Those can be copied to a new host. An argument
 `asked` has such results for hosts outside `--limit`, each with the host's name in `left_out`.
 """
 
-import functools
 import os
 import re
 import tarfile
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from ...module_utils import rmq_features
-from .amounts import SETTINGS_FILE
 from .instances import SERVER_GROUPS, Groups, HostVars, hosts_of
-from .messages import playbook_command
-from .shipped_yaml import read_yaml
+from .messages import per_mistake, playbook_command
 
 TaskResult = Mapping[str, Any]
 """What `rmq_host` returned for a host: `facts`, or an error."""
+OLDEST_VERSION = "0.13.0"
+TOO_OLD = (
+    f"These playbooks manage no release before {OLDEST_VERSION}, so nothing was changed. Go through "
+    f"{OLDEST_VERSION}: install broker-trio {OLDEST_VERSION} on the controller, and use its playbooks "
+    "to upgrade to it, or to go back from it"
+)
 
 
-@functools.cache
-def settings_since() -> Mapping[str, Mapping[str, str]]:
-    """By role, the first release of each key or section that not every release has."""
-    found: Mapping[str, Mapping[str, str]] = read_yaml(SETTINGS_FILE)["settings_since"]
-    return found
+def version_of(release: str) -> list[int]:
+    """Return the numbers of a release's version, which sort as releases do. "" has none."""
+    if not release[:1].isdecimal():
+        return []
+    return [int(number) for number in re.findall(r"\d+", release.partition("-")[0])]
 
 
-def lacking_settings(role: str, release: str) -> set[str]:
-    """Return the dotted names of the keys and sections that a release does not know, and refuses.
+def is_older(release: str, other: str) -> bool:
+    """Whether both releases have a version, and the first has the lower one."""
+    version = version_of(release)
+    return bool(version) and version < version_of(other)
 
-    `role` is the kind of server, such as "broker". The release "" stands for these playbooks' own.
+
+def old_release_refusal(
+    hostvars: HostVars, groups: Groups, registered: Sequence[str], wanted: Iterable[str]
+) -> str:
+    """Say why these playbooks cannot manage a release that runs or is `wanted`, or return "".
+
+    `registered` names the variables in which tasks have left results of rmq_host.
     """
-    return {
-        name
-        for name, first in settings_since()[role].items()
-        if rmq_features.is_older(release, first)
-    }
+    found = [
+        (host, f"runs release {release}")
+        for host, read in _list_reads(hostvars, groups, registered)
+        if is_older(release := _running_release(read), OLDEST_VERSION)
+    ]
+    lines = per_mistake(dict.fromkeys(found), groups)
+    lines += [
+        f"this run would install release {release}"
+        for release in dict.fromkeys(wanted)
+        if is_older(release, OLDEST_VERSION)
+    ]
+    return "\n".join([*lines, TOO_OLD]) if lines else ""
 
 
-def backup_release(installed: Iterable[str], running: str = "") -> str:
-    """The release that takes a host's backups: the running one if it can, else the newest, or ""."""
-    versions = {
-        release: rmq_features.version_of(release)
-        for release in (*installed, running)
-        if release[:1].isdecimal() and rmq_features.has_directory_backup(release)
-    }
-    return running if running in versions else max(versions, key=versions.__getitem__, default="")
+def _list_reads(
+    hostvars: HostVars, groups: Groups, registered: Sequence[str]
+) -> Iterator[tuple[str, TaskResult]]:
+    """Yield each result with the host that was read. In a loop, that is the loop's item."""
+    for host in hosts_of(groups):
+        for name in registered:
+            read = hostvars[host].get(name) or {}
+            yield host, read
+            for each in read.get("results", []):
+                yield each[each["ansible_loop_var"]], each
 
 
-def connection_limits(release: str) -> dict[str, Any]:
-    """Return connection limits high enough for many clients behind one address.
-
-    Older releases get none, so that their files stay unchanged.
-    """
-    limits = {"connections_max": 16_384, "connections_per_address_max": 8_192}
-    return {"remoting": limits} if rmq_features.has_room_for_many_connections(release) else {}
+def _running_release(read: TaskResult) -> str:
+    """Like `deployed_release`, but a console, a proxy or a canary counts too."""
+    facts = read.get("facts") or {}
+    return str(facts["release"]) if facts.get("stateless") else deployed_release(read)
 
 
 def newest_bundle(paths: Sequence[str]) -> str:
@@ -76,7 +92,7 @@ def newest_bundle(paths: Sequence[str]) -> str:
 
     def age(path: str) -> tuple[list[int], float]:
         version = re.search(r"broker-trio-([\d.]*\d)", os.path.basename(path))
-        return rmq_features.version_of(version[1] if version else ""), os.path.getmtime(path)
+        return version_of(version[1] if version else ""), os.path.getmtime(path)
 
     return max(paths, key=age, default="")
 
@@ -129,7 +145,7 @@ def releases_to_return_to(hostvars: HostVars, hosts: Sequence[str]) -> list[str]
     if len(running) != 2:
         return candidates
     # After an unfinished rollback each of the two is the previous release of some host.
-    older = [one for one in candidates if any(rmq_features.is_older(one, two) for two in running)]
+    older = [one for one in candidates if any(is_older(one, two) for two in running)]
     return older or candidates
 
 
@@ -185,7 +201,6 @@ def release_plan(
 
 
 def lacks_native(bundle: str) -> bool:
-    """Whether a bundle has a pure-Python wheel of a release that has a compiled module."""
+    """Whether a bundle has a pure-Python wheel of the package, without the compiled module."""
     with tarfile.open(bundle) as tar:
-        wheels = [re.fullmatch(r"broker_trio-(.*)-none-any\.whl", name) for name in tar.getnames()]
-    return any(wheel and rmq_features.has_native_module(wheel[1]) for wheel in wheels)
+        return any(re.fullmatch(r"broker_trio-.*-none-any\.whl", name) for name in tar.getnames())

@@ -7,16 +7,14 @@ The Ansible roles `nameserver` and `broker` write the files. Before that, prefli
                                       └─▶ preflight: the same check on the controller
 
 A *settings tree* is the settings as nested dicts, one for each TOML section. The operator's
-`broker_settings` and `nameserver_settings` override the computed ones. A host may run an older
-`release`, which refuses keys that it does not know, so those are left out; "" stands for these
-playbooks' own release. A broker (`each`) is a dict of instances.py, and `peer` is the other replica
-with its broker name.
+`broker_settings` and `nameserver_settings` override the computed ones. A broker (`each`) is a dict
+of instances.py, and `peer` is the other replica with its broker name.
 """
 
-import json
-import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from typing import Any
+
+import tomli_w
 
 from ...module_utils.rmq_secured import NEXT
 from .balancers import balancer_problems
@@ -30,22 +28,22 @@ from .instances import (
     other_replicas,
 )
 from .placement import retention_settings
-from .releases import connection_limits, lacking_settings
-from .security.modes import KINDS, is_secured, pair_key_path, sections
+from .security.modes import is_secured, pair_key_path, sections
 from .variables import option
 
 Tree = dict[str, Any]
 # Where systemd provides the key that a broker shares with its peer, without accounts and TLS.
 KEY_FILE = "/run/credentials/broker-trio-broker@%s.service/pair-key"
+# High enough for many clients behind one address.
+CONNECTION_LIMITS = {"connections_max": 16_384, "connections_per_address_max": 8_192}
 
 
-def nameserver_toml(hostvars: HostVars, groups: Groups, host: str, release: str = "") -> str:
-    """The settings of a nameserver as TOML, without those that its release lacks."""
-    tree = nameserver_tree(hostvars, groups, host, release)
-    return to_toml(for_release(tree, "nameserver", release)[0])
+def nameserver_toml(hostvars: HostVars, groups: Groups, host: str) -> str:
+    """The settings of a nameserver as TOML."""
+    return to_toml(nameserver_tree(hostvars, groups, host))
 
 
-def nameserver_tree(hostvars: HostVars, groups: Groups, host: str, release: str) -> Tree:
+def nameserver_tree(hostvars: HostVars, groups: Groups, host: str) -> Tree:
     """The settings that the inventory gives a nameserver."""
     variables = hostvars[host]
     mine = nameserver_of(hostvars[host])
@@ -60,18 +58,15 @@ def nameserver_tree(hostvars: HostVars, groups: Groups, host: str, release: str)
         "http": {"address": mine["http"]},
         # The other nameservers, which also keep a record of each broker's current master.
         "witness": {"others": [each for each in everybody if each != mine["address"]]},
-        **connection_limits(release),
+        "remoting": CONNECTION_LIMITS,
         **sections(hostvars, groups, host),
     }
     return merged(tree, option(variables, "nameserver_settings"))
 
 
-def broker_toml(
-    hostvars: HostVars, groups: Groups, host: str, each: Instance, release: str = ""
-) -> str:
-    """The settings of one broker of a host as TOML, without those that its release lacks."""
-    tree = merged(connection_limits(release), broker_tree(hostvars, groups, host, each))
-    return to_toml(for_release(tree, "broker", release)[0])
+def broker_toml(hostvars: HostVars, groups: Groups, host: str, each: Instance) -> str:
+    """The settings of one broker of a host as TOML."""
+    return to_toml(broker_tree(hostvars, groups, host, each))
 
 
 def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -> Tree:
@@ -97,6 +92,7 @@ def broker_tree(hostvars: HostVars, groups: Groups, host: str, each: Instance) -
             "when_disk_full": option(variables, "broker_disk_full"),
         },
         "http": {"address": each["http"]},
+        "remoting": CONNECTION_LIMITS,
         **sections(hostvars, groups, host),
     }
     if peers:
@@ -140,48 +136,6 @@ def peer_addresses(hostvars: HostVars, groups: Groups, host: str, each: Instance
     return [section["peer"], *section.get("others", [])] if "peer" in section else []
 
 
-def for_release(tree: Tree, role: str, release: str) -> tuple[Tree, list[str]]:
-    """Return the settings that a release knows, and the dotted names of those left out.
-
-    Accounts or TLS that are switched on are never left out. An old release then refuses the file,
-    instead of running without them.
-    """
-    lacking = lacking_settings(role, release)
-    left_out = list[str]()
-    security = lacking.intersection(KINDS, tree)
-    lacking -= {kind for kind in security if tree[kind].get("mode", "disabled") != "disabled"}
-
-    def kept(table: Mapping[str, Any], path: str) -> Tree:
-        left_out.extend(path + key for key in table if path + key in lacking)
-        return {
-            key: kept(value, f"{path}{key}.") if isinstance(value, Mapping) else value
-            for key, value in table.items()
-            if path + key not in lacking
-        }
-
-    return kept(tree, ""), left_out
-
-
-def omitted_settings_note(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> str:
-    """Which settings of the inventory the hosts' `release_wanted` lacks; "" if there is none."""
-    names: dict[str, set[str]] = {}
-    for host in hosts:
-        release = hostvars[host]["release_wanted"]
-        trees = []
-        if host in groups.get("nameservers", []) and lacking_settings("nameserver", release):
-            trees += [("nameserver", nameserver_tree(hostvars, groups, host, release))]
-        if host in groups.get("brokers", []) and lacking_settings("broker", release):
-            mine = instances_of(hostvars[host])
-            trees += [("broker", broker_tree(hostvars, groups, host, each)) for each in mine]
-        for role, tree in trees:
-            names.setdefault(release, set()).update(for_release(tree, role, release)[1])
-    return "; ".join(
-        f"release {release} lacks these settings, so its files omit them: {', '.join(sorted(found))}"
-        for release, found in names.items()
-        if found
-    )
-
-
 def merged(tree: Mapping[str, Any], more: Mapping[str, Any]) -> Tree:
     """Both trees in one; where they differ, `more` wins."""
     found = dict(tree)
@@ -191,31 +145,23 @@ def merged(tree: Mapping[str, Any], more: Mapping[str, Any]) -> Tree:
     return found
 
 
-def to_toml(tree: Mapping[str, Any], title: str = "") -> str:
-    """Nested settings as TOML: values first, then sections by name."""
-    lines = [
-        f"{_format_key(k)} = {_value(v)}" for k, v in tree.items() if not isinstance(v, Mapping)
-    ]
-    for key, table in sorted((k, v) for k, v in tree.items() if isinstance(v, Mapping)):
-        name = f"{title}.{_format_key(key)}" if title else _format_key(key)
-        lines += ["", f"[{name}]", to_toml(table, name).rstrip("\n")]
-    return "\n".join(lines) + "\n"
+def to_toml(tree: Mapping[str, Any]) -> str:
+    """Nested settings as TOML."""
+    return tomli_w.dumps(_convert_for_toml(tree))
 
 
-def _format_key(key: str) -> str:
-    return key if re.fullmatch(r"[A-Za-z0-9_-]+", key) else _quote_text(key)
+def _convert_for_toml(value: Any) -> Any:
+    """Sort the sections, so that their order restarts no server, and make text of other types.
 
-
-def _value(value: Any) -> str:
+    An inventory can have values that TOML lacks, such as null. The server's check then names them.
+    """
+    if isinstance(value, Mapping):
+        sections = sorted(key for key in value if isinstance(value[key], Mapping))
+        keys = [*(key for key in value if key not in sections), *sections]
+        return {key: _convert_for_toml(value[key]) for key in keys}
     if isinstance(value, (list, tuple)):
-        return f"[{', '.join(map(_value, value))}]"
-    return json.dumps(value) if isinstance(value, (bool, int, float)) else _quote_text(str(value))
-
-
-def _quote_text(text: str) -> str:
-    """A string as in JSON, but for characters beyond 16 bits: TOML has no surrogate pairs."""
-    parts = (f"\\U{ord(c):08x}" if ord(c) > 0xFFFF else json.dumps(c)[1:-1] for c in text)
-    return f'"{"".join(parts)}"'
+        return [_convert_for_toml(each) for each in value]
+    return value if isinstance(value, (bool, int, float)) else str(value)
 
 
 def refused_settings(hostvars: HostVars, groups: Groups, host: str) -> Iterator[str]:

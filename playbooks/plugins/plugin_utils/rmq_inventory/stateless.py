@@ -8,7 +8,7 @@ Ansible roles of the three call these filters to write their settings, the role 
 the targets, and preflight.yml reports `stateless_problems`.
 
 The variable `host_now` has the facts that were read of a host. Among them, `stateless` lists the
-kinds that are installed there. `release_wanted` is the release that a host is to get.
+kinds that are installed there.
 """
 
 import re
@@ -19,7 +19,6 @@ from urllib.parse import urlsplit
 from broker_trio.model.parse.addresses import join_address
 from broker_trio.proxy.config import WORKERS_MAX
 
-from ...module_utils.rmq_features import has_console_and_proxy
 from ...module_utils.rmq_secured import known_as
 from .canary import canary_auth_section
 from .instances import (
@@ -35,7 +34,6 @@ from .instances import (
     proxy_hosts,
 )
 from .messages import per_mistake, playbook_command
-from .releases import deployed_release
 from .security.changes import scrape_labels
 from .security.modes import KINDS, sections, security_mode
 from .servers import merged, to_toml
@@ -162,17 +160,8 @@ def _names_of_proxies(hostvars: HostVars, groups: Groups) -> dict[str, str]:
     }
 
 
-def releases_of_nameservers(hostvars: HostVars, groups: Groups) -> list[str]:
-    nameservers = [hostvars[host] for host in groups["nameservers"]]
-    return [
-        one.get("release_wanted") or deployed_release(one.get("host_now")) for one in nameservers
-    ]
-
-
 def proxy_targets(hostvars: HostVars, groups: Groups) -> list[dict[str, Any]]:
-    """Prometheus' targets. A cluster whose release has no proxy has none."""
-    if not all(map(has_console_and_proxy, releases_of_nameservers(hostvars, groups))):
-        return []
+    """Return Prometheus' scrape targets for the proxies."""
     return [describe_target(hostvars, host, "proxy") for host in proxy_hosts(groups)]
 
 
@@ -191,14 +180,12 @@ def describe_target(hostvars: HostVars, host: str, kind: str) -> dict[str, Any]:
 
 
 def proxies_to_remove(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> list[str]:
-    """The hosts that have a proxy, although the inventory or their `release_wanted` has none."""
+    """The hosts that have a proxy, although the inventory gives them none."""
     return [
         host
         for host in hosts
         if "proxy" in facts_of(hostvars, host).get("stateless", [])
-        and not (
-            host in proxy_hosts(groups) and has_console_and_proxy(hostvars[host]["release_wanted"])
-        )
+        and host not in proxy_hosts(groups)
     ]
 
 

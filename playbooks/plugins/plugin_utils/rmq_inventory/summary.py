@@ -16,7 +16,6 @@ from broker_trio.model.parse.addresses import join_address
 from broker_trio.ops.runbooks import SYMPTOMS
 from broker_trio.ops.security.vault_files import hidden_from_git, unencrypted
 
-from ...module_utils.rmq_features import has_bucket_backup, has_canary, has_console_and_proxy
 from .bucket import backup_warnings, list_bucket_failures
 from .canary_placement import find_canary_obstacle
 from .deletions import list_deletion_choices
@@ -40,7 +39,6 @@ from .security.files import tls_paths
 from .security.modes import is_closed
 from .servers import broker_tree
 from .stateless import console_url, stateless_service
-from .topics import topic_warnings
 from .variables import Variables, option
 from .zones import zone_warnings
 
@@ -56,13 +54,12 @@ def deployment_summary(hostvars: HostVars, groups: Groups, release: str) -> list
     """The lines that end site.yml."""
     variables = hostvars[groups["nameservers"][0]]
     lines = [f"{option(variables, 'cluster_name')} runs release {release}"]
-    lines += [f"  {name:<12}{text}" for name, text in _list_addresses(hostvars, groups, release)]
+    lines += [f"  {name:<12}{text}" for name, text in _list_addresses(hostvars, groups)]
     lines += [f"  {name:<12}{text}" for name, text in list_deletion_choices(hostvars, groups)]
-    lines += [f"warning: {text}" for text in topic_warnings(variables)]
     lines += [f"warning: {text}" for text in _list_paused_groups(hostvars, groups)]
     lines += [f"warning: {text}" for text in zone_warnings(hostvars, groups)]
     lines += [f"warning: {text}" for text in backup_warnings(hostvars, groups)]
-    gaps = [*_list_failures(hostvars, groups), *_list_gaps(hostvars, groups, release)]
+    gaps = [*_list_failures(hostvars, groups), *_list_gaps(hostvars, groups)]
     lines.append("still missing for production:" if gaps else "nothing is missing for production")
     for gap, remedy in gaps:
         lines += [f"  {gap}", f"    {remedy}".replace("INVENTORY", _inventory_of(variables))]
@@ -93,18 +90,18 @@ def _inventory_of(variables: Variables) -> str:
     return shlex.quote(str(directory))
 
 
-def _list_addresses(hostvars: HostVars, groups: Groups, release: str) -> Iterator[tuple[str, str]]:
+def _list_addresses(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, str]]:
     """Yield (label, address) for everything that clients and operators connect to."""
     variables = hostvars[groups["nameservers"][0]]
     yield "clients", ";".join(nameservers_of(hostvars, groups["nameservers"]))
-    if has_console_and_proxy(release) and proxy_hosts(groups):
+    if proxy_hosts(groups):
         proxies = [
             stateless_service(hostvars[host], "proxy")["address"] for host in proxy_hosts(groups)
         ]
         yield "gRPC", ";".join(proxies)
     if trust := tls_paths(variables).get("trust"):
         yield "CA", trust
-    for host in groups.get("consoles", []) if has_console_and_proxy(release) else []:
+    for host in groups.get("consoles", []):
         yield "console", console_url(hostvars[host])
     if url := option(variables, "grafana_url"):
         yield "Grafana", url.rpartition("@")[2]  # without a password
@@ -114,9 +111,7 @@ def _list_addresses(hostvars: HostVars, groups: Groups, release: str) -> Iterato
             yield "Grafana", _url_of(monitor, "grafana_port")
         yield "Prometheus", _url_of(monitor, "prometheus_port")
     symptoms = f"broker-trio runbook {SYMPTOMS}"
-    if has_console_and_proxy(release) and (
-        base_url := runbooks_url(hostvars, groups, groups["nameservers"][0])
-    ):
+    if base_url := runbooks_url(hostvars, groups, groups["nameservers"][0]):
         symptoms += f", or {base_url}{SYMPTOMS}"
     yield "in trouble", symptoms
 
@@ -211,14 +206,13 @@ def _list_canary_gaps(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str,
         )
 
 
-def _list_gaps(hostvars: HostVars, groups: Groups, release: str) -> Iterator[tuple[str, str]]:
+def _list_gaps(hostvars: HostVars, groups: Groups) -> Iterator[tuple[str, str]]:
     """What a cluster for production should have, each with its command."""
     variables = hostvars[groups["nameservers"][0]]
     site = playbook_command("site")
     yield from _list_pair_gaps(hostvars, groups)
     yield from _list_monitoring_gaps(hostvars, groups)
-    if has_canary(release):
-        yield from _list_canary_gaps(hostvars, groups)
+    yield from _list_canary_gaps(hostvars, groups)
     if not is_closed(variables):
         yield "clients need no account or no TLS", "follow docs/operating/security.md"
     if directory := variables.get("inventory_dir"):
@@ -228,8 +222,7 @@ def _list_gaps(hostvars: HostVars, groups: Groups, release: str) -> Iterator[tup
             yield "git ignores the encrypted secrets", "broker-trio secure INVENTORY"
     brokers = all_instances(hostvars, groups["brokers"])
     saved = {e["name"] for e in brokers if option(hostvars[e["host"]], "broker_backup_schedule")}
-    if has_bucket_backup(release):
-        saved |= {e["name"] for e in brokers if option(hostvars[e["host"]], "broker_backup_bucket")}
+    saved |= {e["name"] for e in brokers if option(hostvars[e["host"]], "broker_backup_bucket")}
     if unsaved := sorted({each["name"] for each in brokers} - saved):
         yield (
             f"no backup is scheduled for {', '.join(unsaved)}",

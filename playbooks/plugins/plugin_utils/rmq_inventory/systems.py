@@ -25,7 +25,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from ...module_utils.rmq_features import has_bundle_for_many_pythons
 from .instances import (
     WITH_RELEASE,
     Facts,
@@ -218,7 +217,7 @@ def extension_options(variables: Variables, release: str) -> list[str]:
     """
     system = system_of(variables)
     serves = variables["host_now"]["facts"].get("serves", {}).get(release)
-    if not serves or not has_bundle_for_many_pythons(release):
+    if not serves:
         return []
     if numbers_of(system["python_version"]) <= numbers_of(serves["pythons"][-1]):
         return []

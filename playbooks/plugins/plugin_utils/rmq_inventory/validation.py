@@ -19,9 +19,7 @@ from typing import Any, cast
 
 from jinja2.exceptions import UndefinedError
 
-from broker_trio.model.parse.times import describe_ambiguity
-
-from .amounts import list_ambiguous, list_unreadable
+from .amounts import list_unreadable
 from .firewall import client_networks, operator_networks
 from .instances import (
     OF_INSTANCES,
@@ -34,7 +32,7 @@ from .instances import (
     hosts_of,
     proxy_hosts,
 )
-from .messages import Found, per_mistake
+from .messages import Found
 from .security.modes import advise_on_missing, is_secured, may_listen, refused_accounts
 from .servers import refused_settings
 from .systems import hosts_with_release
@@ -44,7 +42,6 @@ from .variables import (
     SETTINGS,
     Variables,
     option,
-    read_tree,
     role_specs,
     specs,
 )
@@ -208,24 +205,6 @@ def unknown_keys(found: Known, known: Known, where: str, path: str = "") -> list
 def _list_settings_variables(host: str, groups: Groups) -> list[str]:
     roles = roles_of(host, groups)
     return [name for name in SETTINGS if name.removesuffix("_settings") in roles]
-
-
-def ambiguity_warnings(hostvars: HostVars, groups: Groups) -> list[str]:
-    """Warnings of settings such as `1M`, which is read as one minute."""
-    found = [
-        (host, text)
-        for host in hosts_of(groups)
-        for name in _list_settings_variables(host, groups)
-        if name in hostvars[host]
-        for text in list_ambiguous(read_tree(hostvars[host][name]), name)
-    ]
-    found += [
-        (host, f"broker_retention: {text}")
-        for host in groups.get("brokers", [])
-        for each in (hostvars[host], *declared_of(hostvars[host]))
-        if (text := describe_ambiguity(each.get("broker_retention")))
-    ]
-    return per_mistake(list(dict.fromkeys(found)), groups)
 
 
 def mistakes(hostvars: HostVars, groups: Groups, known: Known) -> list[Found]:

@@ -20,7 +20,6 @@ from pathlib import Path
 from typing import Any
 
 from broker_trio.model.parse.numbers import read_integer
-from broker_trio.model.parse.times import refuse_ambiguity
 from broker_trio.model.parse.words import read_boolean, read_list
 from broker_trio.model.settings.placement import read_retention
 
@@ -136,7 +135,6 @@ def option_value(value: Any, name: str) -> Any:
             return read_trees(value)
         # These are numbers of hours or days, which may be written with a unit.
         if name in OF_ROLES:
-            refuse_ambiguity(value)
             return OF_ROLES[name].read_whole(value)
         found = READERS[spec["type"]](value)
         if name == "broker_retention":  # It is only checked here, and returned as written.

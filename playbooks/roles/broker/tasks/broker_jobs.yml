@@ -33,12 +33,7 @@
   failed_when: false # the summary has the cause, and a broker must start without its bucket
   when:
     - broker_jobs | select('match', 'ship@') | list | length > 0
-    - backup_release == wanted_release # an older release lacks the command
     - not ansible_check_mode
-
-- name: Give an older release the commands for scheduled backups
-  ansible.builtin.include_role: {name: broker_trio.cluster.common, tasks_from: backup_release.yml, apply: {tags: [always]}}
-  when: broker_jobs | select('match', 'backup@') | list | length > 0 and not backup_release
 
 - name: Schedule the backups
   broker_trio.cluster.rmq_files:
@@ -62,14 +57,6 @@
   loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
   vars: {broker_job: "backup@{{ broker_each.instance }}"}
   when: broker_job in broker_jobs
-
-- name: Remove the program that took scheduled backups up to 0.10.0
-  broker_trio.cluster.rmq_gone:
-    paths: "{{ ['/etc/broker-trio/backup/'] | product(old_modules, ['.py']) | map('join') + old_jobs }}"
-  vars:
-    old_modules: [__main__, rmq_cli, rmq_copy, rmq_copying, rmq_pairs, rmq_saved, rmq_store_writer]
-    old_jobs: "{{ ['/etc/broker-trio/jobs/'] | product(host_now.facts.jobs | select('match', 'backup@')) | map('join') }}"
-  when: old_jobs | length > 0
 
 - name: Schedule the restore drills
   broker_trio.cluster.rmq_files:

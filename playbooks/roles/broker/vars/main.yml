@@ -23,6 +23,6 @@ broker_live: >- # the instances whose settings file needs no restart
   {{ broker_compared.results | default([]) | selectattr('is_live') | map(attribute='broker_each.instance') | list }}
 broker_slice: /etc/systemd/system/broker_trio.slice
 broker_slice_text: "{{ lookup('ansible.builtin.template', 'broker_trio.slice.j2') }}"
-broker_jobs: "{{ hostvars | broker_trio.cluster.jobs_of(groups, inventory_hostname, wanted_release) }}"
+broker_jobs: "{{ hostvars | broker_trio.cluster.jobs_of(groups, inventory_hostname) }}"
 broker_job_file: "/etc/broker-trio/jobs/{{ broker_job }}"
 broker_job_unit: "/etc/systemd/system/broker-trio-{{ broker_job }}"

@@ -29,7 +29,6 @@ from typing import Any
 from broker_trio.model.addresses import host_of
 from broker_trio.model.names import CANARY_ACCOUNT
 
-from ....module_utils.rmq_features import has_accounts
 from ....module_utils.rmq_secured import known_as
 from ..firewall import network_of, peers_of
 from ..instances import (
@@ -45,7 +44,6 @@ from ..instances import (
     proxy_hosts,
 )
 from ..messages import per_mistake, playbook_command
-from ..releases import deployed_release
 from ..variables import Variables, option
 from .files import on_host
 from .modes import KINDS, is_closed, is_secured, security_mode
@@ -90,22 +88,14 @@ def security_mode_steps(hostvars: HostVars, hosts: Sequence[str]) -> dict[str, s
     return found
 
 
-def security_change_problems(
-    hostvars: HostVars, groups: Groups, hosts: Sequence[str], release: str
-) -> list[str]:
+def security_change_problems(hostvars: HostVars, groups: Groups, hosts: Sequence[str]) -> list[str]:
     """Why the hosts cannot get the inventory's modes, secrets and certificates in this run."""
-    found = [(host, text) for host in hosts for text in _problems(hostvars[host], release)]
+    found = [(host, text) for host in hosts for text in _problems(hostvars[host])]
     return per_mistake(found, groups)
 
 
-def _problems(variables: Variables, release: str) -> Iterator[str]:
+def _problems(variables: Variables) -> Iterator[str]:
     yield from variables.get("host_tls_problems", [])
-    for old in dict.fromkeys([release, deployed_release(variables.get("host_now"))]):
-        if is_secured(variables) and not has_accounts(old):
-            yield (
-                f"release {old} has no accounts and no TLS: set allow_insecure_listen: true, and "
-                "auth_mode and tls_mode to disabled, as long as a host runs it or is to get it"
-            )
     for name, server in running(variables).items():
         for kind in KINDS:
             now = server[kind]

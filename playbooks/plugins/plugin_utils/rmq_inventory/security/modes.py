@@ -71,7 +71,7 @@ def may_listen(variables: Variables) -> bool:
 def pair_key_path(variables: Variables, instance: str) -> str:
     """Return the file of the key that the broker `instance` shares with its master or slave.
 
-    An open cluster keeps it where releases without TLS expect it.
+    In an open cluster, systemd passes it to the broker as a credential.
     """
     return f"{SECRETS if is_secured(variables) else CREDENTIALS}/{instance}{PAIR_KEY}"
 
@@ -96,7 +96,7 @@ def advise_on_missing(variables: Variables, kind: str) -> str:
 def sections(hostvars: HostVars, groups: Groups, host: str) -> dict[str, Any]:
     """Return `[auth]` and `[tls]` for a host's servers.
 
-    A disabled section is left out, because older releases refuse these sections.
+    A disabled section is left out.
     """
     variables = hostvars[host]
     found = dict[str, Any]()

@@ -101,21 +101,6 @@ def test_the_inventory_can_say_yes_to_a_loss() -> None:
         assert words in played.asked
 
 
-def test_a_release_without_a_loss_check_is_asked_as_it_understands() -> None:
-    """Hosts may run an older release than the playbooks: a dry run shows less, a run works."""
-    words = "topic change orders --queues 4 --perm rw"
-    unknown = {
-        f"{words} {option}": (2, "", f"Error: No such option '{option}'.")
-        for option in ("--yes", "--dry-run")
-    }
-    for check, asked in ((True, f"{words} --dry-run"), (False, words)):
-        params = {**TOPIC, "even_with_messages": not check, "state": "present"}
-        responses = {**topic_at(8), **unknown, "cluster list": (0, '{"brokers": []}', "")}
-        played = Played(responses, **params, check_mode=check)
-        assert run("rmq_topic", played)["changed"]
-        assert played.asked[-1] == asked
-
-
 def test_brokers_that_the_run_adds_count_in_check_mode_only() -> None:
     """They are not there yet; a run asks those that are."""
     for check in (True, False):

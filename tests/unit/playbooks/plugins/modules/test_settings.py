@@ -4,9 +4,6 @@ import json
 
 import pytest
 
-from broker_trio.model.codes import ResponseCode
-from tests.unit.cli.commands import Run
-from tests.unit.client.fake_net import FakeStream, no
 from tests.unit.playbooks.modules import Played, run
 
 ADDRESS = "10.0.0.5:10911"
@@ -85,7 +82,7 @@ def test_loss_that_came_after_the_comparison_stops_the_reload():
     assert f"the settings were not applied: {LOSS}" in run("rmq_settings", host)["msg"]
 
 
-@pytest.mark.parametrize("response", [None, (2, "", "No such option"), (4, "", "error: silent")])
+@pytest.mark.parametrize("response", [None, (4, "", "error: silent")])
 def test_guard_reports_both_files_of_a_broker_that_cannot_count(tmp_path, response):
     path = tmp_path / "broker.toml"
     path.write_text('[auth]\nx = "secret"\n\n[store]\nretention_hours = 96\n\n[tls]\ny = 1\n')
@@ -104,21 +101,10 @@ def test_what_the_broker_refuses_is_never_accepted():
     assert "a topic is kept for longer" in run("rmq_settings", host)["msg"]
 
 
-@pytest.mark.parametrize("response", [(2, "", "No such option"), (4, "", "error: no response")])
-def test_an_old_or_silent_broker_is_left_to_a_restart(response):
-    assert run("rmq_settings", comparing(response)) == {"changes": [], "is_live": False}
-
-
-def test_upgrade_warns_of_a_silent_broker_but_not_of_an_old_one():
-    async def connect(_address):
-        return FakeStream(lambda _command: no(ResponseCode.REQUEST_CODE_NOT_SUPPORTED))
-
-    printed = Run(connect)(*COMPARE.split(), "--timeout", "60", "--json", stdin="", code=1)
-    old = comparing((printed.exit_code, printed.stdout, printed.stderr))
-    silent = comparing((4, "", "error: no response"))
-    for host in (old, silent):
-        assert run("rmq_settings", host)["changes"] == []
-    assert (hasattr(old, "warned"), hasattr(silent, "warned")) == (False, True)
+def test_a_silent_broker_is_left_to_a_restart_with_a_warning():
+    host = comparing((4, "", "error: no response"))
+    assert run("rmq_settings", host) == {"changes": [], "is_live": False}
+    assert "were not compared: no response" in host.warned[0]
 
 
 def test_drift_does_not_call_a_silent_broker_the_same():
@@ -142,10 +128,3 @@ def test_check_mode_shows_the_values_and_reloads_nothing():
 def test_guard_does_not_blame_a_live_change_whose_undoing_deletes_nothing():
     refusal = run("rmq_settings", comparing(previewed(LOSS)))["msg"]
     assert ("Let the groups catch up" in refusal, "undoes" in refusal) == (True, False)
-
-
-def test_guard_stops_a_loss_that_release_0_12_counts_but_does_not_list():
-    code, output, errors = previewed()
-    counted = json.dumps({**json.loads(output), "unread": 7})
-    result = run("rmq_settings", comparing((code, counted, errors)))
-    assert "would delete 7 unread messages" in result["msg"]

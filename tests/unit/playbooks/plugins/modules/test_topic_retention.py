@@ -7,7 +7,7 @@ import pytest
 
 from tests.unit.cli.live import Live
 from tests.unit.cli.retentions import list_perms, live_with_retentions
-from tests.unit.playbooks.modules import OnCluster, Played, run
+from tests.unit.playbooks.modules import OnCluster, run
 
 MONTH = {"retention_hours": 720, "excluded": ["broker-a", "broker-c"]}
 PLAIN = {"excluded": ["broker-b", "broker-c"]}
@@ -64,16 +64,3 @@ def test_pair_is_not_empty_before_a_retention_has_passed(cluster: Live) -> None:
     assert round(held["promised_s"] / 86_400) == 100
     abandoned = run("rmq_holdings", OnCluster(cluster, broker_name="broker-c", abandon=["ledger"]))
     assert (abandoned["reasons"], abandoned["promised_s"]) == ([], 0)
-
-
-def test_release_without_the_option_gets_the_attribute_and_a_warning() -> None:
-    create = "topic create audit --queues 8 --perm rw --broker broker-b"
-    masters = '{"brokers": [{"broker": "broker-a", "role": "master"}, %s]}'
-    responses = {
-        "cluster list": (0, masters % '{"broker": "broker-b", "role": "master"}', ""),
-        f"{create} --retention 720h": (2, "", "Error: No such option '--retention'."),
-    }
-    played = Played(responses, name="audit", **MONTH)
-    assert run("rmq_topic", played)["changed"]
-    assert played.asked[-1] == f"{create} --attributes +reserve.time=720"
-    assert "this release does not check" in played.warned[0]

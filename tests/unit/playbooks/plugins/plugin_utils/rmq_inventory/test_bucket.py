@@ -39,10 +39,9 @@ def test_mistakes_repeat_no_secret():
     assert "hunter2" not in texts
 
 
-@pytest.mark.parametrize(("release", "jobs"), [("0.9.0-ab", []), ("0.10.0-ab", ["ship@a-1"])])
-def test_only_a_release_with_the_command_ships(release, jobs):
+def test_broker_with_a_bucket_ships():
     hosts = {"a0": make_host() | {"inventory_hostname": "a0", "ansible_host": "10.0.0.1"}}
-    assert jobs == filters().jobs_of(hosts, GROUPS, "a0", release)
+    assert filters().jobs_of(hosts, GROUPS, "a0") == ["ship@a-1"]
 
 
 def test_recovery_resumes_its_own_stores_and_replaces_none():
@@ -99,7 +98,7 @@ def test_limit_for_the_other_kind_of_backups_gets_a_warning(variables, expected)
     hostvars, groups = pair_of(0, 1)
     for host in groups["brokers"]:
         hostvars[host] |= {f"broker_backup_{name}": value for name, value in variables.items()}
-    summary = filters().deployment_summary(hostvars, groups, "0.11.0-0a")
+    summary = filters().deployment_summary(hostvars, groups, "0.13.0-0a")
     for lines in (filters().preflight_notes(hostvars, groups), summary):
         warnings = [line for line in lines if "broker_backup_keep" in line]
         for text, warning in zip(expected, warnings, strict=True):
@@ -115,7 +114,7 @@ def test_summary_has_the_cause_of_a_failed_check_once(tmp_path):
         for host in groups["brokers"]:
             done = invoke("backup", "check", "--backups", str(path))
             hostvars[host]["broker_bucket_checked"] = {"rc": done.exit_code, "stderr": done.stderr}
-    summary = filters().deployment_summary(hostvars, groups, "0.11.0-0a")
+    summary = filters().deployment_summary(hostvars, groups, "0.13.0-0a")
     (line,) = [line for line in summary if "NoSuchBucket" in line]
     assert line.startswith("  the bucket fails its check on a0, a1: http")
     assert summary[summary.index(line) + 1].startswith("    create the bucket")

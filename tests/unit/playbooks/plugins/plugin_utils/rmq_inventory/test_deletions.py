@@ -44,7 +44,7 @@ def test_summary_names_what_happens_to_unread_messages(variables, full_disk):
     hostvars, groups = pair_of(0, 1)
     for own in hostvars.values():
         own.update(variables)
-    summary = "\n".join(f.deployment_summary(hostvars, groups, "0.11.0-0a"))
+    summary = "\n".join(f.deployment_summary(hostvars, groups, "0.13.0-0a"))
     assert f"  unread      a full disk {full_disk}\n" in summary
 
 

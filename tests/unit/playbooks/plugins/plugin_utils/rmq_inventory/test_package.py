@@ -71,6 +71,6 @@ def test_copied_playbooks_report_the_missing_package(copied: Path, tmp_path: Pat
     assert f"broker-trio {__version__}, and Ansible's Python has none" in found(copied)
     old = tmp_path / "old/broker_trio"
     old.mkdir(parents=True)
-    (old / "__init__.py").write_text('__version__ = "0.9.0"')
-    assert f"{old} has version 0.9.0" in found(copied, old.parent)
+    (old / "__init__.py").write_text('__version__ = "0.13.0"')
+    assert f"{old} has version 0.13.0" in found(copied, old.parent)
     assert found(PLAYBOOKS, old.parent) == str(ROOT / PARSE / "__init__.py")

@@ -1,6 +1,5 @@
 """Pairs get their retention from the inventory, and its topics get the pairs that fit."""
 
-import json
 import tomllib
 from typing import Any
 
@@ -30,9 +29,9 @@ def with_archive(**more: Any) -> Found:
     return cluster(**hosts)
 
 
-def read_files(found: Found, release: str = "") -> list[dict[str, Any]]:
+def read_files(found: Found) -> list[dict[str, Any]]:
     brokers = f.instances_of(found[0]["a0"])
-    return [tomllib.loads(f.broker_toml(*found, "a0", each, release)) for each in brokers]
+    return [tomllib.loads(f.broker_toml(*found, "a0", each)) for each in brokers]
 
 
 def test_pairs_of_one_host_differ_in_retention() -> None:
@@ -41,8 +40,6 @@ def test_pairs_of_one_host_differ_in_retention() -> None:
     assert (plain["store"]["retention_hours"], "topics" in plain) == (24, False)
     assert (archive["store"]["retention_hours"], archive["topics"]) == (720, {"reserved": True})
     assert f.cluster_problems(*found) == []
-    older = read_files(found, "0.10.0-0a")[1]
-    assert (older["store"]["retention_hours"], older["topics"]) == (720, {})
 
 
 def test_topics_stay_off_the_pairs_that_do_not_fit() -> None:
@@ -88,52 +85,6 @@ def test_topic_that_cannot_be_placed_is_named(topic: Any, variables: Any, proble
     found = "".join(f.placement_problems(hostvars, groups))
     assert found.startswith(problem)
     assert bool(found) == bool(problem)
-
-
-def listing(*topics: str) -> dict[str, Any]:
-    return {"rc": 0, "stdout": json.dumps({"topics": topics})}
-
-
-def test_inventory_of_0_10_only_draws_a_warning_for_a_topic_that_exists() -> None:
-    found = pair_of(0, 1)
-    found[0]["ns1"]["topics"] = AUDIT
-    ignored = f.ignored_retentions(*found, listing("audit", "orders"))
-    assert ignored == ["audit"]
-    assert f.placement_problems(*found, ignored) == []
-    (warning,) = f.ignored_retention_warnings(*found, ignored)
-    assert "the retention of audit is not kept" in warning
-    assert f.placement_problems(*found)[0] in warning
-
-
-def test_new_topic_is_never_created_without_its_retention() -> None:
-    found = pair_of(0, 1)
-    found[0]["ns1"]["topics"] = [*AUDIT, {"name": "new", "retention": "9d"}]
-    ignored = f.ignored_retentions(*found, listing("audit"))
-    (problem,) = f.placement_problems(*found, ignored)
-    assert problem.startswith("topic new needs a retention of 9d")
-
-
-def test_retention_is_not_ignored_in_an_inventory_that_knows_placement() -> None:
-    found = pair_of(0, 1)
-    found[0]["ns1"]["topics"] = AUDIT
-    for host in found[1]["brokers"]:
-        found[0][host]["broker_retention"] = "7d"
-    assert f.ignored_retentions(*found, listing("audit"), if_unknown=True) == []
-
-
-@pytest.mark.parametrize("listed", [{"rc": 2}, {"rc": 1, "stdout": ""}])
-def test_cluster_that_is_down_can_be_repaired_with_an_old_inventory(listed: Any) -> None:
-    found = pair_of(0, 1)
-    found[0]["ns1"]["topics"] = AUDIT
-    assert f.ignored_retentions(*found, listed) == []
-    assert f.ignored_retentions(*found, listed, if_unknown=True) == ["audit"]
-
-
-def test_retention_that_is_only_a_note_is_ignored_with_a_warning() -> None:
-    topics = [{"name": "t", "retention": "ask finance"}]
-    assert f.normalized_entries(topics, "topics") == [{"name": "t"}]
-    (warning,) = f.unknown_key_warnings(topics, "topics")
-    assert warning.startswith("topics: retention of 't' is ignored: 'ask finance' is not a")
 
 
 @pytest.mark.parametrize(

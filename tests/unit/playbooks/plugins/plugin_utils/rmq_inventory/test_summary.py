@@ -7,7 +7,7 @@ from tests.unit.playbooks.playbooks import filters
 
 f = filters()
 
-RELEASE = "0.10.0-0a"
+RELEASE = "0.13.0-0a"
 HOOK = {"webhook_configs": [{"url": "http://127.0.0.1:9/"}]}
 
 
@@ -55,7 +55,7 @@ def test_summary_leads_to_the_page_of_symptoms_also_without_a_console():
         "in trouble  broker-trio runbook Symptoms"
     ]
     groups["consoles"] = ["ns1"]
-    text = "\n".join(f.deployment_summary(hostvars, groups, "0.12.0-0a"))
+    text = "\n".join(f.deployment_summary(hostvars, groups, "0.13.0-0a"))
     assert ":9880/runbooks/Symptoms\n" in text
 
 

@@ -8,30 +8,28 @@ import pytest
 from tests.unit.playbooks.inventories import pair_of
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, inventory_module, page_of
 from tests.unit.playbooks.secured_fleet import Running
+from tests.unit.playbooks.tasks import find_task
 
 f = filters()
 GROUPS = "groups_of_consumers"
 
 
-def test_preflight_and_summary_name_the_nearest_key() -> None:
+def test_preflight_refuses_unknown_keys_and_names_the_nearest() -> None:
     hostvars, groups = pair_of(0, 1)
     hostvars["ns1"] |= {
-        "topics": [{"name": "chats", "queue": 16, "lite": True, "lite_expiration": "12h"}],
-        GROUPS: [{"name": "bots", "lite_parent": "chats", "mode": "wildcard", "retry": 3}],
+        "topics": [{"name": "chats", "queue": 16}, {"name": "audit", "retension": "30d"}],
+        GROUPS: [{"name": "bots", "lite_parent": "chats", "mode": "wildcard"}],
     }
-    summary = f.deployment_summary(hostvars, groups, "0.10.0-0a")
-    for lines in (f.preflight_notes(hostvars, groups), summary):
-        assert [line.removeprefix("warning: ") for line in lines if "unknown key" in line] == [
-            "topics: unknown key queue of 'chats' is ignored, is it queues?",
-            "groups_of_consumers: unknown key mode of 'bots' is ignored, is it lite_mode?",
-            "groups_of_consumers: unknown key retry of 'bots' is ignored, is it retries?",
-        ]
-    assert f.cluster_problems(hostvars, groups) == []
+    assert f.cluster_problems(hostvars, groups) == [
+        "topics: chats: unknown key queue, is it queues?",
+        "topics: audit: unknown key retension, is it retention?",
+        "groups_of_consumers: bots: unknown key mode, is it lite_mode?",
+    ]
 
 
 def test_key_without_a_near_one_gets_the_list_of_keys() -> None:
-    (warning,) = f.unknown_key_warnings([{"name": "a", "owner": "shop"}], "topics")
-    assert "owner of 'a' is ignored; the keys are name, " in warning
+    (problem,) = f.topic_problems({"topics": [{"name": "a", "owner": "shop"}]})
+    assert "unknown key owner; make it a comment, or write one of name, " in problem
 
 
 @pytest.mark.parametrize(
@@ -51,38 +49,37 @@ def test_command_lines_spelling_is_accepted(variable: str, written: Any, meant: 
 
 
 @pytest.mark.parametrize(
-    ("variable", "ignored", "applied", "cause"),
+    ("variable", "entry", "cause"),
     [
-        ("topics", {"read_queues": 16}, {"queues": 8}, "it contradicts queues: 8"),
-        ("topics", {"write-queues": 2}, {"write_queues": 4}, "it contradicts write_queues: 4"),
-        ("topics", {"lite_expiration": 720}, {}, "'720' is not a duration"),
-        (GROUPS, {"disable": True}, {"enabled": True}, "it contradicts enabled: True"),
+        ("topics", {"topic": "a"}, "has no name"),
+        ("topics", "orders", "'orders' is not a dictionary"),
+        ("topics", {"name": "a", "queues": 8, "read_queues": 16}, "16 contradicts queues: 8"),
+        (
+            "topics",
+            {"name": "a", "write-queues": 2, "write_queues": 4},
+            "4 contradicts write-queues: 2",
+        ),
+        ("topics", {"name": "a", "lite_expiration": 720}, "'720' is not a duration"),
+        ("topics", {"name": "a", "lite_expiration": "1M"}, "could be minutes or months"),
+        ("topics", {"name": "a", "lite_expiration_minutes": "1M"}, "could be minutes or months"),
+        ("topics", {"name": "a", "retention": "ask finance"}, "is not a retention"),
+        ("topics", {"name": "a", "retention": "120M"}, "could be minutes or months"),
+        (GROUPS, {"name": "a", "disable": True, "enabled": True}, "contradicts disable: True"),
+        (GROUPS, {"name": "a", "filter_wait": "soon"}, "filter_wait: 'soon'"),
     ],
 )
-def test_entry_that_worked_in_0_9_is_applied_as_then_with_a_warning(
-    variable: str, ignored: Any, applied: Any, cause: str
+def test_entry_with_a_mistake_is_refused_and_never_applied(
+    variable: str, entry: Any, cause: str
 ) -> None:
-    entries = [{"name": "a", **ignored, **applied}]
-    assert f.normalized_entries(entries, variable) == [{"name": "a", **applied}]
-    hostvars, groups = pair_of(0, 1)
-    hostvars["ns1"][variable] = entries
-    (key,) = ignored
-    assert f"{key} of 'a' is ignored: {cause}" in "\n".join(f.preflight_notes(hostvars, groups))
-
-
-@pytest.mark.parametrize(
-    ("entry", "cause"),
-    [
-        ({"topic": "a"}, "has no name"),
-        ("orders", "'orders' is not a dictionary"),
-    ],
-)
-def test_unreadable_topic_is_never_applied(entry: Any, cause: str) -> None:
     with pytest.raises(ValueError, match=cause):
-        f.normalized_entries([entry], "topics")
+        f.normalized_entries([entry], variable)
     hostvars, groups = pair_of(0, 1)
-    hostvars["ns1"]["topics"] = [entry]
-    assert cause in "\n".join(f.preflight_notes(hostvars, groups))
+    hostvars["ns1"][variable] = [entry]
+    (problem,) = f.cluster_problems(hostvars, groups)
+    assert cause in problem
+    task = find_task("topics.yml", "Fail if an entry has a mistake", "fail_msg")
+    given = {"hostvars": hostvars, "groups": groups, "inventory_hostname": "ns1"}
+    assert task.evaluate("fail_msg", given) == problem
 
 
 @pytest.mark.parametrize(("variable", "item"), [("topics", "topic"), (GROUPS, "consumers")])
@@ -109,7 +106,7 @@ def test_summary_names_a_group_that_stays_paused() -> None:
         {"consumers": {"name": "billing"}, "paused_on": []},
     ]
     hostvars["ns1"]["applied_groups"] = {"results": results}
-    summary = f.deployment_summary(hostvars, groups, "0.10.0-0a")
+    summary = f.deployment_summary(hostvars, groups, "0.13.0-0a")
     assert [line for line in summary if "paused" in line] == [
         "warning: group odd|h stays paused: broker-trio group resume 'odd|h'"
     ]

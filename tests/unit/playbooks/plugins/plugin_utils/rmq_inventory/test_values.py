@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 
-from tests.unit.playbooks.inventories import SETTINGS, Found, cluster, pair_of
+from tests.unit.playbooks.inventories import SETTINGS, Found, cluster, pair, pair_of
 from tests.unit.playbooks.playbooks import PLAYBOOKS, filters, inventory_module, tree
 
 f = filters()
@@ -239,3 +239,11 @@ def test_roles_leave_fixed_words_to_the_reader_that_takes_any_letter_case() -> N
     assert [path for path in files if raw.search(path.read_text())] == []
     specs = PLAYBOOKS.glob("roles/*/meta/argument_specs.yml")
     assert [path for path in specs if "choices:" in path.read_text()] == []
+
+
+@pytest.mark.parametrize(
+    "written",
+    [{"broker_retention": "120M"}, {"broker_settings": {"timers": {"delay_s_max": "6M"}}}],
+)
+def test_duration_that_may_mean_months_is_refused(written: dict[str, Any]) -> None:
+    assert "could be minutes or months" in "".join(f.cluster_problems(*pair(**written)))
