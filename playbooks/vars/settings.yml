@@ -1,7 +1,6 @@
 ---
 # Written from the servers' settings: uv run python -m tests.regenerate
 # known_settings: the keys of broker_settings and nameserver_settings, by section.
-# settings_since: the first release of each key or section that 0.4 lacks.
 # settings_quantities: what each setting with a unit measures, as a member of `Quantity`.
 known_settings:
   broker:
@@ -296,44 +295,3 @@ settings_quantities:
     routes.scan_interval_s: SECONDS
     witness.heartbeat_ms: MILLISECONDS
     witness.lease_ms: MILLISECONDS
-settings_since:
-  broker:
-    auth: '0.7'
-    balancer: '0.9'
-    balancer.address: '0.9'
-    balancer.direct_return: '0.10'
-    balancer.listen: '0.9'
-    balancer.probe: '0.10'
-    balancer.proxy_protocol: '0.9'
-    balancer.sources: '0.9'
-    classic.secret_file: '0.7'
-    classic.user: '0.7'
-    hairpin_host: '0.8'
-    pop: '0.8'
-    pop.group_leases_max: '0.8'
-    pop.leases_max: '0.8'
-    pop.lite_subscriptions_max: '0.9'
-    quotas: '0.8'
-    quotas.account_bytes_per_s: '0.8'
-    quotas.account_messages_per_s: '0.8'
-    quotas.topic_bytes_per_s: '0.8'
-    quotas.topic_messages_per_s: '0.8'
-    replication.alone: '0.6'
-    replication.floating_address: '0.6'
-    replication.next_key_file: '0.7'
-    replication.takeover: '0.6'
-    replication.takeover_after_ms: '0.6'
-    replication.takeover_lag_max_messages: '0.6'
-    store.delay_levels_s: '0.8'
-    store.lite_topics_max: '0.9'
-    store.scrub_bytes_per_s: '0.10'
-    store.scrub_interval_s: '0.10'
-    store.when_disk_full: '0.9'
-    timers: '0.7'
-    tls: '0.7'
-    topics.lite_expiration_minutes_min: '0.9'
-    topics.reserved: '0.11'
-    transactions: '0.7'
-  nameserver:
-    auth: '0.7'
-    tls: '0.7'
