@@ -44,7 +44,7 @@
         hosts: "{{ failover_hosts }}"
         accept_loss: "{{ accept_loss | default(false) | bool }}"
         reason: "{{ reason | default('') }}"
-        timeout: "{{ failover_timeout | default(1) | broker_trio.cluster.play_amount('failover_timeout') }}" # short, because the lost master will not answer
+        timeout: "{{ failover_timeout | default(1) | broker_trio.cluster.play_amount('failover_timeout') }}" # short, because the lost master will not respond
       register: failover_done
       delegate_to: "{{ asking_host }}"
       run_once: true

@@ -175,10 +175,10 @@
 
     - name: Find clients that a change of auth_mode or tls_mode would lock out
       ansible.builtin.command:
-        argv: "{{ [broker_program] + question.words + ['--json'] }}"
-      delegate_to: "{{ question.host }}"
+        argv: "{{ [broker_program] + lockout_query.words + ['--json'] }}"
+      delegate_to: "{{ lockout_query.host }}"
       loop: "{{ [] if enforce_anyway | default(false) | bool else hostvars | broker_trio.cluster.lockout_commands(groups, ansible_play_hosts_all) }}"
-      loop_control: {loop_var: question, label: "{{ question.step }}"}
+      loop_control: {loop_var: lockout_query, label: "{{ lockout_query.step }}"}
       register: lockouts_asked
       changed_when: false
       check_mode: false

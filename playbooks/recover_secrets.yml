@@ -18,7 +18,7 @@
       ignore_unreachable: true # the others have the same secrets
       no_log: "{{ ops_hide_secrets | default(true) }}"
 
-    - name: Fail if no host answers
+    - name: Fail if no host responds
       ansible.builtin.assert:
         that: recovery.problems | length == 0
         fail_msg: "{{ recovery.problems | join('\n') }}"

@@ -112,7 +112,7 @@
       loop: "{{ my_pair_instances }}"
       loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
       throttle: 1
-      when: not ansible_check_mode or broker_each.replica in rejoin_todo.answered
+      when: not ansible_check_mode or broker_each.replica in rejoin_todo.responded
 
     - name: Get the status of the pair now that both replicas run
       ansible.builtin.command:

@@ -42,7 +42,7 @@
       ansible.builtin.systemd_service:
         name: "{{ broker_each.unit }}"
         state: stopped
-      loop: "{{ replicas_gone | selectattr('instance', 'in', host_now.facts.told) | list }}"
+      loop: "{{ replicas_gone | selectattr('instance', 'in', host_now.facts.configured) | list }}"
       loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
 
     - name: Wait until the other two replicas are in sync

@@ -7,7 +7,7 @@
     enabled: false
   loop: "{{ replicas_gone }}"
   loop_control: {loop_var: broker_each, label: "{{ broker_each.replica }}"}
-  when: broker_each.instance in host_now.facts.told
+  when: broker_each.instance in host_now.facts.configured
 
 - name: Stop monitoring the replicas
   ansible.builtin.import_tasks: remove_targets.yml

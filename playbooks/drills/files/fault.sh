@@ -85,7 +85,7 @@ limited() {
     grep -q wbps= "$group/io.max" 2>/dev/null
 }
 
-# refuses the root file system: `heal` needs room there, and a disk that answers
+# refuses the root file system: `heal` needs room there, and a disk that responds
 not_root() { # WHERE WHAT
     if [ "$1" = / ]; then
         echo "/ cannot be $2: this drill takes a volume of the broker's own" >&2
@@ -138,7 +138,7 @@ undo() {
     rm -f "$state/pulsed"
     if [ -e "$state/readonly" ]; then make_writable; fi
     if [ -e "$state/held" ]; then let_go; fi
-    for folder in $(noted forgotten); do rm -rf "$folder.drill"; done
+    for directory in $(noted forgotten); do rm -rf "$directory.drill"; done
     rm -f "$lasting/forgotten"
     for python in $(noted corrupted); do
         "$python" -I -m broker_trio.ops.drill.corruption "$lasting/flipped"

@@ -26,14 +26,14 @@
 
 - name: Show the verdict
   ansible.builtin.debug:
-    msg: "{{ verdict.summary + reasons + more + ['report: ' ~ folder ~ '/report.html', verdict.verdict | upper ~ ': ' ~ drill] }}"
+    msg: "{{ verdict.summary + reasons + more + ['report: ' ~ directory ~ '/report.html', verdict.verdict | upper ~ ': ' ~ drill] }}"
   tags: [summary]
   vars:
     shown: "{{ verdict.reasons if ansible_verbosity > 0 else verdict.reasons[:3] }}"
     reasons: "{{ shown | map('split') | map('join', ' ') | list }}"
     more: "{{ ['the report has more reasons'] if shown != verdict.reasons else [] }}"
     verdict: "{{ drill_report.content | b64decode | from_json }}"
-    folder: "{{ drill_keep | default('.drills' | broker_trio.cluster.operator_path) }}/{{ drill_directory | basename }}"
+    directory: "{{ drill_keep | default('.drills' | broker_trio.cluster.operator_path) }}/{{ drill_directory | basename }}"
 
 - name: Add an annotation to the Grafana dashboards
   ansible.builtin.uri:

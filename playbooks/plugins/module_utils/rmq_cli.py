@@ -66,7 +66,7 @@ class Cli:
     def __init__(self, module):
         self.module = module
         self.program = module.params["program"]
-        self.answers = {}
+        self.responses = {}
         self.changes = []  # a sentence for each command that has, or may have, changed something
         self.undo = []  # the commands that reverse them, where there are any
 
@@ -108,12 +108,12 @@ class Cli:
     def ask_once(self, *words, **options):
         """Like `ask`, but cache the result until `forget`, for loops over many servers."""
         key = words, tuple(options.get("nameservers", ()))
-        if key not in self.answers:
-            self.answers[key] = self.ask(*words, **options)
-        return self.answers[key]
+        if key not in self.responses:
+            self.responses[key] = self.ask(*words, **options)
+        return self.responses[key]
 
     def forget(self):
-        self.answers.clear()
+        self.responses.clear()
 
     def change(self, accepted, *words):
         """Run a command that refuses to make messages unreadable, unless that is `accepted`.

@@ -12,7 +12,7 @@ short_description: Fence the old master if it can be reached, and promote the sl
 description:
   - One task runs C(pair status), lets the controller's package choose the new master, and runs C(fence) and C(promote).
   - Refuses if the pair has a master and its slave is in sync, or if a safety check of C(promote) fails. It checks before it fences.
-  - Does not change a pair with automatic failover if it has a working master and both replicas answer.
+  - Does not change a pair with automatic failover if it has a working master and both replicas respond.
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Reads the status and plans the promotion.}

@@ -105,13 +105,13 @@ class Grafana:
             try:
                 self.request("GET", "datasources/uid/%s/health" % uid)
             except (OSError, ValueError, http.client.HTTPException) as error:
-                said = (
+                reported = (
                     error.read(500).decode(errors="replace") if isinstance(error, HTTPError) else ""
                 )
                 self.module.warn(
                     "the data source %s failed Grafana's health check, so its dashboards are empty: %s %s; "
                     "check grafana_prometheus_url, and that Grafana has its Prometheus plugin"
-                    % (self.params["source_name"], error, said)
+                    % (self.params["source_name"], error, reported)
                 )
 
     def export_source(self):

@@ -74,7 +74,7 @@ facts:
     - C(stores) have a commit log; C(stores_begun) also has those that never got a message.
     - C(no_proxy) is that of systemd's default environment.
     - C(nameserver_listen) is the address in the nameserver's file.
-    - C(told) has the nameservers in each broker's file; C(late) the instances that started with other files than are on disk.
+    - C(configured) has the nameservers in each broker's file; C(late) the instances that started with other files than are on disk.
     - C(modes) has the flush mode, the choice for a full disk and the kind of failover in each broker's file, by section.
     - C(stateless) has C(console), C(proxy) and C(canary), if their units are installed.
     - C(security) has the modes of each server, the certificates, and digests of the secrets.
@@ -443,7 +443,7 @@ def main():
             ],
             "jobs": jobs(),
             "security": security_facts(),
-            "told": files,
+            "configured": files,
             "modes": {name: read_modes("/etc/broker-trio/%s.toml" % name) for name in files},
             "nameserver_listen": read_nameserver_listen(),
             "late": late(files),

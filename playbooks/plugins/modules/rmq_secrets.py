@@ -9,7 +9,7 @@ DOCUMENTATION = r"""
 module: rmq_secrets
 short_description: Read the secrets of a host, to recover a lost vault
 description:
-  - Reads only. The answer has secrets in the clear, so the task needs C(no_log).
+  - Reads only. The result has secrets in the clear, so the task needs C(no_log).
 author: [broker_trio]
 attributes:
   check_mode: {support: full, description: Reads only.}

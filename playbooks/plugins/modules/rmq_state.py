@@ -218,12 +218,12 @@ class Inspection:
         every = self.params["nameservers"]
         if self.params["all_nameservers"]:
             return every
-        answering = [
+        responding = [
             each
             for each in every
             if not self.cli.ask_once("cluster", "list", nameservers=[each]).code
         ]
-        return answering if len(answering) > len(every) // 2 else every
+        return responding if len(responding) > len(every) // 2 else every
 
     def registered(self, nameserver):
         """Check that this nameserver responds and lists the broker, and that it accepts sends."""

@@ -7,13 +7,13 @@ from unittest import mock
 import pytest
 
 from tests.unit.cli.live import Live
-from tests.unit.playbooks.playbooks import Answering, Ended, plugin
+from tests.unit.playbooks.playbooks import Ended, FakeModule, plugin
 
 NS = ["10.0.0.1:9876", "10.0.0.2:9876"]
 
 
-class Played(Answering):
-    """An AnsibleModule whose programs answer from a table; what they were asked is in `asked`."""
+class Played(FakeModule):
+    """An AnsibleModule whose programs respond from a table; what they were asked is in `asked`."""
 
     def __init__(
         self, responses: dict[str, tuple[int, str, str]], *, check_mode: bool = False, **params: Any
@@ -40,11 +40,11 @@ class OnCluster(Played):
         return result.exit_code, result.stdout, result.stderr
 
 
-def run(name: str, played: Answering, **fakes: Any) -> dict[str, Any]:
+def run(name: str, played: FakeModule, **fakes: Any) -> dict[str, Any]:
     """Run a fresh copy of a module and return its response. `fakes` replace its global names."""
     module = plugin(f"modules/{name}.py")
 
-    def with_defaults(argument_spec: dict[str, Any], **_: Any) -> Answering:
+    def with_defaults(argument_spec: dict[str, Any], **_: Any) -> FakeModule:
         for option, spec in argument_spec.items():
             played.params.setdefault(option, spec.get("default"))
         return played

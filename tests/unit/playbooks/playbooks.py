@@ -58,11 +58,11 @@ def inventory_module(name: str) -> types.ModuleType:
 
 
 class Ended(Exception):
-    """A module has answered."""
+    """A module has ended."""
 
 
-class Answering:
-    """An AnsibleModule's two ways to end; what it answered is in `result`, its warnings beside."""
+class FakeModule:
+    """An AnsibleModule's two ways to end; what it returned is in `result`, its warnings beside."""
 
     result: dict[str, Any]
     warned: list[str]

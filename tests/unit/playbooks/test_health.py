@@ -103,8 +103,8 @@ def test_health_and_status_run_the_same_checks_also_in_check_mode() -> None:
 
 def test_status_does_not_advise_starting_a_decommissioned_pair() -> None:
     hostvars = checked(STOPPED, STOPPED)
-    hostvars["mq-1"]["host_read"] = {"facts": {"told": {}}}
-    hostvars["mq-2"]["host_read"] = {"facts": {"told": {"broker-a-2": []}}}
+    hostvars["mq-1"]["host_read"] = {"facts": {"configured": {}}}
+    hostvars["mq-2"]["host_read"] = {"facts": {"configured": {"broker-a-2": []}}}
     *_, removed, _, advice = report(hostvars)["lines"]
     assert "broker-a/1 on mq-1" in removed
     assert "decommissioned" in removed

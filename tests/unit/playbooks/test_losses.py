@@ -64,7 +64,7 @@ class Site:
             return variables | {"host_read": {"unreachable": True}}
         facts = {
             "units": {} if state == "bare" else {"broker-trio-nameserver.service": "inactive"},
-            "told": {} if state == "bare" else {instance: []},
+            "configured": {} if state == "bare" else {instance: []},
             "stores_begun": [] if state in ("bare", "empty") else ["/store"],
         }
         return variables | {"host_read": {"facts": facts}}

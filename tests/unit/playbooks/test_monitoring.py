@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from tests.unit.playbooks.modules import run
-from tests.unit.playbooks.playbooks import PLAYBOOKS, Answering, tree
+from tests.unit.playbooks.playbooks import PLAYBOOKS, FakeModule, tree
 from tests.unit.playbooks.rendered import Rendered
 
 ROUTES = (PLAYBOOKS / "roles/alertmanager/templates/alertmanager.yml.j2").read_text()
@@ -78,7 +78,7 @@ def test_added_broker_is_monitored_once_it_serves() -> None:
 SHIPPED = "# The package's example\n"
 
 
-class Monitor(Answering):
+class Monitor(FakeModule):
     """An AnsibleModule on a host whose package ships each of `paths` as `SHIPPED`."""
 
     preserved_copy = staticmethod(shutil.copy2)

@@ -43,7 +43,11 @@ def host(address: str, *units: str, release: str = "1-a", **variables: Any) -> d
     facts: dict[str, Any] = {"units": dict.fromkeys(units, "active")}
     facts["release"] = release if units else ""
     instances = [unit[unit.index("@") + 1 : -len(".service")] for unit in units if "@" in unit]
-    facts |= {"told": {each: ["10.0.0.1:9876"] for each in instances}, "late": [], "emptied": []}
+    facts |= {
+        "configured": {each: ["10.0.0.1:9876"] for each in instances},
+        "late": [],
+        "emptied": [],
+    }
     return {"ansible_host": address, "host_now": {"facts": facts}, **variables}
 
 
@@ -91,7 +95,9 @@ def test_a_nameserver_whose_adding_was_cut_short_is_still_new() -> None:
     assert f.scale_additions(hosts, *names)["nameservers"] == ["ns2"]
     for member in ("a0", "a1"):
         facts = hosts[member]["host_now"]["facts"]
-        facts["told"] = {each: ["10.0.0.1:9876", "10.0.0.9:9876"] for each in facts["told"]}
+        facts["configured"] = {
+            each: ["10.0.0.1:9876", "10.0.0.9:9876"] for each in facts["configured"]
+        }
     assert f.scale_additions(hosts, *names)["nameservers"] == []
     hosts["a1"]["host_now"]["facts"]["late"] = ["broker-a-2"]
     row = {"missing": ["no broker-a-1 at 10.0.0.3:10911"]}
@@ -106,7 +112,10 @@ def test_site_follows_one_of_three_nameservers_to_its_new_address() -> None:
     groups = {"nameservers": ["ns1", "ns2", "ns3"], "brokers": ["a0", "a1"]}
     hosts = cluster(("ns2", host("10.0.0.8", NAMESERVER)), ("ns3", host("10.0.0.99", NAMESERVER)))
     for name, instance in (("a0", "broker-a-1"), ("a1", "broker-a-2")):
-        hosts[name]["host_now"]["facts"]["told"][instance] += ["10.0.0.8:9876", "10.0.0.9:9876"]
+        hosts[name]["host_now"]["facts"]["configured"][instance] += [
+            "10.0.0.8:9876",
+            "10.0.0.9:9876",
+        ]
     assert "replace_nameserver" in f.nameserver_list_problems(hosts, groups)[0]
     hosts["ns3"]["host_now"]["facts"]["nameserver_listen"] = "10.0.0.9:9876"
     assert f.find_moved_nameservers(hosts, groups) == ["ns3"]
@@ -193,7 +202,7 @@ def test_a_pair_that_was_found_empty_is_not_drained_again() -> None:
     assert f.is_drained(hosts, members)
     second["emptied"] = []
     assert not f.is_drained(hosts, members)  # it is down, and may hold anything
-    second["units"], first["told"], second["told"] = {}, {}, {}
+    second["units"], first["configured"], second["configured"] = {}, {}, {}
     assert f.is_drained(hosts, members)
 
 

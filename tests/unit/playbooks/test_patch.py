@@ -22,7 +22,7 @@ from tests.unit.grafana.alertmanager import (  # noqa: F401 - fixtures
 from tests.unit.playbooks.ansible_programs import ansible
 from tests.unit.playbooks.inventories import SETTINGS, cluster, pair
 from tests.unit.playbooks.modules import Played, run
-from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, Answering, filters
+from tests.unit.playbooks.playbooks import PLAYBOOKS, ROOT, FakeModule, filters
 from tests.unit.playbooks.rendered import Rendered
 
 f = filters()
@@ -93,7 +93,7 @@ LISTS = {
 }
 
 
-class Host(Answering):
+class Host(FakeModule):
     """A host whose package manager has one update; `fails` is a word of the command that fails."""
 
     def __init__(self, manager: str, state: str, *, fails: str = "", check: bool = False) -> None:

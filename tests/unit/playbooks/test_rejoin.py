@@ -127,4 +127,4 @@ def test_a_response_that_cannot_be_read_is_nobodys() -> None:
     """Then nothing is degraded; the gate at the end says what is wrong."""
     for text in ("", "no json", "[]"):
         found = f.rejoin_plan(text, "broker-a", INSTANCES, {"mq-1": {}, "mq-2": {}}, "")
-        assert (found["problem"], found["degrade"], found["answered"]) == ("", "", [])
+        assert (found["problem"], found["degrade"], found["responded"]) == ("", "", [])

@@ -18,9 +18,9 @@ UNIT = "broker-trio-nameserver.service"
 
 
 def read(release: str, *units: str, bundles: tuple[str, ...] = ()) -> dict[str, Any]:
-    """What `rmq_host` answered."""
+    """What `rmq_host` returned."""
     facts = {"units": dict.fromkeys(units, "active"), "release": release, "bundles": bundles}
-    return {"facts": {**facts, "told": {}}}
+    return {"facts": {**facts, "configured": {}}}
 
 
 def cluster(**hosts: dict[str, Any]) -> dict[str, Any]:

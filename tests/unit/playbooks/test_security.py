@@ -180,7 +180,9 @@ def lockouts(cluster: Running, denials: dict[str, Any], addresses: list[str]) ->
     results = []
     for query in f.lockout_commands(cluster.hostvars, cluster.groups, cluster.hosts):
         data = denials if "gaps" in query["words"] else {"connections": connections}
-        results += [{"question": query, "rc": 0, "stdout": json.dumps({"problems": {}} | data)}]
+        results += [
+            {"lockout_query": query, "rc": 0, "stdout": json.dumps({"problems": {}} | data)}
+        ]
     return list(f.lockouts(results, cluster.a0, NOW))
 
 

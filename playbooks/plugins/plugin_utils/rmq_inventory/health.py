@@ -70,7 +70,7 @@ def find_problems(hostvars: HostVars, hosts: Sequence[str], groups: Groups) -> I
             broker = result["broker_each"]
             who = f"{broker['replica']} on {host}"
             # The instances with a settings file; None in health.yml, which has no `host_read`.
-            configured = read.get("facts", {}).get("told")
+            configured = read.get("facts", {}).get("configured")
             if configured is not None and broker["instance"] not in configured:
                 yield Problem(NOT_CONFIGURED, f"{who}: {NO_SETTINGS}", host)
             else:

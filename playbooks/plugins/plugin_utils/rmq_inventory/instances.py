@@ -245,13 +245,13 @@ def servers_of(
             {"kind": "nameserver", "address": d["address"], "http": d["http"]} for d in addresses
         ]
     # A pair without one of its hosts cannot be in sync, so its other replica only has to serve.
-    answering = [host for host in groups["brokers"] if host not in groups.get(DOWN, [])]
+    responding = [host for host in groups["brokers"] if host not in groups.get(DOWN, [])]
     return [
         {
             "address": each["address"],
             "http": each["http"],
             "broker_name": each["name"],
-            "pair": bool(peer_of(hostvars, answering, each["name"], each["id"])),
+            "pair": bool(peer_of(hostvars, responding, each["name"], each["id"])),
         }
         for each in all_instances(hostvars, hosts)
     ]

@@ -121,8 +121,8 @@ class Observations:
         if facts := self.read_host(replica["host"]).get("facts"):
             if replica["data"] in facts["stores_begun"]:
                 return Condition.STOPPED
-            # `told` has the instances whose settings file is on the host.
-            return Condition.EMPTY if replica["instance"] in facts["told"] else Condition.BARE
+            # `configured` has the instances whose settings file is on the host.
+            return Condition.EMPTY if replica["instance"] in facts["configured"] else Condition.BARE
         if view is not None:
             # The replica gave no status, but its peer or a nameserver may still hear from it.
             is_heard = stores.is_silent_replica_heard(view)

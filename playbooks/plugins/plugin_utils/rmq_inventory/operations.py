@@ -6,7 +6,7 @@ Most of them read the facts of the module rmq_host, which an earlier task has re
     release    the release of broker-trio that is installed, or ""
     units      by systemd unit of our nameserver and brokers, its state
     security   in `programs`, an entry for each server that has a settings file
-    told       by broker instance that has a settings file, the nameservers in that file
+    configured by broker instance that has a settings file, the nameservers in that file
     draining   by instance, when an earlier run of decommission began to drain it
     emptied    the instances that an earlier run of decommission found empty
     stores     the data directories that have a commit log
@@ -86,7 +86,7 @@ def is_drained(hostvars: HostVars, members: Sequence[Instance]) -> bool:
     known = [(each, facts_of(hostvars, each["host"])) for each in members]
     runs = [each["unit"] in facts.get("units", {}) for each, facts in known]
     noted = any(each["instance"] in facts.get("emptied", []) for each, facts in known)
-    there = any(each["instance"] in facts.get("told", {}) for each, facts in known)
+    there = any(each["instance"] in facts.get("configured", {}) for each, facts in known)
     return not all(runs) and (noted or not (there or any(runs)))
 
 

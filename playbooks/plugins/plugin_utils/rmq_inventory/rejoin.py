@@ -7,7 +7,7 @@ on the hosts. Its plan has these keys:
     problem    why nothing may be done now, or ""
     degrade    the master, if it must be degraded first, or ""
     text       what is going to happen, for the operator
-    answered   the replicas that gave a status
+    responded  the replicas that gave a status
 
 A replica that returns with an empty store never replaces its old store automatically, while the
 pair counts that one as in sync. The old store may only be unmounted, and may be the only one with
@@ -76,7 +76,7 @@ def rejoin_plan(
     plan = {
         "problem": against_rebuild(view, rebuild, list(data)) if rebuild else "",
         "degrade": "",
-        "answered": sorted(map(label, view.replicas.values())),
+        "responded": sorted(map(label, view.replicas.values())),
         "text": f"start stopped replicas, {back}",
     }
     source = find_complete_copy(view)

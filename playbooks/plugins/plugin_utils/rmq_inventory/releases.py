@@ -101,11 +101,11 @@ def deployed_release(read: TaskResult | None) -> str:
     """Return the release that is deployed on a host, or "" for a new host.
 
     An installed release alone does not count. The host must also have a server's systemd unit (the
-    fact `units`) or a broker's settings file (the fact `told`).
+    fact `units`) or a broker's settings file (the fact `configured`).
     """
     facts = (read or {}).get("facts") or {}
     release: str = facts.get("release", "")
-    return release if facts.get("units") or facts.get("told") else ""
+    return release if facts.get("units") or facts.get("configured") else ""
 
 
 def hosts_to_query_for_release(

@@ -10,7 +10,7 @@ majority that lacks those records.
 It uses these facts, which preflight.yml has read of each host:
 
     units               by systemd unit of our nameserver and brokers, its state
-    told                by instance, the nameservers in its settings file
+    configured          by instance, the nameservers in its settings file
     late                the instances whose files have changed since they started
     nameserver_listen   the address in the settings file of the host's nameserver
 """
@@ -75,7 +75,7 @@ def unknown_nameservers(
         row: Mapping[str, Any] = next((each[address] for each in shown if address in each), {})
         for each in all_instances(hostvars, brokers):
             facts = facts_of(hostvars, each["host"])
-            known = facts.get("told", {}).get(each["instance"])
+            known = facts.get("configured", {}).get(each["instance"])
             if known is None or facts["units"].get(each["unit"]) != "active":
                 continue
             # The file may name the nameserver although the process has not read it, if a run was
@@ -93,7 +93,9 @@ def removed_nameservers(
     """The addresses of nameservers that a broker's file has, and the inventory no longer."""
     known = set()
     for each in all_instances(hostvars, brokers):
-        known.update(facts_of(hostvars, each["host"]).get("told", {}).get(each["instance"], []))
+        known.update(
+            facts_of(hostvars, each["host"]).get("configured", {}).get(each["instance"], [])
+        )
     return sorted(known.difference(nameservers_of(hostvars, nameservers)))
 
 

@@ -160,7 +160,7 @@ def sound(hostvars: HostVars, groups: Groups, unread: Iterable[Unread]) -> HostV
             "cluster_name": unique,
             "broker_name": unique,
             "allow_insecure_listen": True,
-            "broker_pair_key": f"{unique}, as was told",
+            "broker_pair_key": f"{unique}, already reported",
             "broker_instances": [{"broker_name": unique}],
         }
         value = harmless.get(name, specs()[name].get("default"))

@@ -39,7 +39,7 @@
   ignore_errors: true # the cluster works without Grafana, and the summary reports it
   when: grafana_is_ours and not ansible_check_mode
 
-- name: Note that Grafana serves, and what its data source said
+- name: Note that Grafana serves, and what its data source reported
   ansible.builtin.set_fact:
     grafana_is_deployed: true
     grafana_source_error: >-

@@ -16,7 +16,7 @@
     use_proxy: false
   register: prometheus_response
   until: prometheus_response.status == 200
-  retries: 300 # Prometheus replays its log before it answers
+  retries: 300 # Prometheus replays its log before it responds
   delay: 1
   when: not ansible_check_mode
 

@@ -10,10 +10,10 @@
 
 - name: Link broker-trio into the path
   ansible.builtin.file:
-    path: "{{ command_folder }}/broker-trio"
+    path: "{{ command_directory }}/broker-trio"
     src: "{{ runtime_root }}/current/bin/broker-trio"
     state: link
     force: true
     follow: false
   loop: "{{ my_system.commands }}"
-  loop_control: {loop_var: command_folder}
+  loop_control: {loop_var: command_directory}

@@ -184,11 +184,11 @@ def lockouts(
 ) -> list[str]:
     """Return a line for each client that would be locked out, and for each doubt about that.
 
-    `results` are those of running `lockout_commands`, and each has its command in `question`.
+    `results` are those of running `lockout_commands`, and each has its command in `lockout_query`.
     """
     found: list[str] = []
     for result in results:
-        query = result["question"]
+        query = result["lockout_query"]
         command = "broker-trio " + " ".join(w for w in query["words"] if "=" not in w)
         if result.get("rc") != 0:
             lines = [f"{command} failed: {result.get('stderr') or result.get('msg')}"]

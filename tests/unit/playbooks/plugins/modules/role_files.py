@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 
 from tests.unit.playbooks.modules import run
-from tests.unit.playbooks.playbooks import Answering
+from tests.unit.playbooks.playbooks import FakeModule
 
 USER, GROUP = pwd.getpwuid(os.geteuid()).pw_name, grp.getgrgid(os.getegid()).gr_name
 
 
-class Files(Answering):
+class Files(FakeModule):
     """An AnsibleModule in a directory: commands really run."""
 
     def __init__(self, *, check_mode: bool = False, **params: Any) -> None:

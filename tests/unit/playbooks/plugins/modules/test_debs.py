@@ -1,4 +1,4 @@
-"""Packages from a directory or from the host's sources, with programs that answer from a table."""
+"""Packages from a directory or from the host's sources, with programs that respond from a table."""
 
 import importlib
 import types
@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from tests.unit.playbooks.modules import run
-from tests.unit.playbooks.playbooks import Answering
+from tests.unit.playbooks.playbooks import FakeModule
 
 
-class Host(Answering):
+class Host(FakeModule):
     """An AnsibleModule on a host with these packages; what apt-get was asked is in `asked`."""
 
     def __init__(self, have: dict[str, str], **params: Any) -> None:

@@ -16,7 +16,7 @@ def seen(address: str, source: str = "") -> dict[str, list[str]]:
 
 
 def named(peers: dict[str, Any], **values: Any) -> Found:
-    """A broker whose address is a name, and a nameserver that answered this about the others."""
+    """A broker whose address is a name, and a nameserver that reported this about the others."""
     hostvars, groups = cluster(a={"broker_name": "a", "ansible_host": "a.example.com", **values})
     hostvars["ns1"]["host_now"] = {"facts": {"peers": peers}}
     return hostvars, groups
@@ -83,7 +83,7 @@ FACTS: dict[str, Any] = {
 
 
 def preflight_problems(found: Found, host: str, peers: dict[str, Any]) -> list[str]:
-    """What preflight says of a host that answered this."""
+    """What preflight says of a host that reported this."""
     found[0][host] |= {"host_now": {"facts": {**FACTS, "peers": peers}}, "host_seen_at": 0.0}
     messages: list[str] = f.problems_of_hosts(*found, [host], {})
     return messages
