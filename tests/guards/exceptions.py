@@ -43,7 +43,7 @@ LOSES_NOTHING = {
     ),
     **_each(
         "it changes roles or copies, and the replicas refuse what would lose a message",
-        """switchover, degrade, undegrade, restore, fence, pair pause, pair resume, pair rejoin,
+        """switchover, degrade, undegrade, fence, pair pause, pair resume, pair rejoin,
         switchover.yml, failback.yml, rejoin.yml""",
     ),
     **_each(
