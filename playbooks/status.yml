@@ -1,6 +1,6 @@
 ---
 # Shows nameservers, brokers, each pair's master, the result of the health check, and after a loss the playbook that fits:
-# as a table, and as `told` in the JSON recap. Never fails: health.yml does.
+# as a table, and as `told` in the JSON recap. An unhealthy cluster does not fail it: health.yml does.
 - name: Gather facts of the hosts
   hosts: nameservers:brokers
   gather_facts: false

@@ -89,7 +89,8 @@ def test_installed_drill_runs_until_it_needs_a_host(
     words = (name_of(drill), "-e", "pair=broker-a", *NO_SSH)
     done = play(site_packages, mine, *words, BROKER_TRIO_RECAP=str(recap))
     tasks = {task for _, task, _ in json.loads(recap.read_text())["failed"]}
-    first = "Copy the fault script" if drill.stem == "heal" else "List the drills"
+    others = {"heal": "Copy the fault script", "human": "List the drills"}
+    first = others.get(drill.stem, "Read the release of the host")
     assert tasks == {first}, done.stdout
     lines = done.stdout.rpartition("as an inventory source\n")[2].splitlines()  # after tls/
     assert (len(lines) < 10, lines[-1].partition(":")[0]) == (True, "ERROR"), done.stdout
