@@ -6,11 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from broker_trio.model.pair import LEADING, PairState
-from tests.unit.playbooks.playbooks import plugin
+from broker_trio.model.pair import PairState
 
 ROOT = Path(__file__).parents[2]
-HOMES = {"broker_trio/model/pair.py", "playbooks/plugins/module_utils/rmq_pairs.py"}
+HOMES = {"broker_trio/model/pair.py"}
 TEXTS = {str(state) for state in PairState if state}
 WORDS = {"owner", "slave", "learner", "new", "fenced", "unknown"}  # which mean other things as well
 
@@ -79,9 +78,3 @@ def test_a_comparison_with_a_text_is_found():
     ):
         assert list(compared(line)), line
     assert not list(compared('role = "slave" if owner == "owner" else state'))
-
-
-def test_the_playbooks_know_the_states_of_the_product():
-    """Of hosts with an older release they see nothing else."""
-    pairs = plugin("module_utils/rmq_pairs.py")
-    assert set(pairs.LEADING_IN_0_4) == LEADING

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 PLAYBOOKS = Path(__file__).parents[2] / "playbooks"
-FEATURES = PLAYBOOKS / "plugins/module_utils/rmq_features.py"
+FEATURES = PLAYBOOKS / "plugins/plugin_utils/rmq_inventory/releases.py"
 BY_POSITION = re.compile(r"_(files|texts|paths)(\[-?\d*:|\[-?\d|\.\d)")
 OUT_OF_ROLE = re.compile(r"\.\./")
 RELEASE_NUMBER = re.compile(r"""["']0\.\d+(\.\d+)?["']|(SINCE =|[<>]=?) [\[(]0, \d""")

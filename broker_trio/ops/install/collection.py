@@ -6,7 +6,6 @@ checkout (left) into the collection (right):
     galaxy.yml, plugins, roles…  ──▶ the top
     the rest of playbooks/       ──▶ playbooks/
     playbooks/vars               ──▶ also vars/, where plugins look for it
-    modules, module_utils        ──▶ also playbooks/library/ and module_utils/, for short names
     grafana/rules, dashboards    ──▶ grafana/
     what builds our wheel        ──▶ project/, for `broker-trio bundle`
 
@@ -29,7 +28,6 @@ BUILD_FILES: Final = (
     "broker_trio/native/*.[ch]", "broker_trio/native/build_hook.py",
 )  # fmt: skip
 MOVED: Final = ("galaxy.yml", "README.md", "meta", "plugins", "roles")
-ALIASES: Final = {"library": "plugins/modules", "module_utils": "plugins/module_utils"}
 
 
 def find_shipped_files() -> Path:
@@ -46,8 +44,6 @@ def write_collection(checkout: Path, target: Path) -> None:
     (target / "playbooks/ansible.cfg").unlink()  # It names the checkout's collection.
     for name in MOVED:
         (target / "playbooks" / name).rename(target / name)
-    for alias, original in ALIASES.items():  # A checkout has these as links, but an sdist does not.
-        shutil.copytree(target / original, target / "playbooks" / alias, dirs_exist_ok=True)
     shutil.copytree(target / "playbooks/vars", target / "vars")
     copy_matches(checkout, MONITORING, target)
     copy_matches(checkout, BUILD_FILES, target / PROJECT)

@@ -2,9 +2,7 @@
 
 import base64
 import json
-import runpy
 import shutil
-import sys
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -562,15 +560,3 @@ def test_scheduled_backup_never_fills_the_stores_disk(schedule) -> None:
     assert "set broker_backup_dir to a larger volume" in schedule.run(3, code=1)
     assert list(schedule.saved.iterdir()) == [schedule.find_backup(2)]
     assert schedule.read_metric("timestamp_seconds") == 86_400
-
-
-def test_released_filter_still_gives_a_program_for_job_files(schedule, tmp_path, monkeypatch):
-    (file,) = filters().backup_program_files(str(tmp_path))
-    Path(file["path"]).write_text(file["content"])
-    job = {"program": "broker-trio", "nameservers": ["127.0.0.1:1"], "keep": 1, "max_age_s": 7_200}
-    job |= {"settings": write_config(tmp_path, "c"), "directory": schedule.saved}
-    (tmp_path / "job").write_text(json.dumps(job | {"metrics": tmp_path / "b.prom"}, default=str))
-    monkeypatch.setattr(sys, "argv", ["backup", str(tmp_path / "job")])
-    monkeypatch.setattr("os.execv", lambda _, words: invoke(*words[1:], code=0))
-    runpy.run_path(file["path"])
-    assert len(schedule.list_days()) == 1
