@@ -369,7 +369,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: StoreCorruption
-        expr: "(brokertrio_store_damaged_ranges > 0 or (brokertrio_store_corrupt_records_total > 0 unless brokertrio_store_damaged_ranges)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"StoreCorruption\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
+        expr: "(brokertrio_store_damaged_ranges > 0) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"StoreCorruption\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 1m
         labels: {severity: page}
         annotations:

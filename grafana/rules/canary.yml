@@ -20,7 +20,7 @@ groups:
           symptoms: broker-trio runbook Symptoms
           symptoms_url: "{{ with $externalLabels.runbooks }}{{ . }}Symptoms{{ end }}"
       - alert: CanarySilent
-        expr: "(up{node_type=\"canary\"} unless on (cluster, instance) (rate(brokertrio_canary_probes_total{path!=\"nameservers\",result!=\"unsupported\"}[135s]) > 0 and on (cluster, instance) up == 1)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"CanarySilent\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
+        expr: "(up{node_type=\"canary\"} unless on (cluster, instance) (rate(brokertrio_canary_probes_total{path!=\"nameservers\"}[135s]) > 0 and on (cluster, instance) up == 1)) or NaN * sum without (alertname, alertstate, severity) (ALERTS{alertname=\"CanarySilent\",alertstate=\"firing\"}) and on (cluster) (up == 0 and idelta(up[135s]) < 0 or (count_over_time(up[135s]) <= 3) - sum_over_time(up[135s]) == 1)"
         for: 150s
         labels: {severity: ticket}
         annotations:

@@ -6,7 +6,7 @@ groups:
       - record: "broker:rocketmq_messages_in:rate1m"
         expr: "sum by (cluster, node_id) (rate(rocketmq_messages_in_total{is_system=\"false\"}[1m]) or irate(rocketmq_messages_in_total{is_system=\"false\"}[135s]) and rocketmq_messages_in_total{is_system=\"false\"})"
       - record: "instance:brokertrio_store_disk_headroom:ratio"
-        expr: "brokertrio_store_filesystem_avail_bytes{area=\"commitlog\"} / ignoring (area) brokertrio_store_filesystem_size_bytes{area=\"commitlog\"} - (1 - brokertrio_store_disk_limit_ratio) or brokertrio_store_filesystem_avail_bytes{area=\"commitlog\"} / ignoring (area) brokertrio_store_filesystem_size_bytes{area=\"commitlog\"} - 0.15"
+        expr: "brokertrio_store_filesystem_avail_bytes{area=\"commitlog\"} / ignoring (area) brokertrio_store_filesystem_size_bytes{area=\"commitlog\"} - (1 - brokertrio_store_disk_limit_ratio)"
       - record: "cluster:brokertrio_ns_route_tables:count"
         expr: "count by (cluster) (count_values by (cluster) (\"table\", brokertrio_ns_route_fingerprint))"
       - record: "broker:rocketmq_consumer_lag:messages"

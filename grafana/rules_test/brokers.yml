@@ -409,8 +409,8 @@ tests:
     input_series:
       - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "43x60"}
       - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x400"}
-      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x400"}
       - {series: "brokertrio_store_disk_limit_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0.6x60"}
+      - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x400"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"DiskFullSoon\",alertstate=\"firing\"})"
         eval_time: 12m
@@ -423,6 +423,7 @@ tests:
     input_series:
       - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "19x3 22x60"}
       - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x400"}
+      - {series: "brokertrio_store_disk_limit_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0.85x400"}
       - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x400"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"DiskFullSoon\",alertstate=\"firing\"})"
@@ -436,6 +437,7 @@ tests:
     input_series:
       - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "90-0.1x280"}
       - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x400"}
+      - {series: "brokertrio_store_disk_limit_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0.85x400"}
       - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x400"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"DiskFullSoon\",alertstate=\"firing\"})"
@@ -449,6 +451,7 @@ tests:
     input_series:
       - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "90x60 5x48 90x40"}
       - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x400"}
+      - {series: "brokertrio_store_disk_limit_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0.85x400"}
       - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x400"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"DiskFullSoon\",alertstate=\"firing\"})"
@@ -459,6 +462,7 @@ tests:
     input_series:
       - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "60x4 58-3x13"}
       - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x400"}
+      - {series: "brokertrio_store_disk_limit_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0.85x400"}
       - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x400"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"DiskFillingFast\",alertstate=\"firing\"})"
@@ -469,9 +473,11 @@ tests:
     input_series:
       - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "90-2x16"}
       - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",area=\"commitlog\"}", values: "100x400"}
+      - {series: "brokertrio_store_disk_limit_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "0.85x400"}
       - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\",role=\"master\"}", values: "1x400"}
       - {series: "brokertrio_store_filesystem_avail_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",area=\"commitlog\"}", values: "60x4 58-3x13"}
       - {series: "brokertrio_store_filesystem_size_bytes{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",area=\"commitlog\"}", values: "100x400"}
+      - {series: "brokertrio_store_disk_limit_ratio{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\"}", values: "0.85x400"}
       - {series: "brokertrio_broker_info{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",role=\"slave\"}", values: "1x400"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"DiskFillingFast\",alertstate=\"firing\"})"
@@ -485,25 +491,10 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"StoreCorruption\",alertstate=\"firing\"})"
         eval_time: 2m
         exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
-      - expr: "count(brokertrio_store_damaged_ranges{} > 0) > bool 0"
-        eval_time: 2m
-        exp_samples: [{labels: "{}", value: 1}]
-  - name: "StoreCorruption fires"
-    interval: 15s
-    input_series:
-      - {series: "brokertrio_store_corrupt_records_total{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
-    promql_expr_test:
-      - expr: "count by (severity) (ALERTS{alertname=\"StoreCorruption\",alertstate=\"firing\"})"
-        eval_time: 2m
-        exp_samples: [{labels: "{severity=\"page\"}", value: 1}]
-      - expr: "count(brokertrio_store_corrupt_records_total{} > 0 unless  brokertrio_store_damaged_ranges{}) > bool 0"
-        eval_time: 2m
-        exp_samples: [{labels: "{}", value: 1}]
   - name: "StoreCorruption is silent"
     interval: 15s
     input_series:
       - {series: "brokertrio_store_damaged_ranges{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x2 0x10"}
-      - {series: "brokertrio_store_corrupt_records_total{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a1\"}", values: "1x12"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"StoreCorruption\",alertstate=\"firing\"})"
         eval_time: 2m

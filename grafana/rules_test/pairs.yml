@@ -173,17 +173,6 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"PairTookOver\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(count_values without ()(\"epoch\", max_over_time(brokertrio_automatic_order_epoch{}[10m]) and  (increase(brokertrio_automatic_orders_total{order=\"takeover\"}[10m]) > 0 or  (last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[2m15s]) > 0 unless  last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[2m15s] offset 10m) unless  (last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[2m15s]) == last_over_time(brokertrio_automatic_orders_total{order=\"takeover\"}[1d] offset 10m) unless on (cluster, instance) up{} offset 10m == 1))))) > bool 0"
-        eval_time: 12m
-        exp_samples: [{labels: "{}", value: 1}]
-  - name: "PairTookOver fires"
-    interval: 15s
-    input_series:
-      - {series: "brokertrio_automatic_orders_total{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",order=\"takeover\",cause=\"master_dead\"}", values: "0x40 1x20"}
-    promql_expr_test:
-      - expr: "count by (severity) (ALERTS{alertname=\"PairTookOver\",alertstate=\"firing\"})"
-        eval_time: 12m
-        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
       - expr: "count(increase(brokertrio_automatic_orders_total{order=\"takeover\"}[10m]) > 0) > bool 0"
         eval_time: 12m
         exp_samples: [{labels: "{}", value: 1}]
@@ -191,6 +180,7 @@ tests:
     interval: 15s
     input_series:
       - {series: "brokertrio_automatic_orders_total{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",order=\"takeover\",cause=\"master_dead\"}", values: "stale _x40 1x20"}
+      - {series: "brokertrio_automatic_order_epoch{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",order=\"takeover\",cause=\"master_dead\"}", values: "stale _x40 7x20"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"PairTookOver\",alertstate=\"firing\"})"
         eval_time: 12m
@@ -202,6 +192,7 @@ tests:
     interval: 15s
     input_series:
       - {series: "brokertrio_automatic_orders_total{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",order=\"takeover\",cause=\"master_dead\"}", values: "1x60"}
+      - {series: "brokertrio_automatic_order_epoch{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",order=\"takeover\",cause=\"master_dead\"}", values: "7x60"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"PairTookOver\",alertstate=\"firing\"})"
         eval_time: 12m
@@ -215,17 +206,6 @@ tests:
       - expr: "count by (severity) (ALERTS{alertname=\"PairWentOnAlone\",alertstate=\"firing\"})"
         eval_time: 12m
         exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
-      - expr: "count(count_values without ()(\"epoch\", max_over_time(brokertrio_automatic_order_epoch{}[10m]) and  (increase(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[10m]) > 0 or  (last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[2m15s]) > 0 unless  last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[2m15s] offset 10m) unless  (last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[2m15s]) == last_over_time(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[1d] offset 10m) unless on (cluster, instance) up{} offset 10m == 1))))) > bool 0"
-        eval_time: 12m
-        exp_samples: [{labels: "{}", value: 1}]
-  - name: "PairWentOnAlone fires"
-    interval: 15s
-    input_series:
-      - {series: "brokertrio_automatic_orders_total{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",order=\"degrade\",cause=\"slave_gone\"}", values: "0x40 1x20"}
-    promql_expr_test:
-      - expr: "count by (severity) (ALERTS{alertname=\"PairWentOnAlone\",alertstate=\"firing\"})"
-        eval_time: 12m
-        exp_samples: [{labels: "{severity=\"ticket\"}", value: 1}]
       - expr: "count(increase(brokertrio_automatic_orders_total{order=\"degrade\",cause!=\"slave_stopped\"}[10m]) > 0) > bool 0"
         eval_time: 12m
         exp_samples: [{labels: "{}", value: 1}]
@@ -233,6 +213,7 @@ tests:
     interval: 15s
     input_series:
       - {series: "brokertrio_automatic_orders_total{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",order=\"degrade\",cause=\"slave_gone\"}", values: "stale _x40 1x20"}
+      - {series: "brokertrio_automatic_order_epoch{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",order=\"degrade\",cause=\"slave_gone\"}", values: "stale _x40 7x20"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"PairWentOnAlone\",alertstate=\"firing\"})"
         eval_time: 12m
@@ -244,6 +225,7 @@ tests:
     interval: 15s
     input_series:
       - {series: "brokertrio_automatic_orders_total{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",order=\"degrade\",cause=\"slave_gone\"}", values: "1x60"}
+      - {series: "brokertrio_automatic_order_epoch{cluster=\"c\",node_type=\"broker\",node_id=\"a\",instance=\"a2\",order=\"degrade\",cause=\"slave_gone\"}", values: "7x60"}
     promql_expr_test:
       - expr: "count by (severity) (ALERTS{alertname=\"PairWentOnAlone\",alertstate=\"firing\"})"
         eval_time: 12m
