@@ -194,7 +194,7 @@ class Pairing:
 
     @property
     def began_by_switchover(self) -> bool:
-        return self.replica.machine.current.handover
+        return self.replica.machine.current.is_switchover
 
     def list_lags(self, now: float) -> tuple[ReplicationLag, ...]:
         return self.replication.lags(now)

@@ -138,7 +138,7 @@ def list_(*, as_json: bool) -> None:
     """
     rows = [
         (one.name.replace("_", "-"), one.proves, f"{seconds_of(one, 10):.0f} s",
-         "fleet" if one.laptop else "laptop, fleet")
+         "fleet" if one.why_not_local else "laptop, fleet")
         for one in DRILLS
     ]  # fmt: skip
     columns = ("drill", "proves that", "about", "where")
@@ -160,7 +160,7 @@ def describe_drill(one: Drill) -> dict[str, Any]:
         "seconds": seconds_of(one, 10),
         "revert_s": fault_seconds(one),
         "playable": one.playable,
-        "laptop": one.laptop,
+        "laptop": one.why_not_local,
         "steps": [
             {"do": step.do, "whom": step.whom, "seconds": step.seconds} for step in one.steps
         ],
@@ -240,11 +240,8 @@ def run(
 
 
 def playable() -> list[Drill]:
-    """List the drills for `--human`: those that run locally and need an operator's action.
-
-    A drill's `laptop` is the reason why it cannot run on a local cluster, and is empty if it can.
-    """
-    return [one for one in DRILLS if not one.laptop and one.playable]
+    """List the drills for `--human`: those that run locally and need an operator's action."""
+    return [one for one in DRILLS if not one.why_not_local and one.playable]
 
 
 def show_result(made: dict[str, Any]) -> None:

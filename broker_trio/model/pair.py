@@ -17,9 +17,9 @@ A store whose established epoch is below a record's floor may lack acknowledged 
 `why_not` is rule 1 of docs/internals/failover-rules.md, which replicas and nameservers both apply.
 Other rule numbers here, such as T12, refer to the same page.
 
-`MemberStatus` and its parts are what a server reports about a pair. Their fields are JSON keys, in
-which "owner" means master, "witness" a nameserver, "takeover" an automatic failover, "handover" a
-switchover, "order" a failover action, and "restore" counting the slave as in sync again.
+`MemberStatus` and its parts are what a server reports about a pair. A field whose key in JSON, on
+the wire and on disk differs from its name says so in `msgspec.field`. Among the values, "takeover"
+is an automatic failover, "handover" a switchover, and "restore" counts the slave as in sync again.
 """
 
 from collections.abc import Iterable
@@ -81,7 +81,8 @@ class EpochRecord(msgspec.Struct, frozen=True, kw_only=True):
     prev: Epoch  # the master's established epoch when it made this epoch record
     start: int
     wait: bool = False  # the master waits for one lease period before its first write
-    handover: bool = False  # made for a switchover, a planned change of master
+    # made for a switchover, a planned change of master
+    is_switchover: bool = msgspec.field(default=False, name="handover")
     risk: Risk | None = None  # set if an operator forced the record
 
     @property
@@ -114,7 +115,7 @@ class DurableState(msgspec.Struct, frozen=True, kw_only=True):
     """What a replica keeps on disk, and saves before it sends anything that depends on it."""
 
     store_id: StoreId
-    settled: EpochRecord = NO_EPOCH_RECORD  # the established record, under its released name
+    established: EpochRecord = msgspec.field(default=NO_EPOCH_RECORD, name="settled")
     proposed: EpochRecord | None = None
     promised: Epoch = NO_EPOCH
     epochs: tuple[EpochStart, ...] = ()  # where in its log each epoch begins
@@ -124,7 +125,7 @@ class DurableState(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def current(self) -> EpochRecord:
         """Return the newest epoch record that the replica made or established."""
-        return self.proposed or self.settled
+        return self.proposed or self.established
 
 
 class PairState(StrEnum):
@@ -269,13 +270,13 @@ class ReplicationLag(msgspec.Struct, frozen=True, kw_only=True):
     silent_ms: int = 0
 
 
-AutomaticVerb = Literal["takeover", "degrade", "restore", "handover", "renew", "replace"]
+AutomaticActionKind = Literal["takeover", "degrade", "restore", "handover", "renew", "replace"]
 Cause = Literal[
     "master_dead", "master_silent", "master_disk", "master_idle", "master_stops", "slave_gone",
     "slave_stalled", "slave_stopped", "slave_in_sync", "unfinished_order", "master_full",
     "master_unreachable", "master_unheard", "master_cut_off", "slave_replaced",
 ]  # fmt: skip
-CAUSES: Final[dict[Cause, tuple[AutomaticVerb, str]]] = {
+CAUSES: Final[dict[Cause, tuple[AutomaticActionKind, str]]] = {
     "master_dead": ("takeover", "the master's process had died"),
     "master_silent": ("takeover", "the master did not respond"),
     "master_disk": ("takeover", "the master's disk hung"),
@@ -301,7 +302,7 @@ ACTION_TEXTS: Final[dict[str, str]] = {
     "restore": "counted its slave as in sync again",
     "renew": "renewed its epoch record",
 }
-"""What a replica did, for each `AutomaticVerb`."""
+"""What a replica did, for each `AutomaticActionKind`."""
 SUSPEND_S_MAX: Final = 86_400  # the longest pause of automatic actions
 AGE_MS_MAX: Final = 1 << 40
 AgeMs = Annotated[int, msgspec.Meta(ge=0, le=AGE_MS_MAX)]
@@ -350,7 +351,7 @@ class Hearing(msgspec.Struct, frozen=True):
     """
 
     up_ms: int
-    owners: dict[StoreId, HeardMaster]
+    masters: dict[StoreId, HeardMaster] = msgspec.field(name="owners")
 
 
 class Reach(msgspec.Struct, frozen=True, kw_only=True):
@@ -411,7 +412,7 @@ class Sighting(msgspec.Struct, frozen=True, kw_only=True):
 class AutomaticAction(msgspec.Struct, frozen=True):
     """An action that a replica took by itself. Later releases may add verbs and causes."""
 
-    verb: str  # an `AutomaticVerb`
+    kind: str = msgspec.field(name="verb")  # an `AutomaticActionKind`
     cause: str  # a key of `CAUSES`
     epoch: int  # the counter of the epoch that the action made
     time_ms: int
@@ -421,20 +422,22 @@ class FailoverStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The state of a replica's automatic failover, as a part of its `MemberStatus`.
 
     `would` is the action that the replica would take next, and `obstacle` what prevents it. Only a
-    master has `vitals`. `orders` are the latest automatic actions since the process started.
+    master has `vitals`. `actions` are the latest automatic actions since the process started.
     """
 
     would: str = ""
     obstacle: str = ""
     peer_is_auto: bool = False  # the other replica has automatic failover too
-    goes_on_alone: bool = False  # as the master, it would run degraded if its slave were lost
+    # as the master, it would run degraded if its slave were lost
+    may_degrade: bool = msgspec.field(default=False, name="goes_on_alone")
     vitals: Vitals | None = None
     disk_ms: AgeMs = 0  # how long this replica's disk has not responded
     paused_ms: AgeMs = 0  # time left of an operator's pause of automatic actions
     barred_ms: AgeMs = 0  # time left of the cooldown after the last failover
     stopping: bool = False
-    passing: bool = False  # after a switchover, this replica still forwards clients' sends
-    orders: tuple[AutomaticAction, ...] = ()
+    # after a switchover, this replica still forwards clients' sends
+    is_forwarding: bool = msgspec.field(default=False, name="passing")
+    actions: tuple[AutomaticAction, ...] = msgspec.field(default=(), name="orders")
     fitness: Fitness = Fitness.UNKNOWN
     is_cut_off: bool = False  # the network would keep it from going on without the other replica
     unanswered: dict[str, str] = {}  # why its peer or a nameserver has not responded for seconds
@@ -536,7 +539,8 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     broker_name: str
-    witness: bool = False  # the responder is a nameserver
+    # the responder is a nameserver
+    is_nameserver: bool = msgspec.field(default=False, name="witness")
     forgot: bool = False
     record: EpochRecord | None = None
     kept: DurableState | None = None  # what a replica has on disk
@@ -545,7 +549,8 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     peer: str = ""  # the address of a master's slave, or of another replica's master
     # A replica of a mere pair leaves this out.
     replica_set: ReplicaSet | msgspec.UnsetType = msgspec.UNSET
-    witnesses: tuple[str, ...] = ()  # the nameservers that it asks, host:port
+    # the nameservers that it asks, host:port
+    nameservers: tuple[str, ...] = msgspec.field(default=(), name="witnesses")
     mode: str = ""  # its setting replication.mode: "sync" or "async"
     state: PairState = PairState.NONE
     paused: bool = False  # it has stopped writing for a switchover
@@ -557,7 +562,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     lag: ReplicationLag | None = None
     slaves: tuple[ReplicationLag, ...] = ()
     follower: StoreId = ""  # the attached slave, whether it has caught up (`level`) or not
-    level: bool = False
+    is_follower_caught_up: bool = msgspec.field(default=False, name="level")
     warning: str = ""  # about a conflicting higher epoch, or that this store was declared lost
     refusal: str = ""  # why a master refuses sends now
     unanswered: dict[str, str] = {}  # why a master's last request to each address failed
@@ -565,7 +570,8 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     is_drained: bool = False  # a nameserver routes no sends to the pair, on an operator's request
     lacks_master: bool = False  # a nameserver's routes have no master for the pair
     classic: Following | None = None  # set by a slave of an Apache master, which has no records
-    takeover: FailoverStatus | None = None  # set by a replica with takeover = "auto"
+    # set by a replica with takeover = "auto"
+    failover: FailoverStatus | None = msgspec.field(default=None, name="takeover")
     disk: DiskStatus | None = None  # set by a replica
     hearing: Hearing | None = None  # set by a nameserver
     probes: ProbeReport | None = None  # set by a nameserver, about the master of `record`

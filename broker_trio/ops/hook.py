@@ -84,7 +84,7 @@ class MasterHook:
             self._problem = problem
             return None
         self._problem = ""
-        return status.kept.settled if status.kept and status.state in LEADING else None
+        return status.kept.established if status.kept and status.state in LEADING else None
 
     def _follow(self, record: EpochRecord | None, nursery: trio.Nursery) -> None:
         """Start or cancel the command after a poll. `record` is None unless the broker is master.

@@ -131,11 +131,11 @@ class Welcome(_Body, frozen=True):
 class Attach(_Body, frozen=True):
     """A slave's request to follow the master, sent after `Welcome`, with the state of its log.
 
-    `promised` is the highest epoch that it has accepted, and `settled` the last that took effect on
-    it. `crc` covers its bytes [crc_from, written_end).
+    `promised` is the highest epoch that it has accepted, and `established` the last that took
+    effect on it. `crc` covers its bytes [crc_from, written_end).
     """
 
-    settled: Epoch  # the established epoch, under its released name
+    established: Epoch = msgspec.field(name="settled")
     promised: Epoch
     epochs: list[EpochRow]
     written_end: int
@@ -264,7 +264,7 @@ class Chunk(NamedTuple):
 class Ack(NamedTuple):
     """A slave's report to its master of the offsets up to which its log is written and fsynced.
 
-    `settled`: the slave is an in-sync replica of this epoch, and has all that was acknowledged
+    `established`: the slave is an in-sync replica of this epoch, and has all that was acknowledged
     before it. Only then does the ack count towards SEND_OK.
     """
 
@@ -272,7 +272,7 @@ class Ack(NamedTuple):
     epoch: Epoch
     written: int
     fsynced: int
-    settled: bool
+    established: bool
 
 
 class Metadata(_Body, frozen=True):
@@ -501,7 +501,7 @@ def _hello_problem(hello: Hello) -> str:
 
 
 def _attach_problem(attach: Attach) -> str:
-    epochs = (attach.settled, attach.promised)
+    epochs = (attach.established, attach.promised)
     if not all(_is_epoch(one) for one in epochs):
         return "an epoch that is none"
     if not 0 <= attach.crc_from <= attach.written_end <= _OFFSET_MAX:

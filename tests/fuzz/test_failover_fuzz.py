@@ -29,7 +29,7 @@ from tests.simulator.scenarios.catalogue import silence
 from tests.simulator.scenarios.failover import three
 from tests.simulator.scenarios.failover.run import MASTER, NAMESERVERS, SLAVE, Play, perform
 
-ACTION = bodies.PairAction(broker_name="p", verb="replace", follower="c" * 32, is_cut_off=True)
+ACTION = bodies.PairAction(broker_name="p", kind="replace", follower="c" * 32, is_cut_off=True)
 NAMING = bodies.Naming(
     broker_name="p",
     report=bodies.ReplicaReport(
@@ -86,11 +86,13 @@ def judge_as_replica(own, peer, others, nameservers):
         rules.FailoverSettings(learners_step_in=True),
         state,
         count,
-        leads=state.settled.master == state.store_id,
+        leads=state.established.master == state.store_id,
         is_confirmed=True,
         network=fitness.judge_network(state.store_id, responses, count),
         is_reached_anew=fitness.is_reached_within(2.0, state.store_id, responses, count),
-        rivals=tuple(fitness.judge_rival(one, peer, responses) for one in state.settled.members),
+        rivals=tuple(
+            fitness.judge_rival(one, peer, responses) for one in state.established.members
+        ),
         nameservers=tuple(nameservers),
         peer=peer,
         master_lost_s=5.0,
@@ -109,15 +111,15 @@ def judge_as_replica(own, peer, others, nameservers):
 def use_status(view, address, data):
     """Let everybody read it in place of what the server at this address has reported."""
     status = bodies.decode(data, MemberStatus)
-    replicas, nameservers = dict(view.replicas), dict(view.witnesses)
+    replicas, nameservers = dict(view.replicas), dict(view.nameservers)
     (replicas if address in replicas else nameservers)[address] = status
     for at, own in view.replicas.items():
         others = [one for where, one in replicas.items() if where != at]
         judge_as_replica(own, replicas.get(own.peer), others, list(nameservers.values()))
     # A command keeps these, as `ask_pair` does.
     replicas = {at: one for at, one in replicas.items() if one.kept is not None}
-    nameservers = {at: one for at, one in nameservers.items() if one.witness}
-    judge_as_command(view._replace(replicas=replicas, witnesses=nameservers))
+    nameservers = {at: one for at, one in nameservers.items() if one.is_nameserver}
+    judge_as_command(view._replace(replicas=replicas, nameservers=nameservers))
 
 
 @pytest.mark.medium
@@ -126,7 +128,7 @@ def test_forged_status_is_judged_or_is_a_protocol_error(views, seed, rounds):
     rng = random.Random(seed)
 
     def is_judged(view):
-        address, status = rng.choice([*view.replicas.items(), *view.witnesses.items()])
+        address, status = rng.choice([*view.replicas.items(), *view.nameservers.items()])
         return survives(partial(use_status, view, address), forge_body(rng, status))
 
     assert set(map(is_judged, rng.choices(views, k=rounds))) == {True, False}
@@ -138,7 +140,7 @@ def test_forged_report_of_three_gives_playbooks_a_verdict_or_a_decode_error(view
     rng = random.Random(seed)
 
     def is_judged(view):
-        servers = msgspec.to_builtins({"replicas": view.replicas, "witnesses": view.witnesses})
+        servers = msgspec.to_builtins({"replicas": view.replicas, "witnesses": view.nameservers})
         report = {"broker_name": view.broker_name, "silent": view.silent, **servers}
         forged = forge(rng, report, msgspec.json.encode)
         return survives(lambda data: verdict(read_view(data)), forged, msgspec.DecodeError)
@@ -171,7 +173,7 @@ def test_forged_report_of_a_replica_leaves_the_nameservers_status_readable(seed,
             results.add(survives(partial(note, sightings), forge_body(rng, NAMING)))
             await trio.sleep(0.1)
             seen = sightings.describe("p", trio.current_time())
-            status = MemberStatus(broker_name="p", witness=True, sightings=seen)
+            status = MemberStatus(broker_name="p", is_nameserver=True, sightings=seen)
             assert bodies.decode(bodies.encode(status), MemberStatus) == status
             assert len(seen) <= REPLICAS_MAX
         assert results == {True, False}

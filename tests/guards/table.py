@@ -205,7 +205,7 @@ async def leave_slave_behind(cluster: Running) -> None:
     await wait_healthy(cluster)
     await freeze(SLAVE)(cluster)
     pairs = cluster.admin.pairs
-    await pairs.carry_out(await pairs.plan(MASTER, lambda view: plan_degrade(view, view.owner)))
+    await pairs.carry_out(await pairs.plan(MASTER, lambda view: plan_degrade(view, view.master)))
     await send_order(cluster)
     await cluster.rocketmq.kill_broker(MASTER)
     await cluster.rocketmq.restart_broker(SLAVE)

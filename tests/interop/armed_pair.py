@@ -10,4 +10,4 @@ FAILOVER: Final = "BROKER_TRIO__REPLICATION__TAKEOVER"
 
 def is_armed(pair: Pair, server: ServerProcess) -> bool:
     status = pair.status(server)
-    return status is not None and status.takeover is not None and status.takeover.peer_is_auto
+    return status is not None and status.failover is not None and status.failover.peer_is_auto

@@ -175,7 +175,7 @@ class Pair:
         reported = self.status(master)
         if reported is None or reported.kept is None or reported.state != PairState.MASTER:
             return False
-        return len(reported.kept.settled.members) == 2 and self.state(slave) == PairState.SLAVE
+        return len(reported.kept.established.members) == 2 and self.state(slave) == PairState.SLAVE
 
     def wait_healthy(self, master: ServerProcess | None = None) -> None:
         leader = master or self.a

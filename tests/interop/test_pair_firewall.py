@@ -40,7 +40,7 @@ def wait_until_probed(pair: Pair) -> None:
         return probes is not None and probes.master.was_reached
 
     wait_for(was_reached, "the nameserver's first probe")
-    wait_for(lambda: pair.status(pair.b).takeover.peer_is_auto, "automatic failover")
+    wait_for(lambda: pair.status(pair.b).failover.peer_is_auto, "automatic failover")
 
 
 @pytest.mark.parametrize("packets", ["all", "new"])
@@ -54,10 +54,10 @@ def test_master_behind_a_firewall_is_replaced_under_load(
     wait_for(lambda: pair.state(pair.b) == PairState.MASTER, "the failover")
     wait_for(lambda: Probe(pair.b.address).once() == "0", "SEND_OK of the new master")
     seconds = time.monotonic() - began
-    assert pair.status(pair.b).takeover.orders[0].cause == "master_unreachable"
+    assert pair.status(pair.b).failover.actions[0].cause == "master_unreachable"
     cables.heal()
     pair.wait_healthy(pair.b)
-    assert pair.status(pair.a).takeover.orders == (), "the old master degraded"
+    assert pair.status(pair.a).failover.actions == (), "the old master degraded"
     load.finish()
     tell(load.capsys, f"{packets} packets dropped: SEND_OK of the slave after {seconds:.1f} s")
     assert seconds < 15
@@ -90,7 +90,7 @@ def test_blocked_slave_waits_for_a_frozen_master(cables: Network, pair: Pair, lo
     wait_for(lambda: Probe(pair.a.address).once() == "0", "SEND_OK of the master")
     cables.heal()
     pair.wait_healthy(pair.a)
-    assert pair.status(pair.b).takeover.orders == ()
+    assert pair.status(pair.b).failover.actions == ()
     load.finish()
 
 
@@ -127,7 +127,7 @@ def roll_back(pair: Pair, older: str) -> None:
     pair.wait_healthy()
     assert pair.command("pair", "resume", NAME).returncode == 0
     # A slave may have asked the master just before that one resumed, and learns it a second later.
-    wait_for(lambda: "paused" not in pair.status(pair.b).takeover.obstacle, "the end of the pause")
+    wait_for(lambda: "paused" not in pair.status(pair.b).failover.obstacle, "the end of the pause")
     assert Probe(pair.a.address).once() == "0"
 
 

@@ -57,7 +57,7 @@ def test_replica_with_room_takes_over_and_the_full_one_can_restart(pair, fill, c
 
     assert pair.command("pair", "resume", NAME).returncode == 0
     wait_for(lambda: pair.routed() == pair.b.address, "the route to the new master")
-    assert pair.status(pair.b).takeover.orders[0].cause == "master_full"
+    assert pair.status(pair.b).failover.actions[0].cause == "master_full"
     assert [Probe(one.address).once() for one in pair.replicas] == ["0", "0"]
 
     pair.a.stop(kill=True)

@@ -59,7 +59,7 @@ def sender(pair, tmp_path, client, mode):
 
 def is_accepted(pair, verb):
     """Send one step of `promote --one-copy` to the slave."""
-    body = bodies.encode(bodies.PairAction(broker_name=NAME, verb=verb))
+    body = bodies.encode(bodies.PairAction(broker_name=NAME, kind=verb))
     return raw.ask(pair.b.address, RequestCode.PAIR_ORDER, body=body).code == 0
 
 

@@ -32,7 +32,7 @@ class AutoPair(PairServers):
 
     async def send_action(self, name: str, verb: str, end: int = 0) -> int:
         """Send an operator's action, and return the end of that replica's log."""
-        action = PairAction(broker_name="pair", verb=verb, end=end)
+        action = PairAction(broker_name="pair", kind=verb, end=end)
         async with RemotingClient(self.dial(self.world.network.boot("operator"))) as operator:
             return (await ask(operator, f"{name}:10911", RequestCode.PAIR_ORDER, action)).log_end
 

@@ -46,21 +46,23 @@ class AddressGrant:
         - for a master with a lease: after `GRANT_S`, or sooner if the lease ends or its slave may
           replace it before that;
         - in a state of `WITHOUT_RIGHT`: at once;
-        - for a former master that still forwards sends (`passing`): after `GRANT_S`, but at most
+        - for a former master that still forwards sends: after `GRANT_S`, but at most
           `DRAIN_S_MAX` after it last led;
         - in any other state: at most `GRANT_S` after it last led.
         """
         self._leads = status.state in LEADING
-        failover = status.takeover  # None unless failover is automatic
+        failover = status.failover  # None unless failover is automatic
         kept = status.kept  # the replica's state on disk
         # The current epoch began with a switchover between two automatic replicas, so the former
         # master may still use the address to forward sends.
-        self.yields = bool(failover and failover.peer_is_auto and kept and kept.settled.handover)
+        self.yields = bool(
+            failover and failover.peer_is_auto and kept and kept.established.is_switchover
+        )
         if not self._leads:
             self.reason = f"the broker's state is {status.state}"
             if status.state in WITHOUT_RIGHT:
                 self.until = min(self.until, asked_at)
-            elif failover is not None and failover.passing:
+            elif failover is not None and failover.is_forwarding:
                 self.until = min(asked_at + GRANT_S, self._led_at + DRAIN_S_MAX)
             else:
                 self.until = min(self.until, self._led_at + GRANT_S)

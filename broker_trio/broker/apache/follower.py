@@ -212,13 +212,13 @@ class ApacheFollower:
         action = bodies.decode(request.command.body, bodies.PairAction)
         self._check_name(action.broker_name)
         request.notes.action = describe_action(action)
-        if action.verb != "promote":
+        if action.kind != "promote":
             text = (
-                f"it follows an Apache master, without epoch records: {action.verb} does not apply"
+                f"it follows an Apache master, without epoch records: {action.kind} does not apply"
             )
             raise Refused(ResponseCode.ILLEGAL_OPERATION, text)
         risk = "" if action.risk is None else f"{action.risk.operator}: {action.risk.reason}"
-        log.warning("classic.order", verb=action.verb, peer=request.session.peer_address, risk=risk)
+        log.warning("classic.order", verb=action.kind, peer=request.session.peer_address, risk=risk)
 
         async def later() -> Response:
             await self.promote(accept_loss=action.risk is not None)

@@ -57,7 +57,7 @@ class LossCauses:
 
         - An operator forced the promotion, accepting a loss: every queue gets a point.
         - The last master acknowledged sends without this replica (`record.wait`), and the change
-          was no switchover (`record.handover`): every queue gets a point.
+          was no switchover (`record.is_switchover`): every queue gets a point.
         - The ends of empty queues are *unchecked*: only those queues get a point. A slave's store
           from before 0.10.0 lacks the ends of the queues whose messages had all expired, so they
           may end too early until it attaches to a master.
@@ -75,7 +75,7 @@ class LossCauses:
         self._led_epoch = record.epoch
         if record.forced:
             self._record_all_ends("a promotion that accepted a loss")
-        elif record.wait and not record.handover:
+        elif record.wait and not record.is_switchover:
             self._record_all_ends("an asynchronous failover")
         elif self._points.has_unchecked_ends:
             cause = "an older release may have rebuilt this replica"

@@ -1,7 +1,7 @@
 """Runs automatic failover for one replica: collects facts, asks the rules, and takes the action.
 
 With `replication.takeover = "auto"`, each replica runs an `Autopilot`. A master's *failover peer*
-is its slave, and any other replica's is the master. An action is named by its `verb`:
+is its slave, and any other replica's is the master. An action is named by its `kind`:
 
     takeover   the slave replaces a failed master
     degrade    the master drops its slave from the in-sync members, and acknowledges without it
@@ -16,7 +16,7 @@ statuses. Facts flow like this:
 
 One task decides, after each response of the survey and each change of the replica. It may
 wait for a disk that hangs, so everything that other servers ask of this replica is computed when
-they ask. In a status, `kept` is the replica's state on disk, and `takeover` that of its autopilot.
+they ask. In a status, `kept` is the replica's state on disk, and `failover` that of its autopilot.
 An action is *barred* during the cooldown after the last one of its kind.
 
 T1 to T13 are the rules of automatic failover in docs/internals/failover-rules.md.
@@ -56,7 +56,7 @@ from broker_trio.model.pair import (
     NO_EPOCH,
     PAIR_IDS_MAX,
     AutomaticAction,
-    AutomaticVerb,
+    AutomaticActionKind,
     Cause,
     Epoch,
     FailoverStatus,
@@ -80,7 +80,7 @@ SLAVE_READY_S: Final = 2.0  # how long a stopping master waits for a slave to ha
 STOPPING_S: Final = 10.0  # how long a slave's report that it is stopping stays valid
 PROOF_S: Final = 1.5  # how long a probe proves that this replica is reached, for an action
 SUCCEEDING_S: Final = 2.0  # how long a slave waits for that proof before a switchover
-PURPOSES: Final[dict[AutomaticVerb, EpochPurpose]] = {
+PURPOSES: Final[dict[AutomaticActionKind, EpochPurpose]] = {
     "takeover": "promote",
     "degrade": "degrade",
     "replace": "drop",
@@ -94,7 +94,7 @@ class ProposedAction(NamedTuple):
     """An action whose epoch record is not in force yet. `cause` is None after a restart."""
 
     epoch: Epoch
-    verb: AutomaticVerb
+    kind: AutomaticActionKind
     cause: Cause | None
 
 
@@ -150,7 +150,7 @@ class Autopilot:
         self._is_leaving_full_disk = False
         self._is_succeeding = False
         self._switchover_barred_until = NEVER
-        self.counts: Counter[tuple[AutomaticVerb, Cause]] = Counter()
+        self.counts: Counter[tuple[AutomaticActionKind, Cause]] = Counter()
         self.is_stopping = False
         self._forwarding: ClientForwarding
         self._actions: deque[AutomaticAction] = deque(maxlen=ACTIONS_KEPT)
@@ -173,7 +173,7 @@ class Autopilot:
         proposed = self._machine.state.proposed
         if proposed is not None and not proposed.forced:  # T6; only a person accepts a loss
             replica.announces_proposal = True
-            if rules.is_failover(self._machine.state) and not proposed.handover:
+            if rules.is_failover(self._machine.state) and not proposed.is_switchover:
                 self.proposed = ProposedAction(proposed.epoch, "takeover", None)
         replica.on_change.append(self._note_role_change)
 
@@ -192,7 +192,7 @@ class Autopilot:
                 self._news = trio.Event()
                 situation = self._update_situation(self._clock.monotonic())
                 intent = rules.choose_action(situation)
-                if not intent.obstacle and intent.verb == "handover":
+                if not intent.obstacle and intent.kind == "handover":
                     self._begin_switchover(intent.cause, situation, nursery)
                 elif not intent.obstacle:
                     await self._carry_out(intent, situation)
@@ -217,7 +217,7 @@ class Autopilot:
         peer = surveyed.status
         if peer is None:
             return
-        theirs = peer.takeover
+        theirs = peer.failover
         self.memory.peer_is_auto = theirs is not None
         if theirs is not None and rules.is_working_master(peer, self._settings):
             self._master_seen_at = sent
@@ -227,7 +227,7 @@ class Autopilot:
     def _note_status(self, address: str, status: MemberStatus, sent: float) -> None:
         reported = self._reported[address]
         self._replica.peers.note(address, status)
-        theirs = status.takeover
+        theirs = status.failover
         if theirs is None:  # It runs with manual failover.
             return
         if sent > self._pause_changed_at:  # An older status would bring back a pause that ended.
@@ -337,7 +337,7 @@ class Autopilot:
         if situation.leads:
             is_replaced = situation.is_slave_stopping and rules.has_learner_ready(situation)
             is_leaving = is_replaced or situation.slave_left is not None
-            has_left = is_leaving and situation.state.settled.min == 2
+            has_left = is_leaving and situation.state.established.min == 2
             return has_left or self.misses_slave() or situation.outranked_s > 0
         return (
             situation.peer_refuses or situation.master_lost_s > 2 * BEAT_S or situation.ahead_s > 0
@@ -397,7 +397,7 @@ class Autopilot:
         peer_refuses = peer.refused and peer.sent >= self._master_seen_at
         responses = self._survey.list_responses(now)
         proof_s = min(self._survey.needed_s(now), PROOF_S)
-        rivals = [one for one in machine.state.settled.members if one != machine.store_id]
+        rivals = [one for one in machine.state.established.members if one != machine.store_id]
         return Situation(
             settings=self._settings,
             state=machine.state,
@@ -464,27 +464,27 @@ class Autopilot:
         now = self._clock.monotonic()
         seen = [one.record.epoch for one in situation.nameservers if one.record is not None]
         above = max(epoch.counter for epoch in (self._find_rival_epoch(now), *seen))
-        if intent.verb == "renew":
+        if intent.kind == "renew":
             # A pending proposal of ours may have the same counter as the rival epoch. `propose`
             # would return that one again, instead of making a higher one.
             above += 1
         try:
             await self._replica.propose(
-                EpochRequest(PURPOSES[intent.verb], above), only_in=situation.state
+                EpochRequest(PURPOSES[intent.kind], above), only_in=situation.state
             )
         except Refused as refusal:
             if refusal.remark != self._last_refusal:
-                log.warning("pair.automatic_refused", order=intent.verb, reason=refusal.remark)
+                log.warning("pair.automatic_refused", order=intent.kind, reason=refusal.remark)
             self._last_refusal = refusal.remark
             await trio.sleep(BEAT_S)
             return
-        self.note(intent.verb, intent.cause)
-        drops_slave = intent.verb in {"degrade", "replace"} and not situation.is_slave_stopping
+        self.note(intent.kind, intent.cause)
+        drops_slave = intent.kind in {"degrade", "replace"} and not situation.is_slave_stopping
         has_stalled = drops_slave and rules.name_slave_fault(situation) == "slave_stalled"
         # After a takeover the old master counts as gone, so that the new one can degrade at once.
         # One that was only cut off is alive, and may attach over its own connection in a moment.
         is_alive = intent.cause in {"master_unreachable", "master_unheard"}
-        if intent.verb == "takeover" and not is_alive:
+        if intent.kind == "takeover" and not is_alive:
             self._peer.left = "slave_gone"
         elif has_stalled and situation.peer is not None:
             self._slave.note_stall(situation.peer.replica_id, now)
@@ -511,33 +511,35 @@ class Autopilot:
         finally:
             self._is_leaving_full_disk = False
 
-    def note(self, verb: AutomaticVerb, cause: Cause) -> None:
+    def note(self, kind: AutomaticActionKind, cause: Cause) -> None:
         """Note the proposal of an automatic action. It is counted once it is in force."""
         self._last_refusal = ""
         if cause == "master_full":
             self._switchover_barred_until = self._clock.monotonic() + rules.BARRED_S
-        self.proposed = ProposedAction(self._replica.epoch, verb, cause)
-        log.info("pair.automatic_proposed", order=verb, cause=cause, epoch=str(self._replica.epoch))
+        self.proposed = ProposedAction(self._replica.epoch, kind, cause)
+        log.info("pair.automatic_proposed", order=kind, cause=cause, epoch=str(self._replica.epoch))
         self._count_established_action()
 
     def _count_established_action(self) -> None:
         """Log and count the proposed action once it is in force, or drop it if another won."""
         if self.proposed is None or not self._machine.is_master:
             return
-        epoch, verb, cause = self.proposed
+        epoch, kind, cause = self.proposed
         self.proposed = None
-        if epoch != self._machine.state.settled.epoch:  # Another record came into force instead.
+        if (
+            epoch != self._machine.state.established.epoch
+        ):  # Another record came into force instead.
             return
         now = self._clock.monotonic()
         cause = cause or rules.name_master_fault(self.describe_situation(now))
-        if verb == "takeover":
+        if kind == "takeover":
             self.memory.barred_until = now + rules.BARRED_S
-        self.counts[verb, cause] += 1
-        self._actions.append(AutomaticAction(verb, cause, epoch.counter, self._clock.wall_ms()))
-        log.warning("pair.automatic", order=verb, cause=cause, epoch=str(epoch))
+        self.counts[kind, cause] += 1
+        self._actions.append(AutomaticAction(kind, cause, epoch.counter, self._clock.wall_ms()))
+        log.warning("pair.automatic", order=kind, cause=cause, epoch=str(epoch))
         record_event(
-            "failover" if verb in {"takeover", "handover"} else "pair",
-            f"{ACTION_TEXTS[verb]}: {CAUSES[cause][1]}",
+            "failover" if kind in {"takeover", "handover"} else "pair",
+            f"{ACTION_TEXTS[kind]}: {CAUSES[cause][1]}",
         )
 
     async def suspend(self, for_ms: int) -> None:
@@ -573,7 +575,7 @@ class Autopilot:
         """Return whether this slave is still a member, and a learner could take its place."""
         machine = self._machine
         situation = self.describe_situation(self._clock.monotonic())
-        is_member = machine.is_member and machine.state.promised == machine.state.settled.epoch
+        is_member = machine.is_member and machine.state.promised == machine.state.established.epoch
         is_any_fit = bool(rules.list_fit_learners(situation))
         return is_member and is_any_fit and self._has_partner(situation)
 
@@ -590,7 +592,7 @@ class Autopilot:
         step in will do as well.
         """
         situation = self.describe_situation(now)
-        theirs = None if situation.peer is None else situation.peer.takeover
+        theirs = None if situation.peer is None else situation.peer.failover
         is_gone = situation.peer_refuses or (theirs is not None and theirs.stopping)
         is_armed = situation.peer_is_auto and not situation.paused_s
         if not situation.leads or not is_armed:
@@ -606,7 +608,7 @@ class Autopilot:
         """T6: return whether the current epoch record may be sent. An operator's always may."""
         state = self._machine.state
         is_operators = state.promised == self._replica.requested_epoch
-        if state.proposed is None or is_operators or state.settled.epoch == NO_EPOCH:
+        if state.proposed is None or is_operators or state.established.epoch == NO_EPOCH:
             self._is_withheld = False
         else:
             situation = self.describe_situation(self._clock.monotonic())
@@ -706,7 +708,7 @@ class Autopilot:
 
     def misses_slave(self) -> bool:
         """Return whether this master may soon want to degrade."""
-        needs_slave = self._machine.state.settled.min == 2
+        needs_slave = self._machine.state.established.min == 2
         return needs_slave and self._measure_slave_silence(self._clock.monotonic()) > BEAT_S
 
     def status(self) -> FailoverStatus:
@@ -714,27 +716,27 @@ class Autopilot:
         now = self._clock.monotonic()
         situation = self.describe_situation(now)
         intent = rules.choose_action(situation)
-        verb = intent.verb
+        kind = intent.kind
         obstacle = intent.obstacle
         # A master without an in-sync slave would restore one next. broker/pair/lease.py does that,
         # so the rules do not name it.
-        if self._machine.is_master and len(situation.state.settled.members) == 1:
+        if self._machine.is_master and len(situation.state.established.members) == 1:
             after_s = self._replica.settings.restore_after_s
-            verb = "restore"
+            kind = "restore"
             obstacle = self._against_restoring_at(self._replica.peer)
             obstacle = obstacle or f"no slave has kept up for {after_s:g} s"
         return FailoverStatus(
-            would=verb,
+            would=kind,
             obstacle=obstacle,
             peer_is_auto=situation.peer_is_auto,
-            goes_on_alone=self._settings.may_degrade,
+            may_degrade=self._settings.may_degrade,
             vitals=self.vitals() if situation.leads else None,
             disk_ms=_to_bounded_ms(situation.disk_silent_s),
             paused_ms=_to_bounded_ms(self.memory.paused_until - now),
             barred_ms=_to_bounded_ms(situation.barred_s),
             stopping=self.is_stopping,
-            passing=self._machine.has_switched_over and self._forwarding.is_needed(),
-            orders=tuple(self._actions),
+            is_forwarding=self._machine.has_switched_over and self._forwarding.is_needed(),
+            actions=tuple(self._actions),
             fitness=rules.judge_fitness(situation),
             is_cut_off=rules.is_cut_off(situation),
             unanswered=self._survey.list_unanswered(now),

@@ -84,9 +84,9 @@ def judge_rival(
         if (sighting := one.status.sightings.get(store_id)) is not None
     ]
     _, rival = min(reported, default=(inf, Rival()))
-    if peer is None or peer.takeover is None or peer.kept is None or peer.kept.store_id != store_id:
+    if peer is None or peer.failover is None or peer.kept is None or peer.kept.store_id != store_id:
         return rival
-    fitness = peer.takeover.fitness
+    fitness = peer.failover.fitness
     if fitness is Fitness.ABLE:
         return Rival(fitness, able_s=0.0)
     return Rival(fitness) if fitness in CUT_OFF else Rival(fitness, rival.able_s)

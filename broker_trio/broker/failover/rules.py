@@ -18,9 +18,9 @@ needless change of master. They follow from one question, which fitness.py answe
 A replica's *rivals* are the other members of its epoch record. Each `against_…` function returns
 the first obstacle in words for the operator, or "" if there is none.
 
-The verb "takeover" is an automatic failover, and "handover" a switchover. "degrade" lets the master
-acknowledge without its slave, "replace" drops the slave for a learner, and "renew" starts a new
-epoch with the same master. autopilot.py builds the `Situation`, and carries out the `Intent`.
+The action "takeover" is an automatic failover, and "handover" a switchover. "degrade" lets the
+master acknowledge without its slave, "replace" drops the slave for a learner, and "renew" starts a
+new epoch with the same master. autopilot.py builds the `Situation`, and carries out the `Intent`.
 """
 
 from math import inf
@@ -33,7 +33,7 @@ from broker_trio.model.pair import (
     NO_EPOCH_RECORD,
     PAIR_IDS_MAX,
     RELIEF_RATIO,
-    AutomaticVerb,
+    AutomaticActionKind,
     Cause,
     DiskStatus,
     DurableState,
@@ -124,7 +124,7 @@ class Situation(NamedTuple):
 class Intent(NamedTuple):
     """Names the action that a replica would take next, and what keeps it from that now."""
 
-    verb: AutomaticVerb
+    kind: AutomaticActionKind
     cause: Cause
     obstacle: str
 
@@ -137,14 +137,14 @@ def choose_action(situation: Situation) -> Intent:
         a slave, also one whose switchover is only proposed          "takeover"
         a master that is cut off, while its slave can serve          "handover"
         a master below an unfinished higher epoch for `LOST_S`       "renew"
-        a replica with a proposal                                    its verb, with an obstacle
+        a replica with a proposal                                    its kind, with an obstacle
         a master that has lost its slave, and has a learner ready    "replace"
         a master with a disk problem that cannot degrade now         "handover"
         any other master                                             "degrade"
     """
     state = situation.state
     proposed = state.proposed
-    if not situation.leads or (proposed is not None and proposed.handover):
+    if not situation.leads or (proposed is not None and proposed.is_switchover):
         obstacle = (
             against_any_action(situation)
             or _against_stale_log(situation)
@@ -159,8 +159,8 @@ def choose_action(situation: Situation) -> Intent:
         return Intent("renew", "unfinished_order", obstacle)
     if proposed is not None:
         obstacle = against_announcing(situation) or f"epoch {proposed.epoch} waits for its lease"
-        verb: AutomaticVerb = "takeover" if is_failover(state) else "renew"
-        return Intent(verb, "unfinished_order", obstacle)
+        kind: AutomaticActionKind = "takeover" if is_failover(state) else "renew"
+        return Intent(kind, "unfinished_order", obstacle)
     if has_learner_ready(situation) and not _against_replacing(situation):
         return Intent("replace", "slave_replaced", "")
     obstacle = (
@@ -182,7 +182,7 @@ def name_slave_fault(situation: Situation) -> Cause:
 
 def is_failover(state: DurableState) -> bool:
     """Return whether a proposal of this store would change the master."""
-    return state.settled.master != state.store_id
+    return state.established.master != state.store_id
 
 
 def against_any_action(situation: Situation) -> str:
@@ -225,7 +225,7 @@ def _is_stale(situation: Situation) -> bool:
     records = [one.record for one in situation.nameservers if one.record is not None]
     count = sum(_proves_stale(record, state) for record in records)
     return (
-        not is_member(state.store_id, state.settled)
+        not is_member(state.store_id, state.established)
         or bool(_against_stale_log(situation))
         or count >= majority(situation.nameserver_count)
     )
@@ -292,7 +292,7 @@ def find_other_master(situation: Situation, peer_address: str) -> str:
             return reach.address
     count = situation.nameserver_count
     may_be_heard = count - heard.count(False) >= majority(count)
-    is_sole_member = situation.state.settled.members == (situation.state.store_id,)
+    is_sole_member = situation.state.established.members == (situation.state.store_id,)
     is_in_doubt = situation.network is Fitness.UNHEARD and may_be_heard and not is_sole_member
     return peer_address if is_in_doubt else ""
 
@@ -312,7 +312,7 @@ def _against_switching_over(situation: Situation) -> str:
     peer = situation.peer
     if peer is None:
         return "the slave does not respond"
-    if situation.is_stopping or situation.slave_left or (peer.takeover and peer.takeover.stopping):
+    if situation.is_stopping or situation.slave_left or (peer.failover and peer.failover.stopping):
         return "a replica is stopping"
     if peer.kept is not None and peer.kept.fenced:
         return "the slave is fenced"
@@ -339,7 +339,7 @@ def against_failover(situation: Situation) -> str:
     behind (T3). In an asynchronous pair, the lag must be within its limit.
     """
     state = situation.state
-    established = state.settled
+    established = state.established
     is_async = established.min == 1 and is_failover(state)
     if situation.is_stopping:
         return "it is stopping"
@@ -377,23 +377,23 @@ def _has_stayed_ahead(situation: Situation) -> bool:
 
 def _against_stale_log(situation: Situation) -> str:
     kept = None if situation.peer is None else situation.peer.kept
-    if kept is not None and _proves_stale(kept.settled, situation.state):
+    if kept is not None and _proves_stale(kept.established, situation.state):
         return "the other replica has acknowledged messages without it"
     return ""
 
 
 def is_working_master(status: MemberStatus | None, settings: FailoverSettings) -> bool:
     """Return whether a replica reports that it leads, with a fresh lease and a working disk."""
-    if status is None or status.takeover is None or status.takeover.vitals is None:
+    if status is None or status.failover is None or status.failover.vitals is None:
         return False
-    return status.takeover.vitals.silent_ms < settings.after_s * 1_000
+    return status.failover.vitals.silent_ms < settings.after_s * 1_000
 
 
 def _proves_stale(held: EpochRecord, state: DurableState) -> bool:
     """Return whether an epoch record shows that this store may lack acknowledged messages."""
     if held.master == state.store_id and not held.forced:
         return held.epoch > state.promised  # the store has forgotten it, so this is an old disk
-    return state.settled.epoch < held.floor
+    return state.established.epoch < held.floor
 
 
 def against_epoch_records(situation: Situation) -> str:
@@ -438,7 +438,7 @@ def hears_master(nameserver: MemberStatus, situation: Situation) -> bool | None:
 
 
 def _list_other_masters(nameserver: MemberStatus, situation: Situation) -> list[HeardMaster]:
-    masters = {} if nameserver.hearing is None else nameserver.hearing.owners
+    masters = {} if nameserver.hearing is None else nameserver.hearing.masters
     return [heard for store_id, heard in masters.items() if store_id != situation.state.store_id]
 
 
@@ -450,8 +450,8 @@ def against_lag(situation: Situation) -> str:
     last = min(reports, key=lambda heard: heard.asked_ms, default=None)
     vitals = None if last is None else last.vitals
     # A master that the nameservers do not hear may still acknowledge, and knows the lag better.
-    if situation.peer is not None and situation.peer.takeover is not None:
-        vitals = situation.peer.takeover.vitals or vitals
+    if situation.peer is not None and situation.peer.failover is not None:
+        vitals = situation.peer.failover.vitals or vitals
     if vitals is None or not 0 <= vitals.slave_end <= situation.log_end:
         return "it is unknown how many messages it lacks"
     lacks = vitals.slave_lacks
@@ -493,7 +493,7 @@ def name_master_fault(situation: Situation) -> Cause:
 
 def has_working_disk(status: MemberStatus, within_s: float) -> bool:
     """Return whether a replica's disk has responded lately, or the replica cannot say."""
-    return status.takeover is None or status.takeover.disk_ms < within_s * 1_000
+    return status.failover is None or status.failover.disk_ms < within_s * 1_000
 
 
 # -- degrading ------------------------------------------------------------------------------------
@@ -501,7 +501,7 @@ def has_working_disk(status: MemberStatus, within_s: float) -> bool:
 
 def against_degrading(situation: Situation) -> str:
     """T5: return what forbids running degraded, even if the slave is gone and a send waits."""
-    if situation.state.settled.min == 1:
+    if situation.state.established.min == 1:
         return "it acknowledges with one copy already"
     if not situation.settings.may_degrade:
         return 'replication.alone is "refuse"'
@@ -537,14 +537,14 @@ def _is_last_resort(situation: Situation) -> bool:
 
 def against_member(status: MemberStatus, settings: FailoverSettings, who: str) -> str:
     """Return why the replica with this status, called `who`, must not become a member, or ""."""
-    if status.takeover is not None and status.takeover.stopping:
+    if status.failover is not None and status.failover.stopping:
         return f"{who} is stopping"
     if not has_working_disk(status, settings.slave_silent_s):
         return f"{who}'s disk hangs"
     if status.disk is not None and status.disk.is_exhausted:
         return f"{who}'s disk is full"
     # Such a third replica would count as a copy, but would never replace its master.
-    is_passive = status.takeover is None or len(status.peers) == 1
+    is_passive = status.failover is None or len(status.peers) == 1
     if is_passive and status.replica_id > PAIR_IDS_MAX:
         return f'{who} needs replication.others and takeover = "auto"'
     return ""
@@ -589,7 +589,7 @@ def expects_learner(situation: Situation) -> bool:
 
 def _against_replacing(situation: Situation) -> str:
     """T13: require what a degrade does, but neither a waiting send nor `alone`."""
-    established = situation.state.settled
+    established = situation.state.established
     if len(established.members) == 1 or established.min == 1:
         return "it has no synchronous slave"
     if not situation.is_slave_stopping and not _has_lost_slave(situation):
@@ -632,7 +632,7 @@ def choose_space_policy(situation: Situation) -> SpacePolicy:
     taking sends, because one may follow. `MASTER` frees space as a single broker does.
     """
     intent = choose_action(situation)
-    if intent.verb == "handover" and not intent.obstacle:
+    if intent.kind == "handover" and not intent.obstacle:
         return SpacePolicy.LEAVING
     if not situation.peer_is_auto:
         return SpacePolicy.MASTER
@@ -672,7 +672,7 @@ def against_announcing(situation: Situation) -> str:
         theirs = peer.kept
         # A peer with a proposal of its own counts as the master only if it already was one, in a
         # later epoch than ours, and is just changing its record.
-        is_newer = not is_failover(theirs) and theirs.settled.epoch > state.settled.epoch
+        is_newer = not is_failover(theirs) and theirs.established.epoch > state.established.epoch
         is_master = is_working_master(peer, situation.settings) and (
             theirs.proposed is None or is_newer
         )

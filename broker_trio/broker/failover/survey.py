@@ -75,7 +75,7 @@ class Survey:
     def nameservers(self, now: float) -> tuple[MemberStatus, ...]:
         """Return the fresh statuses of nameservers."""
         statuses = (self._find_fresh(address, now).status for address in self._nameservers)
-        return tuple(one for one in statuses if one is not None and one.witness)
+        return tuple(one for one in statuses if one is not None and one.is_nameserver)
 
     def _find_fresh(self, address: str, now: float) -> Surveyed:
         last = self._last[address]
@@ -87,7 +87,7 @@ class Survey:
         return [
             AgedStatus(now - one.sent, one.status)
             for one in responses
-            if one.status is not None and one.status.witness and now - one.sent < HEARD_S
+            if one.status is not None and one.status.is_nameserver and now - one.sent < HEARD_S
         ]
 
     def list_unanswered(self, now: float) -> dict[str, str]:

@@ -45,7 +45,7 @@ async def switch_over(
             await replication.markers.drain()
             action = bodies.PairAction(
                 broker_name=name,
-                verb="handover",
+                kind="handover",
                 end=commit_log.max_offset,
                 automatic=True,
                 for_space=cause == "master_full",

@@ -103,7 +103,7 @@ class ConsumerForwarder:
         if machine.leads == self._leads:
             return
         self._leads = machine.leads
-        is_switchover = machine.current.handover if self._leads else machine.has_switched_over
+        is_switchover = machine.current.is_switchover if self._leads else machine.has_switched_over
         self._switchover_until = self._clock.monotonic() + SWITCHOVER_S if is_switchover else NEVER
         self._back_off_until = NEVER
         if self._leads:

@@ -84,7 +84,7 @@ async def is_irreplaceable_master(
         * but True with that majority, if the other replica is silent and was not in sync
     """
     record = copy.current
-    has_acked_alone = 1 in {copy.settled.min, record.min}
+    has_acked_alone = 1 in {copy.established.min, record.min}
     if record.master != copy.store_id or record.epoch != copy.promised or not has_acked_alone:
         return False
     if store.findings.state.first_owner != (copy.store_id, config.replication.replica_id):
@@ -102,11 +102,11 @@ async def is_irreplaceable_master(
             except PeerUnavailableError:
                 # That replica is silent. Its log may be ignored only if it was not in sync: the
                 # in-sync slave of an asynchronous pair may have more than an old image has.
-                is_longest &= is_late and 1 in {len(copy.settled.members), len(record.members)}
+                is_longest &= is_late and 1 in {len(copy.established.members), len(record.members)}
                 continue
             if ends.shared_epochs > ends.common:
                 return False
-        confirmations = sum(known in {copy.settled, record} for known in records)
+        confirmations = sum(known in {copy.established, record} for known in records)
         if is_longest and confirmations >= majority(len(config.nameservers)):
             return True
         if is_late:

@@ -93,7 +93,7 @@ class LostTables:
             return None
         repair = TABLES[path].repair
         if has_backup:
-            is_needed = repair is TableRepair.WAITS and len(self._state.settled.members) > 1
+            is_needed = repair is TableRepair.WAITS and len(self._state.established.members) > 1
         else:
             is_needed = repair is not TableRepair.WAITS_BRIEFLY
         must_wait = is_needed and not self._store.integrity.repair.accept_damage

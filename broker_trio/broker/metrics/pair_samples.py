@@ -66,11 +66,11 @@ def _failover_samples(autopilot: Autopilot, now: float, *, is_master: bool) -> I
     yield sample("brokertrio_takeover_cut_off", float(is_cut_off(found)))
     if found.settings.learners_step_in and is_master:
         yield sample("brokertrio_learner_ready", float(has_learner_ready(found)))
-    epochs = {action.cause: action.epoch for action in autopilot.status().orders}
-    for cause, (verb, _) in CAUSES.items():
-        count = autopilot.counts[verb, cause]
-        yield sample("brokertrio_automatic_orders_total", count, verb, cause)
-        yield sample("brokertrio_automatic_order_epoch", epochs.get(cause, 0), verb, cause)
+    epochs = {action.cause: action.epoch for action in autopilot.status().actions}
+    for cause, (kind, _) in CAUSES.items():
+        count = autopilot.counts[kind, cause]
+        yield sample("brokertrio_automatic_orders_total", count, kind, cause)
+        yield sample("brokertrio_automatic_order_epoch", epochs.get(cause, 0), kind, cause)
 
 
 def counter_samples(replication: Replication) -> Iterator[Sample]:

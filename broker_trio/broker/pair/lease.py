@@ -127,7 +127,7 @@ class Lease:
     async def _restore_slave(self, follower: StoreId) -> None:
         replica = self._replica
         automation = replica.automation
-        is_first = replica.machine.state.settled.prev == NO_EPOCH
+        is_first = replica.machine.state.established.prev == NO_EPOCH
         log.info("pair.restore", follower=follower)
         await replica.propose(
             EpochRequest("restore", follower=follower, min=replica.settings.copies)
@@ -167,7 +167,7 @@ class Lease:
             await trio.sleep(max(noticed_at - self._clock.monotonic(), 0.0))
             statuses = await self._learn_newer_records()
         state = machine.state
-        if machine.must_renew and state.promised == state.settled.epoch:
+        if machine.must_renew and state.promised == state.established.epoch:
             # The epoch exceeds what peers promised to an interrupted command, so they can follow.
             promised = [one.kept.promised.counter for one in statuses if one.kept is not None]
             above = max(promised, default=0)
@@ -187,9 +187,9 @@ class Lease:
     def _may_cross_failover(self, statuses: list[MemberStatus]) -> bool:
         """T6: return whether a new epoch is due while the slave may be taking over by itself."""
         state = self._replica.machine.state
-        if state.promised != state.settled.epoch or len(state.settled.members) < 2:
+        if state.promised != state.established.epoch or len(state.established.members) < 2:
             return False
-        return any(one.takeover is not None and not one.takeover.paused_ms for one in statuses)
+        return any(one.failover is not None and not one.failover.paused_ms for one in statuses)
 
     async def _create_pair(self) -> None:
         """Make the first record, if a majority of the nameservers has none for the broker name."""
@@ -203,7 +203,7 @@ class Lease:
             return
         if not replica.is_new:  # It has attached to a master while it waited for the statuses.
             return
-        unknown_at = sum(status.witness and not status.forgot for status in statuses)
+        unknown_at = sum(status.is_nameserver and not status.forgot for status in statuses)
         needed = pair.majority(len(replica.settings.nameservers))
         if unknown_at < needed:
             text = f"{unknown_at} of {needed} nameservers reported that they do not know this pair"
@@ -251,7 +251,7 @@ class Lease:
         status = await self._call(peer, RequestCode.PAIR_STATUS, naming, MemberStatus)
         if status is None or status.kept is None:  # No response came, or none with a pair's state.
             return
-        record = status.kept.settled
+        record = status.kept.established
         if pair.is_declared_lost(
             replica.store_id, established=replica.established, newest=record.epoch
         ):
@@ -393,5 +393,5 @@ class Lease:
 
 def epoch_records_in(statuses: list[MemberStatus]) -> list[EpochRecord]:
     """Return the epoch records that a replica has established or a nameserver has accepted."""
-    established = [status.kept.settled for status in statuses if status.kept is not None]
+    established = [status.kept.established for status in statuses if status.kept is not None]
     return established + [status.record for status in statuses if status.record is not None]

@@ -12,7 +12,7 @@ The numbered rules of docs/internals/failover-rules.md are methods here. A repli
 
     state.promised   the highest epoch that it has accepted; it takes part in no lower one
     state.proposed   an epoch record of its own that has no lease yet
-    state.settled    the last epoch record that was in effect for it
+    state.established    the last epoch record that was in effect for it
 
 Each decision changes `state` at once, and the caller must then save it. Until it has, the replica
 appends, acknowledges, confirms and announces nothing. So a decision that forbids something applies
@@ -146,7 +146,7 @@ class Machine:
         """
         state = self.state
         return (
-            (state.proposed or state.settled).epoch == state.promised
+            (state.proposed or state.established).epoch == state.promised
             and state.promised.master == state.store_id
             and not self.must_renew
             and not state.fenced
@@ -159,7 +159,7 @@ class Machine:
 
     @property
     def is_member(self) -> bool:
-        return pair.is_member(self.store_id, self.state.settled)
+        return pair.is_member(self.store_id, self.state.established)
 
     @property
     def is_declared_lost(self) -> bool:
@@ -169,7 +169,7 @@ class Machine:
         """
         state = self.state
         return pair.is_declared_lost(
-            state.store_id, established=state.settled.epoch, newest=state.promised
+            state.store_id, established=state.established.epoch, newest=state.promised
         )
 
     # -- rule 1, 2: taking a record --------------------------------------------------------------
@@ -189,14 +189,14 @@ class Machine:
                 f"epoch {record.epoch} names this store as its master, but this store never "
                 "created it"
             )
-        why = pair.why_not(record, state.settled, state.promised)
+        why = pair.why_not(record, state.established, state.promised)
         if why:
             return why
         member = pair.is_member(state.store_id, record)
-        if record.handover and member and record.start != log_end:
+        if record.is_switchover and member and record.start != log_end:
             return f"the switchover begins at {record.start}, but this log ends at {log_end}"
         self._change_state(promised=record.epoch, proposed=None)
-        self.has_switched_over = record.handover and (member or not self.has_learner)
+        self.has_switched_over = record.is_switchover and (member or not self.has_learner)
         self._reset_epoch_state()
         return ""
 
@@ -220,15 +220,19 @@ class Machine:
         """
         record = self.following
         state = self.state
-        if record is None or record.epoch != state.promised or state.settled.epoch == record.epoch:
+        if (
+            record is None
+            or record.epoch != state.promised
+            or state.established.epoch == record.epoch
+        ):
             return False  # It follows no master or an outdated one, or has established this record.
         if not pair.is_member(state.store_id, record):
             return False  # A slave that is not counted as in sync establishes nothing.
         # If this slave last established an epoch below the record's `floor`, messages may have been
         # acknowledged without it. It must first have the log on disk up to where the epoch starts.
-        if state.settled.epoch < record.floor and durable_end < record.start:
+        if state.established.epoch < record.floor and durable_end < record.start:
             return False
-        self._change_state(settled=record)
+        self._change_state(established=record)
         self.must_renew = False
         return True
 
@@ -250,7 +254,7 @@ class Machine:
         state = self.state
         return (
             self.unsaved is None
-            and state.settled.epoch == epoch == state.promised
+            and state.established.epoch == epoch == state.promised
             and state.proposed is None
             and self.is_member
         )
@@ -321,7 +325,7 @@ class Machine:
         if proposed is not None:
             entry = EpochStart(proposed.epoch, proposed.start)
             epochs = pair.with_epoch(self.state.epochs, entry)
-            self._change_state(settled=proposed, proposed=None, epochs=epochs)
+            self._change_state(established=proposed, proposed=None, epochs=epochs)
         elif now >= self.paused_until and not self.held:
             self._writable_until = self.lease_until
 
@@ -348,7 +352,7 @@ class Machine:
         active_at = self.active_at
         return (
             self.is_master
-            and self.state.settled.min == 1
+            and self.state.established.min == 1
             and now < self.lease_until
             and active_at is not None
             and now >= active_at
@@ -357,7 +361,9 @@ class Machine:
     def counted(self, store_id: StoreId) -> bool:
         """Return whether this store's acks count in the current epoch (rule 6)."""
         state = self.state
-        return store_id != state.store_id and store_id in state.settled.members and self.is_master
+        return (
+            store_id != state.store_id and store_id in state.established.members and self.is_master
+        )
 
     def refusal(self, now: float) -> Refused:
         """Return why nothing may be written now, with a code on which clients retry."""
@@ -405,7 +411,7 @@ class Machine:
         return record
 
     def _check_request(self, request: EpochRequest) -> None:
-        established = self.state.settled
+        established = self.state.established
         if self.state.fenced:
             raise refuse("it is fenced: broker-trio pair rejoin first")
         # Rule 19: a counter that has leapt shows a forced record, even if this store never got it.
@@ -438,7 +444,7 @@ class Machine:
         wanted = self._choose_membership(request)
         if proposed is not None and wanted != EpochMembers(proposed.members, proposed.min):
             raise refuse(f"epoch {proposed.epoch} is proposed but not in effect: finish it first")
-        established = self.state.settled
+        established = self.state.established
         may_restore = self.may_restore(request.follower, copies=request.min)
         if request.purpose == "restore" and proposed is None and not may_restore:
             raise refuse(f"epoch {established.epoch} has two members already: degrade first")
@@ -447,7 +453,7 @@ class Machine:
 
     def may_restore(self, follower: StoreId, *, copies: int) -> bool:
         """Return whether a restore would add a member, or make the same two synchronous."""
-        established = self.state.settled
+        established = self.state.established
         if len(established.members) == 1:
             return True
         return follower in established.members and copies > established.min
@@ -459,16 +465,16 @@ class Machine:
             case "degrade" | "force":
                 return EpochMembers((self.store_id,), min_copies=1)
             case "drop":
-                return EpochMembers((self.store_id,), self.state.settled.min)
+                return EpochMembers((self.store_id,), self.state.established.min)
             case "restore":
                 return EpochMembers((self.store_id, request.follower), request.min)
-        established = self.state.settled
+        established = self.state.established
         return EpochMembers(established.members, established.min)
 
     def _next_epoch(self, request: EpochRequest) -> Epoch:
         """Return an epoch of this store that is higher than every one it knows of."""
         state = self.state
-        counters = [request.above, state.promised.counter, state.settled.epoch.counter]
+        counters = [request.above, state.promised.counter, state.established.epoch.counter]
         # A store that got a new id still has the epochs of its log.
         counters += [entry.epoch.counter for entry in state.epochs[-1:]]
         if state.proposed is not None:
@@ -482,7 +488,7 @@ class Machine:
         """Return whether an earlier master may still acknowledge sends without us (rule 12)."""
         if purpose == "force":
             return True
-        established = self.state.settled
+        established = self.state.established
         changes_master = established.master not in {"", self.store_id}
         return changes_master and established.min == 1 and purpose in {"promote", "handover"}
 
@@ -497,17 +503,17 @@ class Machine:
             epoch=epoch,
             members=membership.members,
             min=membership.min_copies,
-            floor=epoch if raises_floor else self.state.settled.floor,
+            floor=epoch if raises_floor else self.state.established.floor,
             prev=self._previous_epoch(),  # Others refuse the record if this is below their floor.
             start=log_end,
             wait=self._must_await_old_lease(purpose),
-            handover=purpose == "handover",
+            is_switchover=purpose == "handover",
             risk=request.risk if purpose == "force" else None,
         )
 
     def _previous_epoch(self) -> Epoch:
         """Return the established epoch, never a proposed one (rule 3)."""
-        return self.state.settled.epoch
+        return self.state.established.epoch
 
     def may_announce(self) -> bool:
         """Return whether the current epoch record may be announced: it is ours, and on disk."""
@@ -516,7 +522,7 @@ class Machine:
     def may_announce_to_nameservers(self) -> bool:
         """Return whether nameservers may get the record: a switchover must be agreed (rule 14)."""
         record = self.current
-        if record.handover and self.state.proposed is not None and not self.agreed:
+        if record.is_switchover and self.state.proposed is not None and not self.agreed:
             return False
         return self.may_announce()
 
@@ -528,7 +534,7 @@ class Machine:
         """
         state = self.state
         slave = state.current.other(state.store_id)
-        adds_member = bool(slave) and slave not in state.settled.members
+        adds_member = bool(slave) and slave not in state.established.members
         return self.may_announce() and not (self.has_learner and adds_member)
 
     # -- actions ----------------------------------------------------------------------------------
@@ -575,7 +581,7 @@ class Machine:
     def _is_restarted_master(self) -> bool:
         """Return whether this is a restarted master, which needs a new epoch (rule 8)."""
         state = self.state
-        return state.proposed is None and state.settled.master == state.store_id
+        return state.proposed is None and state.established.master == state.store_id
 
     def _change_state(self, **fields: object) -> None:
         self.state = msgspec.structs.replace(self.state, **fields)
@@ -597,18 +603,22 @@ class Machine:
         state = self.state
         if state.fenced:
             return PairState.FENCED
-        if state.settled.epoch == NO_EPOCH and state.proposed is None and self.following is None:
+        if (
+            state.established.epoch == NO_EPOCH
+            and state.proposed is None
+            and self.following is None
+        ):
             return PairState.NEW
         if state.proposed is not None:
             return PairState.PROPOSING
-        if state.settled.master == state.store_id and state.settled.epoch == state.promised:
+        if state.established.master == state.store_id and state.established.epoch == state.promised:
             return self._state_as_master(now)
         # A replica that follows a master is a learner unless the record names it as a member. A
         # member is catching up until it has established that record on disk.
         if self.following is not None:
             if not pair.is_member(state.store_id, self.following):
                 return PairState.LEARNER
-            is_established = self.kept.settled.epoch == state.promised
+            is_established = self.kept.established.epoch == state.promised
             return PairState.SLAVE if is_established else PairState.CATCHING_UP
         return PairState.DETACHED
 
@@ -628,7 +638,7 @@ def _is_same_proposal(proposed: EpochRecord, wanted: EpochRecord, above: int) ->
         proposed.epoch.counter >= above
         and proposed.members == wanted.members
         and proposed.min == wanted.min
-        and proposed.handover == wanted.handover
+        and proposed.is_switchover == wanted.is_switchover
         and proposed.forced == wanted.forced
         and proposed.prev == wanted.prev
     )

@@ -60,7 +60,7 @@ class PairRegistration:
         machine = replica.machine
         state = machine.state
         store_id = replica.store_id
-        goes_on = state.settled.master == store_id == state.promised.master and not state.fenced
+        goes_on = state.established.master == store_id == state.promised.master and not state.fenced
         is_master = replica.is_master or (goes_on and not machine.must_renew)
         self._update_master(is_master=is_master)
         broker_id = MASTER_ID if is_master and not self._master else replica.settings.replica_id

@@ -33,7 +33,7 @@ from broker_trio.model.pair import (
     NO_EPOCH,
     PAIR_IDS_MAX,
     TEXT_CHARS_MAX,
-    AutomaticVerb,
+    AutomaticActionKind,
     BalancerStatus,
     Cause,
     DiskStatus,
@@ -159,7 +159,7 @@ class Automation(Protocol):
 
     def against_restoring(self, follower: Follower) -> str: ...
 
-    def note(self, verb: AutomaticVerb, cause: Cause) -> None: ...
+    def note(self, kind: AutomaticActionKind, cause: Cause) -> None: ...
 
     async def suspend(self, for_ms: int) -> None: ...
 
@@ -195,7 +195,9 @@ class PairReplica:
         self.followers: Followers
         state = machine.state
         # A failover that a restart interrupted waits for its operator to repeat it.
-        self.announces_proposal = state.proposed is None or state.settled.master == state.store_id
+        self.announces_proposal = (
+            state.proposed is None or state.established.master == state.store_id
+        )
         self.confirm_offset = 0
         self.changes = 0  # counts the changes of role, for metrics
         self.warning = ""  # describes a higher epoch record that had to be refused
@@ -247,11 +249,11 @@ class PairReplica:
 
     @property
     def established(self) -> Epoch:
-        return self.machine.state.settled.epoch
+        return self.machine.state.established.epoch
 
     @property
     def members(self) -> tuple[StoreId, ...]:
-        return self.machine.state.settled.members
+        return self.machine.state.established.members
 
     @property
     def peer(self) -> str:
@@ -261,7 +263,7 @@ class PairReplica:
     def is_spare(self) -> bool:
         """Return whether it knows that it is the learner of three, under automatic failover."""
         machine = self.machine
-        record = machine.following or machine.state.settled
+        record = machine.following or machine.state.established
         is_outside = self.store_id not in record.members
         return is_outside and machine.has_learner and self.automation is not None
 
@@ -271,7 +273,7 @@ class PairReplica:
 
     @property
     def min_copies(self) -> int:
-        return self.machine.state.settled.min
+        return self.machine.state.established.min
 
     @property
     def record(self) -> bytes:
@@ -353,7 +355,7 @@ class PairReplica:
         asynchronous to synchronous since.
         """
         machine = self.machine
-        record = machine.state.settled
+        record = machine.state.established
         if not machine.is_master or machine.state.fenced:
             return ""
         if len(record.members) == 2 and now < machine.paused_until:
@@ -505,7 +507,7 @@ class PairReplica:
         machine = self.machine
         state = machine.state
         role = RoleSummary(
-            machine.leads, self.is_master, state.promised, state.settled, state.fenced
+            machine.leads, self.is_master, state.promised, state.established, state.fenced
         )
         if role == self._last_role:
             return
@@ -520,9 +522,9 @@ class PairReplica:
             "pair.changed",
             state=machine.state_now(now),
             epoch=str(state.promised),
-            settled=str(state.settled.epoch),
-            members=len(state.settled.members),
-            min=state.settled.min,
+            settled=str(state.established.epoch),
+            members=len(state.established.members),
+            min=state.established.min,
         )
         for hook in self.on_change:
             hook()
@@ -562,7 +564,7 @@ class PairReplica:
         settings = self.settings
         now = self._clock.monotonic()
         # The status names one slave: the other member if it is attached, and else any candidate.
-        member = machine.state.settled.other(self.store_id)
+        member = machine.state.established.other(self.store_id)
         attached = {one.store_id: one for one in self.followers.candidates()}
         slave_id = member if member in attached else self.candidate
         follower = attached.get(slave_id)
@@ -576,7 +578,7 @@ class PairReplica:
             address=settings.address,
             peer=self.peer,
             replica_set=self._describe_set() if settings.others else msgspec.UNSET,
-            witnesses=machine.nameservers,
+            nameservers=machine.nameservers,
             mode=settings.mode,
             state=machine.state_now(now),
             paused=machine.paused_until > now,
@@ -588,14 +590,14 @@ class PairReplica:
             lag=self._streams.lag,
             slaves=self._streams.lags(now) if machine.leads else (),
             follower=slave_id,
-            level=follower is not None and follower.caught_up_since is not None,
+            is_follower_caught_up=follower is not None and follower.caught_up_since is not None,
             warning="declared lost" if machine.is_declared_lost else self.warning,
             unanswered={address: why[:TEXT_CHARS_MAX] for address, why in unanswered.items()},
             follow_problem=self._streams.describe_follow_problem()[:TEXT_CHARS_MAX],
             disk=self._describe_disk(),
             floating=self.floating,
             balancer=self.balancer,
-            takeover=None if self.automation is None else self.automation.status(),
+            failover=None if self.automation is None else self.automation.status(),
         )
 
     def _describe_set(self) -> ReplicaSet:
@@ -605,11 +607,11 @@ class PairReplica:
     @property
     def known_record(self) -> EpochRecord | None:
         """Return the established epoch record, or None if there never was one."""
-        established = self.machine.kept.settled
+        established = self.machine.kept.established
         return None if established.epoch == NO_EPOCH else established
 
     @property
     def is_new(self) -> bool:
         """Return whether this store never was in a pair."""
         state = self.machine.state
-        return state.settled.epoch == state.promised == NO_EPOCH and state.proposed is None
+        return state.established.epoch == state.promised == NO_EPOCH and state.proposed is None

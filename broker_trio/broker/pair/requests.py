@@ -7,7 +7,7 @@ Both replicas serve these requests:
     26003 PAIR_STATUS    a replica reports its durable and its current state
     26004 PAIR_ORDER     a replica does one step of a failover command: a record, a pause, a fence
 
-The `verb` of a PAIR_ORDER names its action:
+The `kind` of a PAIR_ORDER names its action:
 
     pause, resume   stop a master's writes for a switchover, or let them go on
     fence, rejoin   forbid this replica to be the master, or allow it again
@@ -60,11 +60,11 @@ ACTIONS: Final = {
 def describe_action(action: bodies.PairAction) -> str:
     """Return the words for the audit log and the timeline."""
     name = action.broker_name
-    if action.verb == "suspend" and action.for_ms:
+    if action.kind == "suspend" and action.for_ms:
         return f"pause automatic failover of {name} for {action.for_ms // 1_000} s"
-    if action.verb == "suspend":
+    if action.kind == "suspend":
         return f"resume automatic failover of {name}"
-    text = f"{ACTIONS.get(action.verb, action.verb)} {name}"
+    text = f"{ACTIONS.get(action.kind, action.kind)} {name}"
     if action.risk is not None:
         text += f"; {action.risk.operator} accepts the risk: {action.risk.reason}"
     return text
@@ -160,17 +160,17 @@ class PairRequests:
 
         async def later() -> Response:
             risk = "" if action.risk is None else f"{action.risk.operator}: {action.risk.reason}"
-            log.warning("pair.order", verb=action.verb, peer=peer, above=action.above, risk=risk)
+            log.warning("pair.order", verb=action.kind, peer=peer, above=action.above, risk=risk)
             before = self._describe_state()
             try:
                 await self._carry_out(action)
             except Refused as refusal:
-                log.warning("pair.order_refused", verb=action.verb, reason=refusal.remark)
+                log.warning("pair.order_refused", verb=action.kind, reason=refusal.remark)
                 raise
             after = self._describe_state()
             request.notes.compare(f"Broker:{self._name}", before=before, after=after)
             status = self._replica.status()
-            log.warning("pair.ordered", verb=action.verb, state=status.state)
+            log.warning("pair.ordered", verb=action.kind, state=status.state)
             return Response(body=bodies.encode(status))
 
         return later
@@ -185,13 +185,13 @@ class PairRequests:
     async def _carry_out(self, action: bodies.PairAction) -> None:
         replica = self._replica
         machine = replica.machine
-        match action.verb:
+        match action.kind:
             case "pause":
                 replica.pause(self._clock.monotonic())
             case "resume":
                 machine.resume()
             case "fence" | "rejoin":
-                machine.fence(fenced=action.verb == "fence")
+                machine.fence(fenced=action.kind == "fence")
                 await replica.save()
             case "suspend":
                 if replica.automation is None:
@@ -199,8 +199,8 @@ class PairRequests:
                 await replica.automation.suspend(action.for_ms)
             case "replace":
                 await self._replace_slave(action.follower, action.above)
-            case verb:
-                await self._propose(verb, action)
+            case kind:
+                await self._propose(kind, action)
 
     async def _replace_slave(self, learner: StoreId, above: int) -> None:
         """Return when this learner is in sync instead of the slave (rule 17). Raises `Refused`."""
@@ -266,7 +266,7 @@ class PairRequests:
     async def _catch_up(self, end: int) -> None:
         """Wait for the whole log of the paused master. Making the epoch record then fsyncs it."""
         proposed = self._replica.machine.state.proposed
-        if proposed is not None and proposed.handover:
+        if proposed is not None and proposed.is_switchover:
             return  # The command is repeated: an earlier one has proposed the record already.
         with trio.move_on_after(CATCH_UP_S):
             await self._replica.reached(end)

@@ -5,8 +5,8 @@ them (docs/internals/failover-rules.md, rule 15). Otherwise it might accept a ma
 lost records rules out.
 
 A new cluster needs the command once, as does one in which no majority still has its file. For each
-broker name it takes the highest record that a nameserver keeps or that is in force at a replica
-(`settled`). All replicas must respond, unless the operator states why a silent one cannot know a
+broker name it takes the highest record that a nameserver keeps or that is in force at a replica.
+All replicas must respond, unless the operator states why a silent one cannot know a
 newer record.
 """
 
@@ -105,7 +105,7 @@ async def _find(cluster: Cluster, how: How) -> KnownEpochRecords:
         )
         for status in view.replicas.values():
             assert status.kept is not None, "only replicas are in there"
-            found.heard(name, status.kept.settled)
+            found.heard(name, status.kept.established)
         # A broker that is in no pair has no epoch record, so its silence does not matter.
         if view.replicas or name in found.records:
             found.silent.update(view.silent)

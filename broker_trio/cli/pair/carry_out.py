@@ -7,7 +7,7 @@ command.py) all end in `carry_out`, which goes this way:
                            ├─ a check refuses ─────▶ 3      └─ yes? ─▶ actions ─▶ watched ─▶ 0 or 5
 
 The command first polls the pair's replicas and the nameservers; their statuses are a `PairView`.
-From that it builds a *plan*: safety checks (`guards`), the steps to take, and what may be lost.
+From that it builds a *plan*: safety checks, the steps to take, and what may be lost.
 
 The numbers are exit codes. 5 says that the action was requested and is not in force yet: run the
 same command again.
@@ -148,7 +148,7 @@ def _name_plan(plan: PairPlan) -> str:
 def show(plan: PairPlan) -> None:
     """Print what the plan checks, does, and may lose."""
     click.echo(_name_plan(plan))
-    for check in plan.guards:
+    for check in plan.safety_checks:
         click.echo(f"  {'ok     ' if check.ok else 'refused'}  {check.text}")
     for number, step in enumerate(plan.steps, 1):
         click.echo(f"  step {number}   {step.text}")

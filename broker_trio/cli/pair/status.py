@@ -1,12 +1,12 @@
 """`pair status` prints the statuses of a pair's replicas and nameservers, and what to do next.
 
-A replica's established record (`settled`) and its `promised` epoch are part of `kept`, the state on
-its disk. The promised epoch is the higher one while a change is under way.
+A replica's established record and its `promised` epoch are part of `kept`, the state on its disk.
+The promised epoch is the higher one while a change is under way.
 
 During a migration, a broker_trio broker can be the slave of an Apache RocketMQ master. Such a
 broker has no epoch records, and its status has `classic` instead.
 
-Some names in the JSON and in the statuses need a translation:
+Some names in the JSON need a translation:
 
     owner      the master               takeover    automatic failover
     whole      healthy                  witnesses   the nameservers, which keep epoch records too
@@ -76,7 +76,7 @@ def print_status(
     if view.classic and not view.replicas:
         print_classic(target, view, as_json=as_json)
         return
-    if not view.replicas and not view.witnesses:
+    if not view.replicas and not view.nameservers:
         why = "; ".join(f"{address}: {text}" for address, text in sorted(view.silent.items()))
         raise NobodyReached(f"cannot find the pair {name}: {why or 'no such broker name'}")
     found = verdict(view)
@@ -87,14 +87,14 @@ def print_status(
         print_json(
             {
                 "broker_name": name,
-                "owner": found.owner,
-                "whole": found.whole,
+                "owner": found.master,
+                "whole": found.is_healthy,
                 "in_sync": todo.is_slave_in_sync,
                 "problem": found.problem,
                 "takeover": "auto" if view.is_automatic else "manual",
                 "replicas": view.replicas,
-                "witnesses": view.witnesses,
-                "nameserver_count": view.witness_count,
+                "witnesses": view.nameservers,
+                "nameserver_count": view.nameserver_count,
                 "silent": view.silent,
                 "tls_refused": sorted(view.tls_refused),
                 "timed_out": sorted(view.timed_out),
@@ -102,7 +102,7 @@ def print_status(
                 "integrity": dict(view.integrity),
                 "stores": list_store_lines(view),
                 "work": work,
-                "instruction": {"verb": todo.verb, "text": todo.text, "command": command},
+                "instruction": {"verb": todo.kind, "text": todo.text, "command": command},
             }
         )
         return
@@ -144,13 +144,13 @@ def failover_lines(view: PairView, option: str) -> list[str]:
     setting = "on" if view.is_automatic else "off, an operator must fail over"
     lines = [f"automatic failover: {setting}"]
     reported = {
-        label(one): one.takeover for one in view.replicas.values() if one.takeover is not None
+        label(one): one.failover for one in view.replicas.values() if one.failover is not None
     }
     if any(failover.paused_ms for failover in reported.values()):
         lines[0] += (
             f", paused; to resume: broker-trio pair resume {shlex.quote(view.broker_name)}{option}"
         )
-    master = view.owner
+    master = view.master
     for name, failover in sorted(reported.items()):
         deed = DEEDS.get(failover.would, failover.would)
         text = f"would {deed}, but {failover.obstacle}" if failover.obstacle else f"will {deed} now"
@@ -162,9 +162,9 @@ def failover_lines(view: PairView, option: str) -> list[str]:
             text = "is the learner, and takes over only after it has stepped in"
         lines.append(f"  {name} {one_line(text)}")
     reasons = {str(cause): reason for cause, (_, reason) in CAUSES.items()}
-    done = [(name, action) for name, failover in reported.items() for action in failover.orders]
+    done = [(name, action) for name, failover in reported.items() for action in failover.actions]
     for name, action in sorted(done, key=lambda one: one[1].epoch):
-        deed = ACTION_TEXTS.get(action.verb, action.verb)
+        deed = ACTION_TEXTS.get(action.kind, action.kind)
         text = f"{deed} (epoch {action.epoch}): {reasons.get(action.cause, action.cause)}"
         lines.append(f"  {time_text(action.time_ms)} {name} {one_line(text)}")
     return lines
@@ -174,7 +174,7 @@ def print_classic(target: ClusterTarget, view: PairView, *, as_json: bool) -> No
     """Print how far the slaves of an Apache master have copied it, and what to do next.
 
     For each slave, a promotion is planned but not run. The plan says whether the slave is the
-    master `already`, which safety checks (`guards`) forbid its promotion, and what that would lose.
+    master `already`, which safety checks forbid its promotion, and what that would lose.
     """
     plans = {address: plan_classic(view, one, None) for address, one in view.classic.items()}
     if as_json:
@@ -193,7 +193,7 @@ def print_classic(target: ClusterTarget, view: PairView, *, as_json: bool) -> No
         if plan.already:
             click.echo(f"\nnothing to do: {plan.target} is the master, and ignores classic.follow")
         elif plan.refused:
-            for check in plan.guards:
+            for check in plan.safety_checks:
                 click.echo(f"{'ok     ' if check.ok else 'not yet'}  {check.text}")
             click.echo(f" next: {next_command(plan.next, target)}")
         else:
@@ -216,12 +216,12 @@ def _row(address: str, status: MemberStatus) -> tuple[Any, ...]:
     """Return a replica's row. "end" is that of its commit log, "on disk" of the flushed part."""
     kept = status.kept
     assert kept is not None, "only replicas have rows here"
-    epoch = str(kept.settled.epoch.counter)
+    epoch = str(kept.established.epoch.counter)
     if status.state is PairState.LEARNER:  # It follows an epoch without ever establishing it.
         epoch = str(kept.promised.counter)
-    elif kept.promised != kept.settled.epoch:
+    elif kept.promised != kept.established.epoch:
         epoch += f", awaits {kept.promised.counter}"
-    copies = _format_copies(kept.settled)
+    copies = _format_copies(kept.established)
     lease = f"{status.lease_ms / 1_000:.1f} s" if status.lease_ms else "–"
     where = (status.log_end, status.durable_end, status.warning)
     return (label(status), address, state_name(status.state), epoch, copies, lease, *where)
@@ -247,7 +247,7 @@ def _lag_rows(view: PairView) -> list[tuple[Any, ...]]:
 
 def _nameserver_rows(view: PairView) -> list[tuple[Any, ...]]:
     rows: list[tuple[Any, ...]] = []
-    for address, status in view.witnesses.items():
+    for address, status in view.nameservers.items():
         record = status.record
         if status.forgot:
             rows.append((address, "forgot", "", ""))

@@ -3,8 +3,8 @@
     status of each replica ─┬─▶ verdict        `up` is ready when every pair is healthy and routed
     routes of a nameserver ─┘                  changes of roles are shown while it runs
 
-The verdict of `pair status` has the master (`owner`), any problem, and what to do next. A replica's
-`kept.settled` is its current epoch record, which lists the in-sync replicas (`members`) and the
+The verdict of `pair status` has the master, any problem, and what to do next. A replica's
+`kept.established` is its current epoch record, which lists the in-sync replicas (`members`) and the
 copies that a send needs (`min`).
 
 A new pair is healthy within a second, once its slave is in sync. Until then its verdict is
@@ -63,7 +63,7 @@ class ReplicaSeen(NamedTuple):
 
     @property
     def is_degraded(self) -> bool:
-        return self.is_master and self.kept is not None and len(self.kept.settled.members) == 1
+        return self.is_master and self.kept is not None and len(self.kept.established.members) == 1
 
     @property
     def broker_id(self) -> int:
@@ -86,8 +86,8 @@ class ReplicaSeen(NamedTuple):
         kept = self.kept
         if not self.is_master or kept is None:
             return state
-        copies = "one copy" if kept.settled.min == 1 else f"{kept.settled.min} copies"
-        return f"{state}, epoch {kept.settled.epoch.counter}, {copies}"
+        copies = "one copy" if kept.established.min == 1 else f"{kept.established.min} copies"
+        return f"{state}, epoch {kept.established.epoch.counter}, {copies}"
 
 
 def why_not_healthy(replicas: list[ReplicaSeen], nameserver_option: str = "") -> Obstacle | None:
@@ -98,13 +98,13 @@ def why_not_healthy(replicas: list[ReplicaSeen], nameserver_option: str = "") ->
     found = verdict(PairView.of(name, statuses))
     todo = found.instruction
     # There is no master yet. That is a normal start, as long as every replica responds.
-    if not found.owner:
+    if not found.master:
         states = [f"{one.process.label_with_host} is {one.state_for_people}" for one in replicas]
         return Obstacle(f"no master yet: {', '.join(states)}", is_passing=not silent)
     if not found.problem:
         return None
     # The pair needs an operator, and the verdict names the command.
-    if todo.command and todo.verb != "wait":
+    if todo.command and todo.kind != "wait":
         text = f"{name}: {todo.text}\n next: {todo.command}{nameserver_option}"
         return Obstacle(text, is_passing=False)
     if silent:
@@ -171,7 +171,7 @@ class WatchedPairs:
             await self._poll(cluster)
             statuses = [one.status for one in self.seen.values() if one.status is not None]
             for status in statuses:
-                if status.takeover is None or status.takeover.paused_ms > STILL_S * 1_000:
+                if status.failover is None or status.failover.paused_ms > STILL_S * 1_000:
                     continue
                 try:
                     await cluster.admin.pairs.pause(

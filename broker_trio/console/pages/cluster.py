@@ -98,10 +98,7 @@ async def picture(visit: Visit) -> Response:
 
 
 def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
-    """Build the card of one broker name from `view`, the statuses of its replicas.
-
-    In the view and its verdict, `owner` is the master, and `whole` means healthy.
-    """
+    """Build the card of one broker name from `view`, the statuses of its replicas."""
     name = view.broker_name
     brokers = {one.address: one for one in seen.brokers if one.name == name}
     # A single broker, or an Apache master with its slaves, has no verdict. It is judged by whether
@@ -114,10 +111,10 @@ def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
             return BrokerCard(name, "ok", "serving", boxes)
         return BrokerCard(name, "fail", "no master", boxes)
     found = verdict(view)
-    master = view.owner
+    master = view.master
     lags = {lag.replica_id: lag for lag in master.slaves} if master else {}
     usual_states = {PairState.MASTER, PairState.SLAVE}
-    if found.whole:  # Otherwise a learner may be the replica that should be in sync.
+    if found.is_healthy:  # Otherwise a learner may be the replica that should be in sync.
         usual_states.add(PairState.LEARNER)
     boxes = []
     master_first = sorted(view.replicas, key=lambda address: view.replicas[address] is not master)
@@ -133,7 +130,9 @@ def _card(seen: ClusterSeen, view: PairView) -> BrokerCard:
     peers = {peer for status in view.replicas.values() for peer in status.peers} | brokers.keys()
     boxes += [ReplicaBox("no response", "fail", name, at) for at in view.silent if at in peers]
     todo = found.instruction
-    if found.whole:  # The text may still warn of a disk, a floating address or a load balancer.
+    if (
+        found.is_healthy
+    ):  # The text may still warn of a disk, a floating address or a load balancer.
         return BrokerCard(name, "ok", "healthy", boxes, todo.text, todo.command)
     level = "fail" if todo.is_urgent else "warn"
     return BrokerCard(name, level, found.problem, boxes, todo.text, todo.command)
@@ -149,7 +148,7 @@ def _build_registered_box(broker: BrokerSeen) -> ReplicaBox:
 def _failovers(view: PairView) -> list[FailoverRow]:
     """List a pair's failovers.
 
-    Each replica remembers its own automatic actions (`takeover.orders`) with time and cause. Other
+    Each replica remembers its own automatic actions with time and cause. Other
     changes of the master are derived from the master's list of past epochs, which has neither.
     """
     reasons = {str(cause): reason for cause, (_, reason) in CAUSES.items()}
@@ -161,13 +160,13 @@ def _failovers(view: PairView) -> list[FailoverRow]:
         FailoverRow(
             order.time_ms,
             order.epoch,
-            f"{names[kept_of(status).store_id]} {ACTION_TEXTS.get(order.verb, order.verb)}",
+            f"{names[kept_of(status).store_id]} {ACTION_TEXTS.get(order.kind, order.kind)}",
             reasons.get(order.cause, order.cause),
         )
         for status in view.replicas.values()
-        for order in (status.takeover.orders if status.takeover else ())
+        for order in (status.failover.actions if status.failover else ())
     ]
-    epochs = [line.epoch for line in kept_of(view.owner).epochs] if view.owner else []
+    epochs = [line.epoch for line in kept_of(view.master).epochs] if view.master else []
     for before, epoch in pairwise(epochs):
         counters = range(before.counter + 1, epoch.counter + 1)
         if epoch.master != before.master and not any(row.epoch in counters for row in rows):

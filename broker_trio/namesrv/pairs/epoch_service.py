@@ -212,7 +212,7 @@ class EpochService:
         now = self._clock.monotonic()
         return MemberStatus(
             broker_name=name,
-            witness=True,
+            is_nameserver=True,
             forgot=epoch_table.forgot,
             record=epoch_table.record(name),
             is_drained=routes is not None and name in routes.wiped,

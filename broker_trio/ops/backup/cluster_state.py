@@ -89,16 +89,16 @@ async def ask_source(cluster: Cluster, config: BrokerConfig) -> SourceState:
     # With a learner, only the replica knows which of the others is its master or its slave.
     peer = await ask(own.peer if config.replication.others else config.replication.peer)
     view = PairView.of(config.broker_name, [own, peer] if isinstance(peer, MemberStatus) else [own])
-    master = view.owner
+    master = view.master
     if master is None:
         raise Failure(f"{config.broker_name} has no master that confirms its log", advice)
     # The epoch record in force at the master says who is in sync. A slave counts only once the same
     # record is in force for it.
-    record = kept_of(master).settled
+    record = kept_of(master).established
     in_sync = [
         one
         for one in view.replicas.values()
-        if one is master or (one.state is PairState.SLAVE and kept_of(one).settled == record)
+        if one is master or (one.state is PairState.SLAVE and kept_of(one).established == record)
     ]
     if own not in in_sync:
         raise Failure(f"{role_text(own)}, and not in sync", advice)

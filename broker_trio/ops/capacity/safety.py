@@ -110,7 +110,7 @@ async def find_replicas(cluster: Cluster, view: PairView) -> dict[str, str]:
     if not view.records:  # Only a single broker has no epoch record.
         return await cluster.admin.brokers.masters(broker=pair)
     problem = (await cluster.admin.pairs.verdict(pair)).problem
-    master = view.owner  # The master's status.
+    master = view.master  # The master's status.
     if problem or master is None:
         raise SafetyRefusal(
             f"{pair} is not healthy: {problem or 'it has no master'}",

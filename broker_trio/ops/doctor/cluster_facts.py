@@ -171,13 +171,13 @@ async def _add_integrity(
 async def _try_balancers(cluster: Cluster, pairs: Iterable[PairView]) -> dict[str, str]:
     """Ask each master for its status through its load balancer, as a new client would.
 
-    Returns the error by broker name, or "". `view.owner` is the master's status.
+    Returns the error by broker name, or "". `view.master` is the master's status.
     """
     calls = cluster.calls
     addresses = {
-        view.broker_name: view.owner.balancer.address
+        view.broker_name: view.master.balancer.address
         for view in pairs
-        if view.owner is not None and view.owner.balancer is not None
+        if view.master is not None and view.master.balancer is not None
     }
 
     async def find_error(name: str) -> str:

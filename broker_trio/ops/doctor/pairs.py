@@ -73,7 +73,7 @@ def is_pair(view: PairView, registered: list[str]) -> bool:
     """
     if view.replicas:
         return True
-    recorded = any(status.record is not None for status in view.witnesses.values())
+    recorded = any(status.record is not None for status in view.nameservers.values())
     alone = any(view.silent.get(address) == NO_PAIR for address in registered)
     return recorded and not alone and not view.classic
 
@@ -83,8 +83,8 @@ def state_of(view: PairView) -> Finding:
     name = view.broker_name
     found = verdict(view)
     todo = found.instruction
-    if found.whole:
-        text = f"{found.owner} is the master, and its slave is in sync"
+    if found.is_healthy:
+        text = f"{found.master} is the master, and its slave is in sync"
         return Finding("ok", CHECK, name, text)
     if not todo.is_urgent:
         return Finding("warn", CHECK, name, todo.text, advice_of(name))
@@ -97,7 +97,7 @@ def state_of(view: PairView) -> Finding:
 def failover_of(view: PairView) -> Iterator[Finding]:
     """Which faults does a pair with automatic failover survive, and does anything suspend that?"""
     name = view.broker_name
-    reported = [one.takeover for one in view.replicas.values() if one.takeover is not None]
+    reported = [one.failover for one in view.replicas.values() if one.failover is not None]
     if not reported:  # No replica has automatic failover.
         return
     if not view.is_automatic:  # One has it, but its peer does not, or is not known to.
@@ -110,19 +110,19 @@ def failover_of(view: PairView) -> Iterator[Finding]:
             "warn", "takeover", name, text, f"broker-trio pair resume {shlex.quote(name)}"
         )
     # A pair that is paused or unhealthy would not survive the faults below, so list none.
-    if paused_ms or not verdict(view).whole:
+    if paused_ms or not verdict(view).is_healthy:
         return
     first = min(view.replicas.values(), key=lambda one: one.replica_id)
     if first.mode == "async":
         text = "asynchronous: its slave takes over only within takeover_lag_max_messages"
         yield Finding("info", "takeover", name, text, advice_of(name))
-    elif not all(one.goes_on_alone for one in reported):
+    elif not all(one.may_degrade for one in reported):
         text = 'alone = "refuse": sends need both replicas, or a manual `degrade`'
         yield Finding("info", "takeover", name, text)
         return
     hosts = [split_address(one)[0] for one in (first.address, *first.peers)]
     # Which faults the pair survives, given the hosts of its replicas and nameservers.
-    found = survival(hosts, [split_address(one)[0] for one in first.witnesses])
+    found = survival(hosts, [split_address(one)[0] for one in first.nameservers])
     if found.does_not:
         yield Finding("info", "takeover", name, found.text, ADVICE)
     else:
@@ -132,7 +132,7 @@ def failover_of(view: PairView) -> Iterator[Finding]:
 def floating_of(view: PairView) -> Iterator[Finding]:
     """Does the master's host have the pair's floating IP address, if it is meant to?"""
     name = view.broker_name
-    floating = view.owner and view.owner.floating
+    floating = view.master and view.master.floating
     if problem := floating_problem(view):
         yield Finding("warn", "floating address", name, problem, advice_of(name))
     elif floating:
@@ -146,7 +146,7 @@ def balancer_of(view: PairView, error: str) -> Iterator[Finding]:
     `error` is why a request through it failed, or "".
     """
     name = view.broker_name
-    balancer = view.owner.balancer if view.owner is not None else None
+    balancer = view.master.balancer if view.master is not None else None
     addresses = {one.balancer.address if one.balancer else "none" for one in view.replicas.values()}
     if len(addresses) > 1:
         text = f"the replicas have different load balancers: {' and '.join(sorted(addresses))}"
@@ -182,8 +182,8 @@ def _judge_failed_request(name: str, balancer: BalancerStatus, error: str) -> Fi
 def java_wait_of(view: PairView, balancer_error: str = "") -> Iterator[Finding]:
     """How long do Java clients with default settings wait when the master of this pair fails?"""
     name = view.broker_name
-    master = view.owner
-    if master is None or not verdict(view).whole:
+    master = view.master
+    if master is None or not verdict(view).is_healthy:
         return
     if balancer_error and master.pair_address:
         return  # Clients on this host could not connect at all, which `balancer_of` reports.

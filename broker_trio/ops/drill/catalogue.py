@@ -146,7 +146,7 @@ class Drill:
         return any(step.whom == "proxy" for step in self.steps)
 
     @property
-    def laptop(self) -> str:
+    def why_not_local(self) -> str:
         """Why the drill cannot run on a local cluster; empty if it can."""
         command = f"ansible-playbook broker_trio.cluster.drills.{self.name}"
         if self.uses_proxies:

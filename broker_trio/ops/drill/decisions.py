@@ -19,22 +19,28 @@ REASONS: Final[dict[str, str]] = {cause: words for cause, (_, words) in CAUSES.i
 ACTION_WORDS: Final = {"takeover": "failover", "handover": "switchover", "degrade": "degraded mode"}
 
 
-def action_text(order: str) -> str:
+def action_text(action: str) -> str:
     """Return an action's name for people, such as "failover" for the JSON value "takeover"."""
-    return ACTION_WORDS.get(order, order)
+    return ACTION_WORDS.get(action, action)
 
 
 class Decision(NamedTuple):
-    """One failover action, which `order` names.
+    """One failover action, which `action` names.
 
     Only an automatic one has a `cause`, and the replica's NAME/ID as its `who`.
     """
 
     at_ms: int
     who: str
-    order: str
+    action: str
     why: str
     cause: str = ""
+
+    def to_json(self) -> dict[str, object]:
+        """A report has the action under the key "order"."""
+        fields = self._asdict()
+        fields["order"] = fields.pop("action")
+        return fields
 
 
 @final
@@ -72,7 +78,7 @@ class ActionWatch:
                 at_ms = now_ms
             marks.append(
                 DrillMark(
-                    at_ms=at_ms, name=AUTOMATIC, text=action.verb, who=self._who, cause=action.cause
+                    at_ms=at_ms, name=AUTOMATIC, text=action.kind, who=self._who, cause=action.cause
                 )
             )
         return marks
@@ -94,7 +100,7 @@ def decisions_in(run: DrillRun, marks: Iterable[DrillMark]) -> list[Decision]:
     return sorted(found, key=lambda one: one.at_ms)
 
 
-def decisive(decisions: Iterable[Decision], verb: str | None, fault_ms: int) -> Decision | None:
-    """Return the first action since the fault that is named `verb`; for None, an operator's."""
+def decisive(decisions: Iterable[Decision], kind: str | None, fault_ms: int) -> Decision | None:
+    """Return the first action since the fault that is named `kind`; for None, an operator's."""
     since = (one for one in decisions if one.at_ms >= fault_ms)
-    return next((one for one in since if (one.order == verb if verb else not one.cause)), None)
+    return next((one for one in since if (one.action == kind if kind else not one.cause)), None)

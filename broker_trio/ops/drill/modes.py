@@ -2,7 +2,7 @@
 
 catalogue.py has each drill's steps for manual failover. `mode_of` is called before a drill begins,
 and `drill_of` wherever its steps or requirements are needed. A run has one of three modes, which is
-stored as `DrillRun.takeover`:
+stored as `DrillRun.failover_mode`:
 
 manual   the pair does not act by itself, so the drill runs an operator's commands
 auto     the drill only breaks and heals, and demands the action that the pair must take by itself
@@ -10,7 +10,7 @@ paused   the pair is automatic, but is paused for the drill, which then runs as 
 
 In mode `auto`, `Drill.automatic` names the action that is demanded: "takeover" (the slave promotes
 itself), "handover" (a switchover that the master asks for) or "degrade" (the master acknowledges
-with one copy). The step `await` waits for a replica to act. Unless `run.goes_on_alone`, no replica
+with one copy). The step `await` waits for a replica to act. Unless `run.may_degrade`, no replica
 may run degraded by itself, so sends recover only after the fault is healed.
 """
 
@@ -57,12 +57,12 @@ def drill_of(run: DrillRun) -> Drill:
       master may not run degraded, within `AFTER_HEAL_MAX_S` of the revert.
     """
     drill = BY_NAME[run.drill]
-    if run.takeover != "auto" or (drill.automatic == "degrade" and not run.goes_on_alone):
+    if run.failover_mode != "auto" or (drill.automatic == "degrade" and not run.may_degrade):
         return replace(drill, automatic=None)
     if drill.automatic is None:
         return drill
     if drill.learner:  # It has no manual form, so its steps are those for automatic failover.
-        return drill if run.goes_on_alone else _refuse_sends_until_healed(drill)
+        return drill if run.may_degrade else _refuse_sends_until_healed(drill)
     first, *rest = (step for step in drill.steps if step.do not in {"promote", "switchover"})
     if drill.automatic == "handover":
         if run.learner and first.do == "restart":
@@ -76,7 +76,7 @@ def drill_of(run: DrillRun) -> Drill:
             harm="sends to this pair wait a few seconds; then one copy until the partition heals",
         )  # fmt: skip
     drill = replace(drill, steps=(first, Step("await", "slave"), *rest))
-    if run.goes_on_alone or run.learner:
+    if run.may_degrade or run.learner:
         return replace(drill, rto_max_s=RTO_MAX_S)
     return _refuse_sends_until_healed(drill)
 

@@ -72,7 +72,7 @@ def _describe_alerts(run: DrillRun, outcome: DrillOutcome) -> str:
         return "Prometheus was not always reachable, so it is unknown which alerts fired."
     if outcome.alerts:
         return ""
-    # `guards` are the safety checks before the drill. `CALM` is the one about firing alerts, and
+    # Of the safety checks before the drill, `CALM` is the one about firing alerts, and
     # its fact is `UNASKED` if no Prometheus was given.
-    asked = any(check.name == CALM and check.fact != UNASKED for check in run.guards)
+    asked = any(check.name == CALM and check.fact != UNASKED for check in run.safety_checks)
     return "No alert fired." if asked else "Alerts were not watched: no Prometheus was given."

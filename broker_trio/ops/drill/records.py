@@ -87,10 +87,12 @@ class DrillRun(msgspec.Struct, frozen=True, kw_only=True):
     beside: list[str] = []  # replicas of other pairs on the same hosts, which the fault hits too
     revert_s: float = 0.0  # seconds until the fault is reverted even if the drill dies
     lost_max: int = 0  # acknowledged messages that may be lost without failing the drill
-    guards: list[DrillSafetyCheck] = []  # the safety checks before the drill
-    takeover: DrillMode = "manual"  # the kind of failover
-    goes_on_alone: bool = False  # each replica, as master, may decide to acknowledge with one copy
-    steps: tuple[Step, ...] = ()  # the catalogue's steps, adapted to `takeover`
+    # the safety checks before the drill
+    safety_checks: list[DrillSafetyCheck] = msgspec.field(default_factory=list, name="guards")
+    failover_mode: DrillMode = msgspec.field(default="manual", name="takeover")
+    # each replica, as master, may decide to acknowledge with one copy
+    may_degrade: bool = msgspec.field(default=False, name="goes_on_alone")
+    steps: tuple[Step, ...] = ()  # the catalogue's steps, adapted to `failover_mode`
 
 
 class DrillMark(msgspec.Struct, frozen=True, kw_only=True):

@@ -67,8 +67,8 @@ def document(run: DrillRun, outcome: DrillOutcome) -> dict[str, Any]:
              "seconds": None if m.at_ms is None or zero is None else (m.at_ms - zero) / 1_000}
             for m in outcome.moments
         ],
-        "decided": outcome.decided._asdict() if outcome.decided else None,
-        "decisions": [one._asdict() for one in outcome.decisions],
+        "decided": outcome.decided.to_json() if outcome.decided else None,
+        "decisions": [one.to_json() for one in outcome.decisions],
         "checks": [asdict(check) for check in outcome.checks],
         "alerts_missed": outcome.alerts_missed,
         "alerts": [msgspec.to_builtins(alert) for alert in outcome.alerts],

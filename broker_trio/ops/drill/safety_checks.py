@@ -73,19 +73,19 @@ def refused_by(checks: Sequence[DrillSafetyCheck]) -> list[DrillSafetyCheck]:
 
 def roles(replicas: dict[str, MemberStatus]) -> tuple[str, str]:
     """NAME/ID of the master and of its in-sync slave; "" where there is none."""
-    master = PairView.of("", replicas.values()).owner
+    master = PairView.of("", replicas.values()).master
     slave = next((name for name, one in replicas.items() if one.state == PairState.SLAVE), "")
     return label(master) if master is not None else "", slave
 
 
 def find_learner(replicas: dict[str, MemberStatus]) -> str:
     """NAME/ID of a learner that would step in for the master or the slave; "" for none."""
-    master = PairView.of("", replicas.values()).owner
+    master = PairView.of("", replicas.values()).master
     if (
         master is None
         or not master.has_third_replica
         or master.mode != "sync"
-        or not master.takeover
+        or not master.failover
     ):
         return ""
     return next((name for name, one in replicas.items() if one.state == PairState.LEARNER), "")
@@ -119,21 +119,20 @@ def _check_confirmation(seen: StateBefore, confirm: str) -> DrillSafetyCheck:
 def _pair(seen: StateBefore) -> DrillSafetyCheck:
     """Check that the slave is in sync, so that it could take over."""
     pair = next(iter(seen.replicas), "").rpartition("/")[0]
-    # The judgement of `pair status`: `whole` means healthy, and `owner` is the master's name.
     found = verdict(PairView.of(pair, seen.replicas.values()))
-    if found.whole:
-        fact = f"{found.owner} is the master, its slave is in sync"
-    elif found.owner:
+    if found.is_healthy:
+        fact = f"{found.master} is the master, its slave is in sync"
+    elif found.master:
         fact = f"{pair} is not healthy: {found.problem}"
     else:
         states = ", ".join(role_text(one) for _, one in sorted(seen.replicas.items()))
         fact = f"the pair has no working master: {states or 'no replica responds'}"
-    return DrillSafetyCheck("the pair is in sync", found.whole, fact)
+    return DrillSafetyCheck("the pair is in sync", found.is_healthy, fact)
 
 
 def _check_pauses(seen: StateBefore) -> list[DrillSafetyCheck]:
     """Check that automatic failover is not paused: a drill must not end an operator's pause."""
-    pauses = [one.takeover.paused_ms for one in seen.replicas.values() if one.takeover]
+    pauses = [one.failover.paused_ms for one in seen.replicas.values() if one.failover]
     if not pauses:
         return []
     left_s = max(pauses) / 1_000

@@ -35,12 +35,11 @@ def why_not_healthy(
             return f"no status from {who} yet"
         if now[who].state == SILENT:
             return f"{who} does not respond"
-    # The judgement of `pair status`, in which `owner` is the master's name.
     found = verdict(PairView.of(run.pair, statuses.values()))
-    if not found.owner:
+    if not found.master:
         states = (f"{who} is {state_text(now[who].state)}" for who in run.replicas)
         return f"no master: {', '.join(states)}"
-    return found.problem or _nameservers(run, now, found.owner)
+    return found.problem or _nameservers(run, now, found.master)
 
 
 def _nameservers(run: DrillRun, now: Mapping[str, StatusSample], master: str) -> str:

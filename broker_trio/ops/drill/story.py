@@ -147,12 +147,12 @@ def _describe_result(outcome: DrillOutcome) -> str:
 
 
 def describe_decision(decision: Decision, run: DrillRun) -> str:
-    """Say who took a failover action, which `order` names. Only an automatic one has a `cause`."""
+    """Say who took a failover action, which `action` names. Only an automatic one has a `cause`."""
     if decision.cause:
-        return automatic_action_text(decision.who, decision.order, decision.why, run)
+        return automatic_action_text(decision.who, decision.action, decision.why, run)
     if run.human:
         return "the operator's first command took effect"
-    return f'the drill ran the command "{decision.order}" in place of an operator'
+    return f'the drill ran the command "{decision.action}" in place of an operator'
 
 
 def describe_setting(run: DrillRun) -> str:
@@ -161,7 +161,8 @@ def describe_setting(run: DrillRun) -> str:
     when = datetime.fromtimestamp(run.begun_ms / 1_000, UTC)
     return (
         f"{kind} {run.cluster}, pair {run.pair}, {when:%Y-%m-%d %H:%M} UTC. "
-        f"The pair has {MODES.get(run.mode, run.mode)} replication and {IN_WORDS[run.takeover]}."
+        f"The pair has {MODES.get(run.mode, run.mode)} replication "
+        f"and {IN_WORDS[run.failover_mode]}."
     )
 
 

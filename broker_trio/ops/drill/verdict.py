@@ -144,7 +144,7 @@ def outcome_of(directory: Directory) -> DrillOutcome:
         *_state(directory, drill, fault),
         *(
             _check_automatic_action(made, directory, drill)
-            if run.takeover == "auto" and fault
+            if run.failover_mode == "auto" and fault
             else ()
         ),
         *_check_copies(directory, drill),
@@ -335,12 +335,12 @@ def _check_repair(marks: Sequence[DrillMark]) -> Check:
 def _check_automatic_action(made: DrillOutcome, directory: Directory, drill: Drill) -> list[Check]:
     """Check that the pair took the action that the fault needs, and no further failover.
 
-    A decision's `order` is its action: "takeover" is an automatic failover, and "degrade" means
+    Of a decision's actions, "takeover" is an automatic failover, and "degrade" means
     that the master acknowledges with one copy.
     """
     most = drill.failovers
     run = directory.run
-    taken = [one.why for one in made.decisions if one.order == "takeover"]
+    taken = [one.why for one in made.decisions if one.action == "takeover"]
     text = f"{len(taken)}, because {'; '.join(taken)}" if taken else "none"
     found = [Check("takeovers", _format_limit(most), text, ok=len(taken) <= most)]
     if drill.automatic is not None:
@@ -353,11 +353,11 @@ def _check_automatic_action(made: DrillOutcome, directory: Directory, drill: Dri
         wanted = f"{action_text(drill.automatic)} by {replica_text(who, run)}"
         decided = made.decided
         text = (
-            f"{action_text(decided.order)} by {replica_text(decided.who, run)}"
+            f"{action_text(decided.action)} by {replica_text(decided.who, run)}"
             if decided
             else _explain_missing_decision(directory, who)
         )
-        is_wanted = decided is not None and (decided.order, decided.who) == (drill.automatic, who)
+        is_wanted = decided is not None and (decided.action, decided.who) == (drill.automatic, who)
         found.append(Check("the pair decided", wanted, text, ok=is_wanted))
     return found
 
@@ -365,7 +365,9 @@ def _check_automatic_action(made: DrillOutcome, directory: Directory, drill: Dri
 def _check_copies(directory: Directory, drill: Drill) -> list[Check]:
     """Check that three replicas acknowledged nothing with one copy while two of them were left."""
     run = directory.run
-    if not run.learner or run.takeover != "auto" or drill.uses_proxies:  # gRPC reports no copies.
+    if (
+        not run.learner or run.failover_mode != "auto" or drill.uses_proxies
+    ):  # gRPC reports no copies.
         return []
     faults = [mark.at_ms for mark in directory.marks if mark.name == "fault"]
     until = faults[1] if drill.failovers > 1 and len(faults) > 1 else None

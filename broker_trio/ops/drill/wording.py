@@ -85,6 +85,6 @@ def step_text(step: Step, run: DrillRun) -> str:
     return STEP_TEXTS["stall" if is_frozen else step.do].format(subject, seconds=step.seconds)
 
 
-def automatic_action_text(who: str, verb: str, why: str, run: DrillRun) -> str:
+def automatic_action_text(who: str, kind: str, why: str, run: DrillRun) -> str:
     """Describe an action that a replica took by itself."""
-    return f"{replica_text(who, run)} {AUTOMATIC_TEXTS.get(verb, verb)}, because {why}"
+    return f"{replica_text(who, run)} {AUTOMATIC_TEXTS.get(kind, kind)}, because {why}"

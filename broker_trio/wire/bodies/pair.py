@@ -47,7 +47,7 @@ NAME_CHARS_MAX: Final = 255
 
 T = TypeVar("T", bound=msgspec.Struct)
 
-Verb = Literal[
+PairActionKind = Literal[
     "promote", "degrade", "restore", "pause", "resume", "handover", "force", "fence", "rejoin",
     "suspend", "replace",
 ]  # fmt: skip
@@ -133,7 +133,7 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PairAction(msgspec.Struct, frozen=True, kw_only=True):
-    """Tells a replica to do one step of a failover command, which `verb` names.
+    """Tells a replica to do one step of a failover command, which `kind` names.
 
     The CLI sends it for an operator. A master sends "handover" to its slave by itself, when it
     stops or cannot serve. The replica responds with its new status, or refuses with an error.
@@ -154,7 +154,7 @@ class PairAction(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     broker_name: str
-    verb: Verb
+    kind: PairActionKind = msgspec.field(name="verb")
     above: int = 0  # the highest epoch counter that the sender has seen; a new epoch exceeds it
     follower: StoreId = ""  # for "restore": the slave; if empty, the master takes an attached one
     end: int = 0  # for "handover": the end of the paused master's log, which the slave must reach

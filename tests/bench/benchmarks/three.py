@@ -94,7 +94,7 @@ class ThreeHosts(Fleet):
         statuses = self.lab.in_network(lambda: trio.run(read_statuses))
         roles = {}
         for host, status in statuses.items():
-            if not isinstance(status, MemberStatus) or status.takeover.barred_ms:
+            if not isinstance(status, MemberStatus) or status.failover.barred_ms:
                 return {}
             if status.learner_problem and len(hosts) == len(HOSTS):
                 return {}

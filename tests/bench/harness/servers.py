@@ -255,7 +255,7 @@ class OurCluster(Cluster):
             if not by_state.keys() >= {PairState.MASTER, PairState.SLAVE}:
                 return False
             master = by_state[PairState.MASTER]
-            return len(master.kept.settled.members) == 2 and not master.learner_problem
+            return len(master.kept.established.members) == 2 and not master.learner_problem
 
         wait_for(is_in_sync, "a slave that is in sync")
         brokers = {read_status(broker).state: broker for broker in self.brokers}

@@ -104,8 +104,8 @@ class Chores:
         """Return the roles, once the slave could replace the master, and any learner the slave."""
 
         def is_ready(view):
-            barred = any(one.takeover and one.takeover.barred_ms for one in view.replicas.values())
-            is_whole = verdict(view).whole and view.is_automatic and not barred
+            barred = any(one.failover and one.failover.barred_ms for one in view.replicas.values())
+            is_whole = verdict(view).is_healthy and view.is_automatic and not barred
             return is_whole and self._find_roles(view) is not None
 
         return self._find_roles(await self._wait_for("its health", is_ready))
@@ -146,7 +146,7 @@ class Chores:
                 "switchover", old.label, new.label, "--yes", "-n", self._servers.nameserver
             )
             await self._wait_for(
-                f"{new.label} to be the master", lambda view: verdict(view).owner == new.label
+                f"{new.label} to be the master", lambda view: verdict(view).master == new.label
             )
             await self._wait_until_readable()
 
@@ -156,11 +156,11 @@ class Chores:
         With three replicas that takes until the learner has stepped in. A ledger that was read
         before would lack them.
         """
-        view = await self._wait_for("a master", lambda view: view.owner is not None)
-        end = view.owner.log_end
+        view = await self._wait_for("a master", lambda view: view.master is not None)
+        end = view.master.log_end
         await self._wait_for(
             f"the master to confirm its log up to {end}",
-            lambda view: view.owner is not None and view.owner.confirm_offset >= end,
+            lambda view: view.master is not None and view.master.confirm_offset >= end,
         )
 
     async def _back_up(self, roles):
@@ -189,8 +189,8 @@ class Chores:
         self._count("backups restored and read back")
 
     async def _find_epoch(self):
-        view = await self._wait_for("a master", lambda view: view.owner is not None)
-        return kept_of(view.owner).settled.epoch
+        view = await self._wait_for("a master", lambda view: view.master is not None)
+        return kept_of(view.master).established.epoch
 
     async def _kill_slave(self, roles):
         if roles.slave == self._survivor:
@@ -209,7 +209,7 @@ class Chores:
         async with self._roles_lock:
             self._servers.kill(killed, self._record.unconfirmed_deletions)
             await self._wait_for(
-                "a new master", lambda view: verdict(view).owner not in {"", killed.label}
+                "a new master", lambda view: verdict(view).master not in {"", killed.label}
             )
             await self._wait_until_readable()
         self._count("failovers after a kill")
@@ -221,9 +221,9 @@ class Chores:
     async def _wait_for_member(self, learner):
         def is_in_sync(view):
             status = view.find(learner.label)
-            if status is None or view.owner is None:
+            if status is None or view.master is None:
                 return False
-            members = kept_of(view.owner).settled.members
+            members = kept_of(view.master).established.members
             return len(members) == 2 and kept_of(status).store_id in members
 
         await self._wait_for(f"the learner {learner.label} to step in", is_in_sync)

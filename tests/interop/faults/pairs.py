@@ -73,7 +73,7 @@ def make_both_automatic(site: Site) -> None:
     # After a slow restart the slave would take over, and that would delay the test's own failover.
     site.run("pair", "pause", NAME, "--for", "10m")
     make_automatic(site, master)
-    wait_for(lambda: site.pair.status(slave).takeover.peer_is_auto, "an automatic pair")
+    wait_for(lambda: site.pair.status(slave).failover.peer_is_auto, "an automatic pair")
     site.run("pair", "resume", NAME)
 
 

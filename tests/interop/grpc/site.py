@@ -132,7 +132,7 @@ class GrpcSite(Pair):
 
     def is_armed(self, server: ServerProcess) -> bool:
         status = self.status(server)
-        return bool(status and status.takeover and status.takeover.peer_is_auto)
+        return bool(status and status.failover and status.failover.peer_is_auto)
 
     @contextmanager
     def master_killed(self) -> Iterator[None]:

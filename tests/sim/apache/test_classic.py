@@ -374,11 +374,11 @@ def test_the_plan_overrules_its_safety_checks_only_with_a_risk() -> None:
     assert "brokerPermission" in refused.next
     assert not refused.steps
     assert not forced.refused
-    failed = [check.fact for check in refused.guards if not check.ok]
+    failed = [check.fact for check in refused.safety_checks if not check.ok]
     assert [note for note in forced.notes if note.startswith("overruled: ")] == [
         f"overruled: {fact}" for fact in failed
     ]
-    assert [step.order.verb for step in forced.steps] == ["promote"]
+    assert [step.action.kind for step in forced.steps] == ["promote"]
 
 
 @pytest.mark.parametrize(

@@ -40,7 +40,7 @@ async def restore(cluster, name, backup):
 
 
 async def command(pair, name, verb, **fields):
-    action = PairAction(broker_name="pair", verb=verb, **fields)
+    action = PairAction(broker_name="pair", kind=verb, **fields)
     async with RemotingClient(pair.dial(pair.world.network.boot("operator"))) as operator:
         return await ask(operator, f"{name}:10911", RequestCode.PAIR_ORDER, action)
 

@@ -37,7 +37,7 @@ def keeps_the_address_too_long(patch: pytest.MonkeyPatch) -> None:
     answered = AddressGrant.answered
 
     def by_lease(self: AddressGrant, asked_at: float, status: MemberStatus) -> None:
-        answered(self, asked_at, replace(status, takeover=None))
+        answered(self, asked_at, replace(status, failover=None))
 
     patch.setattr(AddressGrant, "answered", by_lease)
 

@@ -108,7 +108,7 @@ async def lost_proposal_is_no_failover(run: Unattended) -> None:
     await run.wait_healthy()
     run.check_causes(SLAVE, "master_silent")
     autopilot = run.watch.autopilot(SLAVE)
-    assert (autopilot.status().orders, autopilot.counts) == ((), {})
+    assert (autopilot.status().actions, autopilot.counts) == ((), {})
 
 
 @pytest.mark.slow

@@ -30,7 +30,7 @@ async def test_switchovers_fail_no_send_and_keep_the_order(world: World):
     async with (await OldRoute.to(pair, "a")).never_failing(0.003, 3):
         await pair.switch("a", "b")
         await until(lambda: "passed_on" in pair.counts("a"))
-        assert pair.replica("a").status().takeover.passing
+        assert pair.replica("a").status().failover.is_forwarding
         await pair.switch("b", "a")
     assert pair.counts("a").keys() == {"handled", "passed_on"}
 

@@ -78,7 +78,7 @@ def test_survivor_serves_and_returning_hosts_change_nothing(takeover, survivor, 
 
         await pair.end(survivor, power=True)
         await pair.up(survivor)
-        assert verdict(await operator.poll()).instruction.verb == "recover"
+        assert verdict(await operator.poll()).instruction.kind == "recover"
         await recover(operator, survivor)
         end = await send(pair, "after")
 
@@ -97,7 +97,7 @@ def test_survivor_serves_and_returning_hosts_change_nothing(takeover, survivor, 
         pair.node(lost).disk.put_in(None)
         await pair.up(lost)
         await trio.sleep(20)
-        assert verdict(await operator.poll()).whole
+        assert verdict(await operator.poll()).is_healthy
         assert pair.serving_stores()[NAME].confirm_offset >= end
 
     simulate(0, scenario)

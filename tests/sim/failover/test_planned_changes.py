@@ -188,7 +188,9 @@ async def test_stopping_master_waits_until_it_can_hand_over(world: World, cause)
         world.network.stall("a", "b", 1.4)
         await trio.sleep(1.1)
     await pair.stop("a")
-    assert [one.cause for one in pair.replica("b").status().takeover.orders][:1] == ["master_stops"]
+    assert [one.cause for one in pair.replica("b").status().failover.actions][:1] == [
+        "master_stops"
+    ]
 
 
 # -- transactions ---------------------------------------------------------------------------------

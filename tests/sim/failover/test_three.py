@@ -29,7 +29,7 @@ async def judge(run):
 
 def test_pair_status_says_whether_a_learner_could_step_in():
     async def script(run):
-        assert (await judge(run)).whole
+        assert (await judge(run)).is_healthy
         await run.kill(SLAVE)
         await three.members_are(run, MASTER, LEARNER)
         found = await judge(run)
@@ -37,7 +37,7 @@ def test_pair_status_says_whether_a_learner_could_step_in():
         assert found.instruction.is_slave_in_sync
         await run.up(SLAVE)
         await trio.sleep(3.0)
-        assert (await judge(run)).whole
+        assert (await judge(run)).is_healthy
         run.hang(SLAVE)
         await trio.sleep(5.0)
         assert "replica 2's disk hangs" in (await judge(run)).problem

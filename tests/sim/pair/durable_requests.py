@@ -426,7 +426,7 @@ SAVED_LOCALLY = [
         lose_epoch_records,
     ),
     LocalRow(
-        "a", of_pair(Code.PAIR_ORDER, pair_bodies.PairAction(broker_name="pair", verb="fence"))
+        "a", of_pair(Code.PAIR_ORDER, pair_bodies.PairAction(broker_name="pair", kind="fence"))
     ),
     LocalRow("a", of_ours(Code.RELOAD_SETTINGS), edit_settings_file),
     *(LocalRow(server, change) for server in ("ns0", "a") for change in ACCOUNT_CHANGES),

@@ -165,7 +165,7 @@ async def test_returning_slave_is_not_in_sync_before_it_has_saved_the_tables(wor
     delay_saves(monkeypatch, pair, "b", 1.5)
     degraded_epoch = pair.replica("a").epoch
     await pair.up("b")
-    await until(lambda: pair.replica("b").machine.kept.settled.epoch > degraded_epoch)
+    await until(lambda: pair.replica("b").machine.kept.established.epoch > degraded_epoch)
     await lose_power_and_start_slave(pair)
     assert offset_of(pair.parts("b")) == 2
 

@@ -45,7 +45,7 @@ async def test_a_switchover_back_at_once_waits_for_the_slaves_ack(world: World) 
             assert plan.refusal == ""
             assert trio.current_time() - began < ACK_S
             await pairs.carry_out(plan)
-            assert slave == (await pairs.verdict("pair")).owner
+            assert slave == (await pairs.verdict("pair")).master
     assert waited, "without the wait, one of them is refused"
 
 
@@ -80,7 +80,7 @@ async def test_dismissal_outlasts_a_power_loss_right_after_its_response(world, f
 async def slow_down_master(world, mq) -> None:
     """Delay the next responses for longer than a status waits by default."""
     world.network.stall("operator", "a", STALL_S)
-    assert (await mq.admin.pairs.look("pair")).owner is None
+    assert (await mq.admin.pairs.look("pair")).master is None
     await trio.sleep(STALL_S)
     world.network.stall("operator", "a", STALL_S)
 
@@ -123,4 +123,4 @@ async def test_switchover_from_a_slow_master_is_not_refused(world) -> None:
         await slow_down_master(world, mq)
         pairs = mq.admin.pairs
         await pairs.carry_out(await pairs.plan("pair", switchover(A, B), within_s=3))
-        assert (await pairs.verdict("pair")).owner == B
+        assert (await pairs.verdict("pair")).master == B

@@ -160,7 +160,7 @@ def builds_on_its_proposal(patch: pytest.MonkeyPatch) -> None:
     """Names its own proposal, which never came into force, as what it goes back to (rule 3)."""
 
     def prev(self: Machine) -> pair.Epoch:
-        return (self.state.proposed or self.state.settled).epoch
+        return (self.state.proposed or self.state.established).epoch
 
     patch.setattr(Machine, "_previous_epoch", prev)
 

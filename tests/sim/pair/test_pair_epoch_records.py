@@ -52,7 +52,7 @@ class SendersToPair(Senders):
 
     def is_healthy(self, master: str, slave: str) -> bool:
         one, two = self.pair.replica(master).status(), self.pair.replica(slave).status()
-        return (one.state, len(one.kept.settled.members), two.state) == ("owner", 2, "slave")
+        return (one.state, len(one.kept.established.members), two.state) == ("owner", 2, "slave")
 
 
 async def same_logs(rig: SendersToPair, master: str, slave: str) -> None:

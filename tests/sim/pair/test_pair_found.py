@@ -39,7 +39,7 @@ IN_SYNC = (ReplicationLag(replica_id=2, bytes=0, messages=0, ms=0, in_sync=True)
 def status(number: int, store_id: str, record: EpochRecord, **more: object) -> MemberStatus:
     """A replica that established an epoch record."""
     kept = more.pop("kept", None) or DurableState(
-        store_id=store_id, settled=record, promised=record.epoch
+        store_id=store_id, established=record, promised=record.epoch
     )
     base = MemberStatus(broker_name=NAME, replica_id=number, address=f"h{number}:1", kept=kept)
     return msgspec.structs.replace(base, **more)
@@ -47,7 +47,7 @@ def status(number: int, store_id: str, record: EpochRecord, **more: object) -> M
 
 def seen(*replicas: MemberStatus, record: EpochRecord = BOTH) -> PairView:
     """Those, and three nameservers that hold the epoch record."""
-    nameserver = MemberStatus(broker_name=NAME, witness=True, record=record)
+    nameserver = MemberStatus(broker_name=NAME, is_nameserver=True, record=record)
     return PairView(
         NAME, {one.address: one for one in replicas},
         {f"ns{number}:1": nameserver for number in range(3)}, {}, 3,
@@ -57,12 +57,12 @@ def seen(*replicas: MemberStatus, record: EpochRecord = BOTH) -> PairView:
 def test_a_replaced_disk_is_named_though_it_follows() -> None:
     """pair_other_disk, seed 0: the slave came back with an empty disk and followed as a learner.
     `pair status` reported ok, while every send was answered with 11 for ever."""
-    master = status(1, A, BOTH, state="owner", follower=NEW, level=True)
+    master = status(1, A, BOTH, state="owner", follower=NEW, is_follower_caught_up=True)
     give_record = verdict(seen(master, status(2, NEW, BOTH, state="learner"))).instruction
-    assert (give_record.verb, give_record.command) == ("degrade", "broker-trio degrade pair/1")
+    assert (give_record.kind, give_record.command) == ("degrade", "broker-trio degrade pair/1")
     assert "replaced disk" in give_record.text
     well = msgspec.structs.replace(master, follower=B, slaves=IN_SYNC)
-    assert verdict(seen(well)).instruction.verb == "ok"
+    assert verdict(seen(well)).instruction.kind == "ok"
 
 
 def test_a_promotion_that_its_slave_took_can_be_finished() -> None:
@@ -74,7 +74,7 @@ def test_a_promotion_that_its_slave_took_can_be_finished() -> None:
     mine = EpochRecord(
         epoch=Epoch(3, B), members=(A, B), min=1, floor=Epoch(3, B), prev=FIRST, start=9, wait=True
     )
-    kept = DurableState(store_id=B, settled=lone, proposed=mine, promised=mine.epoch)
+    kept = DurableState(store_id=B, established=lone, proposed=mine, promised=mine.epoch)
     promoted = status(2, B, lone, kept=kept, state="proposing", log_end=9)
     view = seen(status(1, A, mine, state="slave", log_end=9), promoted, record=mine)
     assert verdict(view).instruction.command == "broker-trio promote pair/2"
@@ -91,7 +91,7 @@ def test_a_forced_record_is_finished_as_one() -> None:
         epoch=Epoch(4, B), members=(B,), min=1, floor=Epoch(4, B), prev=FIRST, start=5, wait=True,
         risk=Risk("me", "a burnt", 1),
     )  # fmt: skip
-    kept = DurableState(store_id=B, settled=BOTH, proposed=forced, promised=forced.epoch)
+    kept = DurableState(store_id=B, established=BOTH, proposed=forced, promised=forced.epoch)
     left = status(2, B, BOTH, kept=kept, state="proposing", log_end=5)
     give_record = verdict(seen(left, record=degraded)).instruction
     assert give_record.command == "broker-trio promote pair/2 --accept-loss"
@@ -157,7 +157,7 @@ async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -
     pair = Pair(world, ONE_CACHE)
     operator = Operator(pair)
     await pair.wait_healthy()
-    established, other = pair.kept("b0").settled, pair.kept("b1").store_id
+    established, other = pair.kept("b0").established, pair.kept("b1").store_id
     for name in pair.nameserver_names:
         world.network.cut("b0", name)
     epoch = Epoch(established.epoch.counter + 1, other)
@@ -176,7 +176,7 @@ async def test_dropped_epoch_record_at_nameservers_is_superseded(world: World) -
     await trio.sleep(5.0)
     app = pair.nameserver_apps["ns0"]
     assert app.epoch_service.epoch_table.master_of(NAME) == pair.kept("b0").store_id
-    assert pair.kept("b0").settled.epoch.counter == epoch.counter + 3
+    assert pair.kept("b0").established.epoch.counter == epoch.counter + 3
     await pair.wait_healthy()
 
 
@@ -202,11 +202,11 @@ def test_slave_learns_that_it_is_not_in_sync() -> None:
     """Having caught up does not tell a follower whether its acks count."""
     master = status(1, A, BOTH, state="owner", follower=B, slaves=IN_SYNC)
     give_record = verdict(seen(master, status(2, B, BOTH, state="detached"))).instruction
-    assert (give_record.verb, give_record.text) == (
+    assert (give_record.kind, give_record.text) == (
         "wait",
         "pair/2 on h2 is replicating from pair/1 on h1 but not yet in sync: detached",
     )
-    assert verdict(seen(master, status(2, B, BOTH, state="slave"))).instruction.verb == "ok"
+    assert verdict(seen(master, status(2, B, BOTH, state="slave"))).instruction.kind == "ok"
 
 
 @pytest.mark.medium

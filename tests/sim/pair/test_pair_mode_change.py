@@ -28,7 +28,7 @@ async def restart_in_mode(world, *, takeover, before, after):
 
 
 def list_copies(pair):
-    return [pair.kept(name).settled.min for name in BROKERS]
+    return [pair.kept(name).established.min for name in BROKERS]
 
 
 @simulated(1)
@@ -47,13 +47,13 @@ async def test_pair_becomes_synchronous_by_itself_and_is_not_healthy_before(worl
     assert list_copies(pair) == [2, 2]
     assert len(set(pair.watch.records) - earlier) == 1, "it must not pass through a degrade"
     assert pair.history.sent[-1].outcome.name == "ACKED"
-    assert verdict(await operator.poll()).whole
-    assert not meanwhile.whole
-    assert meanwhile.instruction.verb == "apply"
+    assert verdict(await operator.poll()).is_healthy
+    assert not meanwhile.is_healthy
+    assert meanwhile.instruction.kind == "apply"
     assert "degrade" not in meanwhile.instruction.text + meanwhile.instruction.command
     of_0_9 = {address: replace(status, disk=None) for address, status in view.replicas.items()}
     command = verdict(view._replace(replicas=of_0_9)).instruction.command
-    assert command == f"broker-trio degrade {meanwhile.owner}"
+    assert command == f"broker-trio degrade {meanwhile.master}"
 
 
 @simulated(1)
@@ -63,21 +63,21 @@ async def test_pair_becomes_asynchronous_by_the_command_that_its_status_names(wo
     await trio.sleep(6)
     assert list_copies(pair) == [2, 2]
     found = verdict(await operator.poll())
-    assert not found.whole
-    assert found.instruction.command == f"broker-trio degrade {found.owner}"
+    assert not found.is_healthy
+    assert found.instruction.command == f"broker-trio degrade {found.master}"
 
     await operator.send_action(pair.master_name(), "degrade")
     await trio.sleep(8)
     assert list_copies(pair) == [1, 1]
-    assert verdict(await operator.poll()).whole
+    assert verdict(await operator.poll()).is_healthy
 
 
 @simulated(1)
 async def test_damaged_pair_is_sent_to_verify_before_its_new_mode_applies(world, takeover):
     pair = await restart_in_mode(world, takeover=takeover, before="sync", after="async")
     view = await Operator(pair).poll()
-    assert verdict(view).instruction.verb == "apply"
+    assert verdict(view).instruction.kind == "apply"
     finding = DamageFinding(outcome="damaged", path="commitlog/0", problem="a wrong checksum")
     report = pair.parts(pair.master_name()).store.integrity.report()
     reports = dict.fromkeys(view.replicas, replace(report, damaged=(finding,)))
-    assert verdict(view._replace(integrity=reports)).instruction.verb == "verify"
+    assert verdict(view._replace(integrity=reports)).instruction.kind == "verify"

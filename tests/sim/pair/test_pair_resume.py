@@ -27,7 +27,7 @@ def test_status_from_before_a_resume_does_not_bring_the_pause_back(seed):
             world.network.cut("b0", name)
         await trio.sleep(15)
         status = (await operator.poll()).replicas["b1:10911"]
-        assert status.state == PairState.MASTER, status.takeover
+        assert status.state == PairState.MASTER, status.failover
         world.power_loss()
 
     simulate(seed, scenario)

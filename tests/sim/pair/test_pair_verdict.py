@@ -84,13 +84,13 @@ def judge_under(faults, *, takeover):
         await trio.sleep(3)
         assert await is_send_acknowledged(pair, "before")
         await trio.sleep(1)
-        assert verdict(await operator.poll()).instruction.verb == "ok"
+        assert verdict(await operator.poll()).instruction.kind == "ok"
         for fault in faults:
             fault(pair)
         await is_send_acknowledged(pair, "meanwhile")  # A pair degrades only for a waiting send.
         await trio.sleep(10)
         instruction = verdict(await operator.poll()).instruction
-        assert instruction.verb != "ok" or await is_send_acknowledged(pair, "after")
+        assert instruction.kind != "ok" or await is_send_acknowledged(pair, "after")
         advice = f"{instruction.heading} {instruction.text}"
         assert not re.search(r"\b(start|bring back)\b", advice), "every server is running"
         assert not re.search(r"\b(owner|promised|witness)\b", advice)
@@ -109,7 +109,7 @@ def test_each_cause_is_named(fault):
 
 def test_degraded_pair_names_the_connection_that_fails():
     instruction = judge_under([cut_towards_slave], takeover="auto")
-    assert instruction.verb == "restore"
+    assert instruction.kind == "restore"
     assert CAUSES[cut_towards_slave] in instruction.text
 
 
@@ -157,7 +157,7 @@ def test_master_that_others_see_is_not_to_be_replaced(cuts, seen, takeover):
     view = view_after([(HOST, "b0"), *cuts], takeover=takeover)
     found = verdict(view)
     assert found.problem == "the master is unreachable from here"
-    assert (found.instruction.verb, found.instruction.command) == ("wait", "broker-trio doctor")
+    assert (found.instruction.kind, found.instruction.command) == ("wait", "broker-trio doctor")
     assert "b0:10911: no answer within" in found.instruction.text
     assert f"); {seen}: " in state_of(view).text
 
@@ -165,7 +165,7 @@ def test_master_that_others_see_is_not_to_be_replaced(cuts, seen, takeover):
 def test_promotion_warns_of_a_master_that_others_see():
     view = view_after([(HOST, "b0")])
     plan = plan_promote(view, view.find("pair/2"), one_copy=True)
-    assert "the master is gone" not in [check.name for check in plan.guards]
+    assert "the master is gone" not in [check.name for check in plan.safety_checks]
     assert plan.notes[0].startswith("WARNING: this replaces a running master")
 
 
@@ -219,7 +219,7 @@ def test_master_that_nobody_can_connect_to_is_to_be_replaced(sources):
 def test_degraded_master_that_nobody_can_connect_to_is_named_and_kept():
     view, samples = view_behind_firewall(is_degraded=True)
     instruction = verdict(view).instruction
-    assert (instruction.verb, instruction.command) == ("wait", "")
+    assert (instruction.kind, instruction.command) == ("wait", "")
     assert "it runs degraded, so no replica can replace it: check the firewall" in instruction.text
     assert plan_promote(view, view.find("pair/2"), one_copy=True).refused
     assert samples["brokertrio_ns_master_unreachable_seconds"] > 1
@@ -228,5 +228,5 @@ def test_degraded_master_that_nobody_can_connect_to_is_named_and_kept():
 
 def test_master_that_only_its_slave_reaches_is_not_called_healthy():
     view, _ = view_behind_firewall(SERVERS[1:])
-    assert verdict(view).instruction.verb == "blocked"
+    assert verdict(view).instruction.kind == "blocked"
     assert plan_promote(view, view.find("pair/2"), one_copy=True).refused

@@ -124,14 +124,16 @@ class Tap:
         kept = self._kept(node)
         match message:
             case Attach():
-                self._need(node, "attach established", Epoch(*message.settled), kept.settled.epoch)
+                self._need(
+                    node, "attach established", Epoch(*message.settled), kept.established.epoch
+                )
                 self._need(node, "attach promised", Epoch(*message.promised), kept.promised)
             case Attached():
                 self._need(node, "attached", Epoch(*message.epoch), kept.promised)
             case Chunk() if message.data:
                 self._need(node, "bytes", Epoch(*message.epoch), kept.promised)
             case Ack() if message.settled:
-                self._need(node, "ack", Epoch(*message.epoch), kept.settled.epoch)
+                self._need(node, "ack", Epoch(*message.epoch), kept.established.epoch)
 
     def _of_command(self, node: Node, stream: SimStream, command: Command) -> None:
         if command.flag & RESPONSE:
@@ -141,7 +143,7 @@ class Tap:
             epoch = asked.epoch if isinstance(asked, bodies.ConfirmRequest) else asked.record.epoch
             what = RequestCode(command.code).name
             kept = self._kept(node)
-            made = [one.epoch for one in (kept.settled, kept.proposed) if one is not None]
+            made = [one.epoch for one in (kept.established, kept.proposed) if one is not None]
             self._need(node, f"question {what}", epoch, *made)
             self._need(node, f"promise {what}", epoch, kept.promised)
             self._asked[stream.other, command.opaque] = (what, epoch)
@@ -158,11 +160,11 @@ class Tap:
                 held = [] if known is None else [known.epoch]
                 self._need(node, f"nameserver {what}", epoch, *held)
             elif what == "PAIR_CONFIRM":
-                self._need(node, "member CONFIRM", epoch, self._kept(node).settled.epoch)
+                self._need(node, "member CONFIRM", epoch, self._kept(node).established.epoch)
             else:
                 self._need(node, "member RECORD", epoch, self._kept(node).promised)
         if not command.code and "epoch" in command.ext and node.name.startswith("b"):
-            counter, established = int(command.ext["epoch"]), self._kept(node).settled.epoch
+            counter, established = int(command.ext["epoch"]), self._kept(node).established.epoch
             self._need(node, "SEND_OK", Epoch(counter, ""), Epoch(established.counter, ""))
 
 

@@ -238,7 +238,7 @@ def test_forged_acks(case):
     async def attack(connection: ReplicationConnection, server: RigBroker) -> None:
         await hello_as(Who("C", "pair", 2, IDS["b"]))(connection)
         await connection.send(wire.encode(attach_of()))
-        ack = Ack(IDS["b"], (await connection.expect(Attached)).epoch, 0, 0, settled=True)
+        ack = Ack(IDS["b"], (await connection.expect(Attached)).epoch, 0, 0, established=True)
         await connection.send(
             wire.encode_ack(ack._replace(**FORGED[case](server.store.log.max_offset)))
         )

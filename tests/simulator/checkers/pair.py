@@ -64,7 +64,7 @@ class Promised:
         """Whether an async pair promoted a slave that did not have the message."""
         if self._mode.copies == 2:
             return False
-        return any(record.start <= physical_offset for record in later if not record.handover)
+        return any(record.start <= physical_offset for record in later if not record.is_switchover)
 
     def of_readers(self) -> str:
         """The durability of messages that consumers read: that of this mode's acknowledgements."""

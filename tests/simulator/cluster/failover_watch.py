@@ -138,10 +138,10 @@ class FailoverWatch:
         if state is None or state.fenced or not node.disk.is_well or node.stopping.is_set():
             return False
         accepting = sum(
-            state.settled.epoch >= one.floor or one.master == state.store_id
+            state.established.epoch >= one.floor or one.master == state.store_id
             for one in self._records(name)
         )
-        return state.store_id in state.settled.members and accepting >= self._needed
+        return state.store_id in state.established.members and accepting >= self._needed
 
     def autopilot(self, name: str) -> Autopilot | None:
         """Return the autopilot that runs on this host, if there is one."""
@@ -159,7 +159,7 @@ class FailoverWatch:
         if pilot is None:
             return ()
         self._note_proposed_action(name)
-        established = {one.epoch: one.cause for one in pilot.status().orders}
+        established = {one.epoch: one.cause for one in pilot.status().actions}
         return tuple(
             cause for _, cause in sorted((self._causes.get(pilot, {}) | established).items())
         )
@@ -206,7 +206,7 @@ class FailoverWatch:
     def _check_proposal(self, name: str, record: EpochRecord, now: float) -> None:
         """Judge an epoch record when it is made, and again when a nameserver first holds it."""
         # A planned switchover and a new pair's first record need no failure as their reason.
-        if record.handover or record.prev == NO_EPOCH:
+        if record.is_switchover or record.prev == NO_EPOCH:
             return
         if record.epoch not in self._proposed:
             self._proposed.add(record.epoch)
@@ -262,7 +262,7 @@ class FailoverWatch:
         proposed = found.state.proposed
         # The cool-down (`barred_s`) excuses only a replica that needs a failover to serve: one that
         # does not lead, or whose switchover is unfinished. A pause (`paused_s`) excuses any.
-        must_take_over = not found.leads or (proposed is not None and proposed.handover)
+        must_take_over = not found.leads or (proposed is not None and proposed.is_switchover)
         return found.paused_s <= 0 and not (must_take_over and found.barred_s > 0)
 
     def _check_acknowledged(self, now: float) -> None:
@@ -281,7 +281,7 @@ class FailoverWatch:
             replica = self._pair.replica(name)
             if replica is not None:
                 status = replica.status()
-                plan = status.takeover
+                plan = status.failover
                 why = "" if plan is None else f", would {plan.would}, but {plan.obstacle}"
                 lines.append(f"{name} is {status.state} in epoch {replica.epoch}{why}")
         return "; ".join(lines)

@@ -107,7 +107,7 @@ def is_in_sync(master: PairReplica, slave: PairReplica) -> bool:
     """Return whether one replica may write, and the other follows it as an established member."""
     if master.machine.may_write(trio.current_time()) is not None:
         return False
-    epoch = master.machine.state.settled.epoch
+    epoch = master.machine.state.established.epoch
     following = slave.machine.following
     return following is not None and following.epoch == epoch and slave.machine.confirms(epoch)
 
@@ -241,7 +241,7 @@ class Pair(SimCluster):
         machine = replica.machine
         if not machine.is_master or trio.current_time() >= machine.lease_until:
             return ""
-        lone = self.mode.copies == 2 and machine.state.settled.min == 1
+        lone = self.mode.copies == 2 and machine.state.established.min == 1
         return "degraded" if lone else self.mode.letter
 
     def follows(self, name: str) -> bool:

@@ -107,13 +107,13 @@ async def until_healthy(pair: Pair, operator: Operator) -> None:
             )
         found = await operator.follow()
         await until(pair.is_healthy, OPERATOR_S)
-        if found.whole and not pair.is_healthy():
+        if found.is_healthy and not pair.is_healthy():
             raise Violation(
-                "I19", f"{found.owner} is not the master of a healthy pair, as was said"
+                "I19", f"{found.master} is not the master of a healthy pair, as was said"
             )
     # The pair is healthy now. The verdict may lag behind, but must agree by the deadline.
     found = verdict(await operator.poll())
-    while not found.whole or found.owner != operator.label(pair.master_name()):
+    while not found.is_healthy or found.master != operator.label(pair.master_name()):
         if trio.current_time() > deadline:
             raise Violation("I19", f"the pair is healthy, and its verdict is {found}")
         await trio.sleep(0.2)

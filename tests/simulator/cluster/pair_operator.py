@@ -26,8 +26,8 @@ import msgspec
 import trio
 
 from broker_trio.client.admin.pairs.plans import (
-    PairOrder,
     PairPlan,
+    PairStep,
     plan_degrade,
     plan_force,
     plan_promote,
@@ -113,15 +113,17 @@ class Operator:
 
     # ---- careless
 
-    async def send_action(self, name: str, verb: bodies.Verb, **members: Any) -> MemberStatus | str:
+    async def send_action(
+        self, name: str, verb: bodies.PairActionKind, **members: Any
+    ) -> MemberStatus | str:
         """Send one action to one host, without any safety check."""
-        action = bodies.PairAction(broker_name=NAME, verb=verb, **members)
+        action = bodies.PairAction(broker_name=NAME, kind=verb, **members)
         return await self._send_to_address(f"{name}:{BROKER_PORT}", action)
 
     async def _send_to_address(self, address: str, action: bodies.PairAction) -> MemberStatus | str:
-        self.pair.world.log("order", address, action.verb)
+        self.pair.world.log("order", address, action.kind)
         response = await self._ask(address, RequestCode.PAIR_ORDER, action, ACTION_S)
-        self.pair.world.log("ordered", address, action.verb, isinstance(response, MemberStatus))
+        self.pair.world.log("ordered", address, action.kind, isinstance(response, MemberStatus))
         return response
 
     async def switch(self, source: str, target: str, *, give_up: bool = False) -> None:
@@ -137,15 +139,15 @@ class Operator:
         view = await self.poll()
         found = verdict(view)
         instruction = found.instruction
-        self.instructions.append(instruction.verb)
-        self.pair.world.log("instruction", instruction.verb, instruction.command)
+        self.instructions.append(instruction.kind)
+        self.pair.world.log("instruction", instruction.kind, instruction.command)
         if len(self.pair.broker_names) > 2:
             await self._empty_lost_stores()
         words = instruction.command.split()  # the program, the command, the replica, and flags
         if "--accept-loss" in words:
             if self.may_force:
                 await self.force(words[2])
-        elif instruction.verb in {"promote", "finish", "degrade"} or words[1:2] == ["undegrade"]:
+        elif instruction.kind in {"promote", "finish", "degrade"} or words[1:2] == ["undegrade"]:
             await self._run(view, words[1], words[2], one_copy="--one-copy" in words)
         return found
 
@@ -206,7 +208,7 @@ class Operator:
         view = await self.poll()
         target = view.replicas.get(f"{name}:{BROKER_PORT}")
         if target is None:
-            return PairPlan(command="", broker_name=NAME, target=name, guards=[], steps=[])
+            return PairPlan(command="", broker_name=NAME, target=name, safety_checks=[], steps=[])
         plan = build(view, target)
         await self.carry_out(view, plan)
         return plan
@@ -215,27 +217,27 @@ class Operator:
         """Run each step and wait until it is in force. Return whether all steps are."""
         status: MemberStatus | str = ""
         for step in plan.steps:
-            action = step.order
-            if action.verb == "handover" and isinstance(status, MemberStatus):
+            action = step.action
+            if action.kind == "handover" and isinstance(status, MemberStatus):
                 action = msgspec.structs.replace(action, end=status.log_end)
             status = await self._send_to_address(self._address(view, step), action)
             if not isinstance(status, MemberStatus) or not await self._in_force(view, step):
-                if action.verb == "handover":
+                if action.kind == "handover":
                     await self._send_to_address(
                         self._address(view, plan.steps[0]),
-                        bodies.PairAction(broker_name=NAME, verb="resume"),
+                        bodies.PairAction(broker_name=NAME, kind="resume"),
                     )
                 return False
         return True
 
-    def _address(self, view: PairView, step: PairOrder) -> str:
+    def _address(self, view: PairView, step: PairStep) -> str:
         """Return the step's address by host name; statuses carry the address for clients."""
         for address, status in view.replicas.items():
             if step.address in {address, status.address}:
                 return address
         return step.address
 
-    async def _in_force(self, view: PairView, step: PairOrder) -> bool:
+    async def _in_force(self, view: PairView, step: PairStep) -> bool:
         """Wait until the replica shows what a step expects. Return False after `ACTION_S`.
 
         `step.then` is the expected state, and `step.members` the number of members in its
@@ -251,7 +253,7 @@ class Operator:
                 now = await self._ask(address, RequestCode.PAIR_STATUS, naming, ASK_S)
                 if isinstance(now, MemberStatus) and now.kept is not None:
                     well = not step.then or now.state in {step.then, *LEADING}
-                    if well and step.members in {0, len(now.kept.settled.members)}:
+                    if well and step.members in {0, len(now.kept.established.members)}:
                         return True
                 await trio.sleep(POLL_S)
         return False

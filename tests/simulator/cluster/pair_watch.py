@@ -114,7 +114,7 @@ class PairWatch:
 
     def _write_down(self, replica: PairReplica, now: float) -> None:
         """Note the replica's established record, and whether an operator is forcing a new one."""
-        established = replica.machine.kept.settled
+        established = replica.machine.kept.established
         proposed = replica.machine.kept.proposed
         if proposed is not None and proposed.forced:
             self.accepted_at = max(now, self.accepted_at)
@@ -144,7 +144,7 @@ class PairWatch:
         acknowledgements also wait for that replica (`is_counted`), it must have all confirmed
         messages. Group offsets are compared only within one epoch of one master (a `Reign`).
         """
-        established = master.replica.machine.state.settled
+        established = master.replica.machine.state.established
         for other in seen:
             is_counted = established.min == 2 and other.replica.store_id == established.other(
                 master.replica.store_id
@@ -178,7 +178,7 @@ class PairWatch:
         the member, as after its disk was emptied. The confirm offset must then stay where it was
         when that store was first seen (`_shown`), for as long as the epoch lasts.
         """
-        established = master.replica.machine.state.settled
+        established = master.replica.machine.state.established
         confirm = master.parts.store.confirm_offset
         member = established.other(master.replica.store_id)
         others = {one.replica.store_id for one in seen if one is not master}

@@ -33,7 +33,7 @@ from broker_trio.wire.pop.headers import FROM_FIRST, PopMessageRequestHeader
 TOPIC, GROUP = "orders", "billing"
 QUEUE = MessageQueue(TOPIC, "broker-a", 0)
 LONG_AGO = datetime(2000, 1, 1, tzinfo=UTC)
-NO_STEPS = PairPlan(command="promote", broker_name="broker-a", target="", guards=[])
+NO_STEPS = PairPlan(command="promote", broker_name="broker-a", target="", safety_checks=[])
 """The test kit's broker is not part of a pair, and would refuse any step."""
 INNER = {
     "DeadLetters.send",

@@ -21,7 +21,7 @@ STEP_S = 8.0
 def status(state: PairState, epoch: Epoch, prev: Epoch) -> MemberStatus:
     record = msgspec.structs.replace(NO_EPOCH_RECORD, epoch=epoch, prev=prev)
     return MemberStatus(
-        broker_name="a", state=state, kept=DurableState(store_id="A", settled=record)
+        broker_name="a", state=state, kept=DurableState(store_id="A", established=record)
     )
 
 

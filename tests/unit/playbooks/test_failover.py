@@ -106,7 +106,7 @@ def test_an_accepted_loss_fences_only_with_a_reason_and_a_majority() -> None:
     assert [each.split()[0] for each in commands] == ["pair", "fence", "promote"]
     result, commands = play(CUT_AND_DEGRADED, **accepted)
     assert (result["rc"], commands) == (2, [STATUS])
-    result, commands = play(CUT_AND_DEGRADED._replace(witnesses={}), **accepted, reason="burnt")
+    result, commands = play(CUT_AND_DEGRADED._replace(nameservers={}), **accepted, reason="burnt")
     assert (result["rc"], commands) == (3, [STATUS])
 
 
@@ -128,7 +128,7 @@ def test_a_fence_is_a_change_although_nobody_was_promoted() -> None:
 @pytest.mark.parametrize("wanted", ["", "broker-a/1"])
 def test_a_paused_pair_that_is_cut_fails_and_names_degrade(wanted: str) -> None:
     paused = FailoverStatus(peer_is_auto=True, paused_ms=60_000)
-    seen = view(replica(1, MASTER, takeover=paused), replica(2, DETACHED, takeover=paused))
+    seen = view(replica(1, MASTER, failover=paused), replica(2, DETACHED, failover=paused))
     result, commands = play(seen, to=wanted)
     assert (result["rc"], commands) == (3, [STATUS])
     assert result["msg"].endswith("next: broker-trio degrade broker-a/1")
@@ -209,10 +209,10 @@ def test_a_failover_leaves_a_pair_alone_that_was_faster(
     state: PairState, disk_ms: int, to: str, command_count: int
 ) -> None:
     """Unless the disk of its master hangs."""
-    failover = FailoverStatus(peer_is_auto=True, disk_ms=disk_ms, orders=TOOK_OVER)
-    master = followed_master(2, SWAPPED, takeover=failover)
+    failover = FailoverStatus(peer_is_auto=True, disk_ms=disk_ms, actions=TOOK_OVER)
+    master = followed_master(2, SWAPPED, failover=failover)
     result, commands = play(
-        view(replica(1, state, SWAPPED, takeover=AUTOMATIC), master, held=SWAPPED)
+        view(replica(1, state, SWAPPED, failover=AUTOMATIC), master, held=SWAPPED)
     )
     assert (result["to"], len(commands)) == (to, command_count)
 
@@ -229,9 +229,9 @@ def test_a_failover_leaves_a_pair_alone_that_was_faster(
 def test_a_failover_does_not_call_a_pair_without_sends_healthy(
     fields: dict[str, Any], is_drained: bool, end: str, orders: tuple[AutomaticAction, ...]
 ) -> None:
-    master = followed_master(takeover=FailoverStatus(peer_is_auto=True, orders=orders), **fields)
+    master = followed_master(failover=FailoverStatus(peer_is_auto=True, actions=orders), **fields)
     result, commands = play(
-        view(master, replica(2, SLAVE, takeover=AUTOMATIC), is_drained=is_drained)
+        view(master, replica(2, SLAVE, failover=AUTOMATIC), is_drained=is_drained)
     )
     assert (result["rc"], commands) == (3, [STATUS])
     assert result["msg"].startswith("broker-a has a problem: ")

@@ -83,11 +83,11 @@ class Site:
                 broker_name=f"broker-{letter}",
                 replica_id=int(host[1]) + 1,
                 state=PairState.MASTER if is_first and is_led else PairState.DETACHED,
-                witnesses=tuple(map(self.address, self.listed)),
+                nameservers=tuple(map(self.address, self.listed)),
                 follower=members[1] if is_first and follows else "",
                 kept=DurableState(
                     store_id="new" if is_new else host,
-                    settled=NO_EPOCH_RECORD if is_new else held,
+                    established=NO_EPOCH_RECORD if is_new else held,
                     fenced=self.states.get(host) == "fenced",
                 ),
             )
@@ -95,7 +95,7 @@ class Site:
         heard = HeardMaster(asked_ms=300 if is_heard else 9_000, closed_ms=-1, vitals=Vitals())
         nameserver = MemberStatus(
             broker_name=f"broker-{letter}",
-            witness=True,
+            is_nameserver=True,
             record=held if self.has_records else None,
             hearing=Hearing(up_ms=60_000, owners={members[0]: heard}),
         )

@@ -77,7 +77,7 @@ class Follower:
         """Apply a valid ack."""
         self.written = ack.written
         self.fsynced = ack.fsynced
-        self.established = ack.settled
+        self.established = ack.established
         self.seen_at = now
         self.acks += 1
         if ack.written >= log_end:

@@ -253,7 +253,7 @@ class Master:
         self._followers.acked(follower, ack, self._store.log.max_offset, now)
         held = self._followers.held_by(follower)
         follower.window.note_acked(held, now)
-        if ack.settled:
+        if ack.established:
             self._admission.acknowledged[follower.store_id] = held
         self._role.followed(follower.store_id, ack.fsynced)
         self._pipeline.handle_ack()

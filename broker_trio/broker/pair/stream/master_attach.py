@@ -57,7 +57,7 @@ class SlaveAdmission:
         epoch = self._role.epoch
         claim = Claim(
             store_id=store_id,
-            established=Epoch(*attach.settled),
+            established=Epoch(*attach.established),
             promised=Epoch(*attach.promised),
             written_end=attach.written_end,
             fsynced_end=attach.fsynced_end,

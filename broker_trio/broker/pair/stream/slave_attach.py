@@ -66,7 +66,7 @@ class SlaveAttachment:
         crc_from, crc = await self._replica_log.tail_crc(end)
         await role.persisted()  # No await may follow, because ATTACH must state what is on disk.
         attach = Attach(
-            settled=role.established,
+            established=role.established,
             promised=role.epoch,
             epochs=encode_epochs(role.epochs),
             written_end=end,

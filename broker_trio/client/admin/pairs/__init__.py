@@ -1,7 +1,7 @@
 """The admin client for pairs does the work of `pair status`, `promote` and similar commands.
 
-A *view* is the statuses of a pair's replicas and of the nameservers; its `owner` is the master with
-a lease. A server is *silent* if it gave no status. The *verdict* is the judgement of a pair's
+A *view* is the statuses of a pair's replicas and of the nameservers; its `master` is the one with a
+lease. A server is *silent* if it gave no status. The *verdict* is the judgement of a pair's
 health from a view, and says what an operator should do.
 
 pairs.py      `mq.admin.pairs`, which programs and the command line call

@@ -37,7 +37,7 @@ def find_silent_replicas(view: PairView) -> dict[str, Fitness]:
     responding = {kept_of(one).store_id for one in view.replicas.values()}
     return {
         _name_replica(view, sighting.reach.address): sighting.fitness
-        for nameserver in view.witnesses.values()
+        for nameserver in view.nameservers.values()
         for store_id, sighting in nameserver.sightings.items()
         if store_id not in responding and sighting.heard_ms <= HEARD_MS_MAX
     }
@@ -45,11 +45,11 @@ def find_silent_replicas(view: PairView) -> dict[str, Fitness]:
 
 def list_cut_off(view: PairView) -> list[str]:
     """Return the replicas that the network would keep from going on without the other one."""
-    reported = {label(one): one.takeover for one in view.replicas.values() if one.takeover}
+    reported = {label(one): one.failover for one in view.replicas.values() if one.failover}
     found = [name for name, failover in reported.items() if failover.is_cut_off]
     if any(failover.fitness is Fitness.ABLE for failover in reported.values()):
         found += [name for name, one in find_silent_replicas(view).items() if one in CUT_OFF]
-    master = view.owner
+    master = view.master
     # A failover does not need the learner. But a replaced master is no learner until it has heard
     # of its successor, and may keep the route at the nameservers that hear only it.
     if master is not None and master.has_third_replica:
@@ -64,7 +64,7 @@ def list_cut_off(view: PairView) -> list[str]:
 
 def list_blocked(view: PairView) -> list[Blocked]:
     """Return the connections that fail although both of their ends run."""
-    names = {address: address for address in view.witnesses}
+    names = {address: address for address in view.nameservers}
     names |= {address: label(replica) for address, replica in view.replicas.items()}
     found = [
         Blocked(label(replica), names[address])
@@ -73,7 +73,7 @@ def list_blocked(view: PairView) -> list[Blocked]:
     ]
     found += [
         Blocked(address, _name_replica(view, sighting.reach.address))
-        for address, nameserver in view.witnesses.items()
+        for address, nameserver in view.nameservers.items()
         for sighting in nameserver.sightings.values()
         if sighting.heard_ms <= HEARD_MS_MAX and sighting.reach.failing_ms >= UNREACHED_S * 1_000
     ]
@@ -95,7 +95,7 @@ def list_routeless(view: PairView) -> list[str]:
     unanswered = [list_unanswered(view, one) for one in view.replicas.values()]
     return [
         address
-        for address, nameserver in view.witnesses.items()
+        for address, nameserver in view.nameservers.items()
         if nameserver.lacks_master or all(address in each for each in unanswered)
     ]
 
@@ -104,7 +104,7 @@ def loses_data(view: PairView) -> bool:
     """Return whether handshakes with a silent master succeed, and its slave gets no response."""
     connecting = [
         one.probes.master
-        for one in view.witnesses.values()
+        for one in view.nameservers.values()
         if one.probes is not None
         and one.probes.master.was_reached
         and not one.probes.master.is_lost
@@ -114,4 +114,4 @@ def loses_data(view: PairView) -> bool:
         and (one.peer in list_unanswered(view, one) or one.follow_problem)
         for one in view.replicas.values()
     )
-    return is_slave_unanswered and len(connecting) >= majority(view.witness_count)
+    return is_slave_unanswered and len(connecting) >= majority(view.nameserver_count)

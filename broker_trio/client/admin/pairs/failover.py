@@ -1,14 +1,12 @@
 """Decides what a manual failover does: whom it fences and promotes, or why it does nothing.
 
 `plan_failover` does no I/O. It reads the replicas' statuses (`view`) and the next action that
-verdict.py recommends (an `Instruction`, whose `verb` names that action).
+verdict.py recommends (an `Instruction`, whose `kind` names that action).
 
 The playbook `failover` then runs the commands `fence` and `promote`. A fence stops all sends, so
 the checks of `promote` are made here first; it can still refuse if the pair changes. A replica is
-named as NAME/ID, such as `broker-a/1` (`label`). In its status, `takeover` is the state of its
-automatic failover, and `takeover.orders` are the latest automatic actions, of which "takeover" and
-"handover" changed the master. `kept_of(status).settled.master` is the store that this replica has
-on record as the master.
+named as NAME/ID, such as `broker-a/1` (`label`). In its status, `failover.actions` are its latest
+automatic actions, of which "takeover" and "handover" changed the master.
 """
 
 from enum import Enum, auto
@@ -66,12 +64,12 @@ def plan_failover(view: PairView, wanted: str = "", *, accept_loss: bool = False
       as the master.
     """
     todo = verdict(view).instruction
-    if view.owner is not None and _keeps_its_master(view, todo, wanted):
-        if todo.verb in NO_SENDS | NO_ACKS or view.owner.refusal or who_cannot_connect(view):
+    if view.master is not None and _keeps_its_master(view, todo, wanted):
+        if todo.kind in NO_SENDS | NO_ACKS or view.master.refusal or who_cannot_connect(view):
             text = f"{view.broker_name} has a problem that a failover does not fix"
             return Failover(FailoverOutcome.REFUSED, text=f"{text}: {_advise(todo)}")
         text = f"not fenced, the pair needs no failover: {todo.text}"
-        return Failover(FailoverOutcome.NEEDLESS, label(view.owner), text=text)
+        return Failover(FailoverOutcome.NEEDLESS, label(view.master), text=text)
     if todo.is_slave_in_sync and not wanted:
         return Failover(FailoverOutcome.REFUSED, text=_explain_refusal(view.broker_name, todo))
     target = view.find(wanted) if wanted else successor(view)
@@ -82,7 +80,7 @@ def plan_failover(view: PairView, wanted: str = "", *, accept_loss: bool = False
     to = label(target)
     others = [one for one in view.replicas.values() if label(one) != to]
     for other in others:
-        if kept_of(other).settled.master == kept_of(other).store_id:
+        if kept_of(other).established.master == kept_of(other).store_id:
             if refusal := _check_promotion(
                 _with_fence(view, other), target, accept_loss=accept_loss
             ):
@@ -118,20 +116,20 @@ def _advise(todo: Instruction) -> str:
 
 def _keeps_its_master(view: PairView, todo: Instruction, wanted: str) -> bool:
     """Return whether an automatic pair has a master that a failover should not fence."""
-    master = view.owner
-    if master is None or master.takeover is None or not view.is_automatic:
+    master = view.master
+    if master is None or master.failover is None or not view.is_automatic:
         return False
     # The master's disk hangs, or the other replica is silent: the failover may still be needed.
-    if master.takeover.disk_ms >= DISK_HANGS_MS or len(view.replicas) < 2:
+    if master.failover.disk_ms >= DISK_HANGS_MS or len(view.replicas) < 2:
         return False
     # The master has a lease, but nobody can connect to it, and its slave could replace it.
-    if todo.verb == "promote" and not wanted:
+    if todo.kind == "promote" and not wanted:
         return False
     # The operator wants the other replica, or has named none while the pair takes no sends.
-    if wanted not in {"", label(master)} or (todo.verb in NO_SENDS and not wanted):
+    if wanted not in {"", label(master)} or (todo.kind in NO_SENDS and not wanted):
         return False
     # The master got its role automatically, or has no slave in sync that could replace it.
-    took_over = any(one.verb in {"takeover", "handover"} for one in master.takeover.orders)
+    took_over = any(one.kind in {"takeover", "handover"} for one in master.failover.actions)
     return took_over or not todo.is_slave_in_sync
 
 
@@ -140,7 +138,7 @@ def _explain_refusal(name: str, todo: Instruction) -> str:
     switchover = (
         f"the playbook switchover changes its master without risk (or name one: -e to={name}/ID)"
     )
-    if todo.verb == "ok":
+    if todo.kind == "ok":
         return f"{name} needs no failover: {todo.text}; {switchover}"
     text = f"{name} has a problem: {todo.text}. Its slave is in sync, so {switchover}"
     return f"{text}; next: {todo.command}" if todo.command else text

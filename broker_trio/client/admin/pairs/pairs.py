@@ -4,7 +4,7 @@
                       └─▶ plan_… ─▶ PairPlan ─▶ carry_out      each step until it is in force
 
 `look` polls the statuses of both replicas, and of the nameservers. A plan has safety checks and
-steps. Each step (`PairOrder`) asks one replica for an action, such as a promotion, and has taken
+steps. Each step (`PairStep`) asks one replica for an action, such as a promotion, and has taken
 effect once that replica's status shows the result.
 
 A plan holds no state: an interrupted one is finished by polling, planning and carrying out again.
@@ -18,7 +18,7 @@ import msgspec
 
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.integrity.stores import Stores
-from broker_trio.client.admin.pairs.plans import PairOrder, PairPlan
+from broker_trio.client.admin.pairs.plans import PairPlan, PairStep
 from broker_trio.client.admin.pairs.statuses import ask_pair, registered, send_action, status_of
 from broker_trio.client.admin.pairs.verdict import PairVerdict, verdict
 from broker_trio.client.admin.pairs.view import PairView, label
@@ -47,7 +47,7 @@ class NotInForce(ClientError):
     retriable = unknown = True
 
 
-def _refuse_after(done: list[PairOrder], text: str) -> PairOrderRefused:
+def _refuse_after(done: list[PairStep], text: str) -> PairOrderRefused:
     """Return the refusal of a step, which names the earlier steps that are in force."""
     if done:
         steps = "; ".join(step.text for step in done)
@@ -113,10 +113,10 @@ class Pairs:
         if not 0 <= seconds <= SUSPEND_S_MAX:
             raise InvalidArgument(f"seconds={seconds!r}: allowed are 0 to {SUSPEND_S_MAX}")
         asked = PairAction(
-            broker_name=view.broker_name, verb="suspend", for_ms=int(seconds * 1_000)
+            broker_name=view.broker_name, kind="suspend", for_ms=int(seconds * 1_000)
         )
         automatic = {
-            label(one): at for at, one in view.replicas.items() if one.takeover is not None
+            label(one): at for at, one in view.replicas.items() if one.failover is not None
         }
         sent = await ask_each(automatic, lambda at: send_action(self._calls, at, asked))
         return sorted(sent.done())
@@ -130,12 +130,12 @@ class Pairs:
         if plan.refused:
             raise PairOrderRefused(f"{plan.command} {plan.target}: {plan.refusal}")
         status: MemberStatus | None = None
-        paused: PairOrder | None = None
+        paused: PairStep | None = None
         for number, step in enumerate(plan.steps):
-            asked = step.order
+            asked = step.action
             # A switchover has two steps: the master pauses, and then its slave takes over exactly
             # where the paused log ends, which the response to the first step has reported.
-            if asked.verb == "handover":
+            if asked.kind == "handover":
                 assert status is not None, "a switchover begins where its pause ended"
                 asked = msgspec.structs.replace(asked, end=status.log_end)
             try:
@@ -151,16 +151,16 @@ class Pairs:
                 # The slave has refused to take over. End the master's pause, which leaves the pair
                 # unchanged.
                 if paused is not None:
-                    resume = msgspec.structs.replace(paused.order, verb="resume")
+                    resume = msgspec.structs.replace(paused.action, kind="resume")
                     await send_action(self._calls, paused.address, resume)
                 done = [one for one in plan.steps[:number] if one is not paused]
                 raise _refuse_after(done, f"{step.address} refused: {error.remark}") from error
-            paused = step if asked.verb == "pause" else None
+            paused = step if asked.kind == "pause" else None
             status = await self._wait_until_in_force(plan, step, status, wait_s)
         return status
 
     async def _wait_until_in_force(
-        self, plan: PairPlan, step: PairOrder, status: MemberStatus, wait_s: float
+        self, plan: PairPlan, step: PairStep, status: MemberStatus, wait_s: float
     ) -> MemberStatus:
         """Ask the replica until the step is in force."""
         now: MemberStatus | str = status

@@ -6,11 +6,11 @@ The `target` of a plan is the replica that the operator named.
 
 Commands such as `promote`, `degrade` and `switchover` show the plan, and `Pairs.carry_out` runs it.
 
-A *forced* record is one for which an operator has accepted a possible loss (`Risk`). `view.owner`
+A *forced* record is one for which an operator has accepted a possible loss (`Risk`). `view.master`
 is the replica that is the master and has a lease. In identifiers, `classic` is a slave of an Apache
 master.
 
-In an action, the verb "handover" is a switchover, "degrade" lets a master go on without its slave,
+In an action, "handover" is a switchover, "degrade" lets a master go on without its slave,
 and "restore" counts the slave as in sync again.
 
 A command holds no state: its steps ask a replica for a record above every counter seen
@@ -61,13 +61,13 @@ from broker_trio.model.pair import (
     why_other_should_lead,
 )
 from broker_trio.model.parse.sizes import size_text
-from broker_trio.wire.bodies.pair import PairAction, Verb
+from broker_trio.wire.bodies.pair import PairAction, PairActionKind
 
 ACK_S: Final = 5.0  # a slave has attached to a new master, and has acked, within this time
 CLOSE_S: Final = 5.0  # a slave notices within this time that Apache's master was told to stop
 
 
-class PairOrder(msgspec.Struct, frozen=True):
+class PairStep(msgspec.Struct, frozen=True):
     """One step of a plan: the action `order`, which is sent to the replica at `address`.
 
     The step is done once that replica is in the state `then`.
@@ -75,7 +75,7 @@ class PairOrder(msgspec.Struct, frozen=True):
 
     text: str
     address: str
-    order: PairAction
+    action: PairAction = msgspec.field(name="order")
     then: PairState = PairState.NONE
     members: int = 0  # of the established epoch record at the end; 0 = any
 
@@ -84,11 +84,13 @@ class PairOrder(msgspec.Struct, frozen=True):
         if self.then and status.state != self.then:
             return False
         kept = status.kept
-        return not self.members or (kept is not None and len(kept.settled.members) == self.members)
+        return not self.members or (
+            kept is not None and len(kept.established.members) == self.members
+        )
 
 
 class PairPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """The plan of a pair command: its safety checks (`guards`), steps and possible loss.
+    """The plan of a pair command: its safety checks, steps and possible loss.
 
     `already` means that nothing is left to do. `next` is the advice after a refusal.
     `clears_within_s` is set if the refusal may end by itself within that time.
@@ -97,8 +99,8 @@ class PairPlan(msgspec.Struct, frozen=True, kw_only=True):
     command: str
     broker_name: str
     target: str
-    guards: list[PairSafetyCheck]
-    steps: list[PairOrder] = []
+    safety_checks: list[PairSafetyCheck] = msgspec.field(name="guards")
+    steps: list[PairStep] = []
     loss: str = "nothing"
     notes: list[str] = []
     already: bool = False
@@ -112,13 +114,13 @@ class PairPlan(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def refusal(self) -> str:
         """Return what the failed safety checks found, or ""."""
-        return refusal_of(self.guards)
+        return refusal_of(self.safety_checks)
 
 
 def plan_promote(view: PairView, target: MemberStatus, *, one_copy: bool = False) -> PairPlan:
     """Plan that `target` replaces a lost master, with the same members and `min`."""
     kept = kept_of(target)
-    established = kept.settled
+    established = kept.established
     name = view.broker_name
     checks = promote_checks(view, target)
     is_master = established.master == kept.store_id and kept.promised == established.epoch
@@ -166,7 +168,7 @@ def _describe_pending_work(target: MemberStatus) -> list[str]:
 
 def _advise_on_refused_promote(view: PairView, target: MemberStatus, name: str) -> str:
     """Return the next command for the case that a safety check refuses the promotion."""
-    master = view.owner
+    master = view.master
     # Another replica leads, and its slave or the nameservers reach it: a switchover loses nothing.
     if master is not None and master is not target and not is_master_shut_off(view):
         return f"broker-trio switchover {quote(label(master))} {quote(label(target))}"
@@ -184,7 +186,7 @@ def _advise_on_refused_promote(view: PairView, target: MemberStatus, name: str) 
 
 def _loss(view: PairView, target: MemberStatus) -> str:
     """Describe what a promotion may lose, for the plan that the operator confirms."""
-    established = kept_of(target).settled
+    established = kept_of(target).established
     store_id = kept_of(target).store_id
     if established.master == store_id:
         return "nothing"
@@ -205,7 +207,7 @@ def _describe_replicas_ahead(view: PairView, target: MemberStatus) -> str:
     for status in view.replicas.values():
         if status is not target and rank(status) > rank(target):
             more = max(status.log_end - target.log_end, 0)
-            epoch = kept_of(status).settled.epoch
+            epoch = kept_of(status).established.epoch
             found.append(f"{label(status)} has {size_text(more)} more, in epoch {epoch.counter}")
     return "; ".join(found)
 
@@ -233,15 +235,15 @@ def plan_force(
         )
     text = f"{label(target)} creates a forced epoch record with one copy"
     action = PairAction(
-        broker_name=view.broker_name, verb="force", above=view.above, risk=risk,
+        broker_name=view.broker_name, kind="force", above=view.above, risk=risk,
         unleased=bool(fenced_host),
     )  # fmt: skip
-    steps = [PairOrder(text, target.address, action, PairState.MASTER, 1)]
+    steps = [PairStep(text, target.address, action, PairState.MASTER, 1)]
     higher = _describe_replicas_ahead(view, target)
     loss = f"everything that {label(target)} lacks" + (f": {higher}" if higher else "")
     kept = kept_of(target)
     stuck = any(kept_of(one).promised > kept.promised for one in view.replicas.values())
-    already = not stuck and target.state in LEADING and len(kept.settled.members) == 1
+    already = not stuck and target.state in LEADING and len(kept.established.members) == 1
     return _plan("promote", view, target, checks, steps, loss=loss, notes=notes, already=already)
 
 
@@ -252,17 +254,17 @@ def plan_recovery(view: PairView, target: MemberStatus, risk: Risk, *, lost_host
     `EPOCH_LEAP`, and a host that returns can neither take over nor make the survivor truncate its
     log.
     """
-    established = kept_of(target).settled
+    established = kept_of(target).established
     checks = [not_fenced(target), _is_only_survivor(view, target), _majority_is_lost(view)]
     action = PairAction(
         broker_name=view.broker_name,
-        verb="force",
+        kind="force",
         above=view.above + EPOCH_LEAP,
         risk=risk,
         unleased=True,
     )
     text = f"{label(target)} leads with one copy and no lease, and declares the other store lost"
-    steps = [PairOrder(text, target.address, action, PairState.MASTER, members=1)]
+    steps = [PairStep(text, target.address, action, PairState.MASTER, members=1)]
     notes = [
         *_warn_of_running_master(view),
         *_describe_pending_work(target),
@@ -277,9 +279,13 @@ def plan_recovery(view: PairView, target: MemberStatus, risk: Risk, *, lost_host
 def _is_only_survivor(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     name = "it is the only surviving copy"
     for other in view.replicas.values():
-        if other is not target and kept_of(other).settled.epoch != NO_EPOCH and not is_lost(other):
+        if (
+            other is not target
+            and kept_of(other).established.epoch != NO_EPOCH
+            and not is_lost(other)
+        ):
             return PairSafetyCheck(name, False, f"{label(other)} responds, so it is not lost")
-    if kept_of(target).settled.epoch == NO_EPOCH and not target.log_end:
+    if kept_of(target).established.epoch == NO_EPOCH and not target.log_end:
         return PairSafetyCheck(name, False, f"{label(target)} has a new, empty store")
     return PairSafetyCheck(name, True, f"the log of {label(target)} ends at {target.log_end}")
 
@@ -290,17 +296,17 @@ def _describe_survivors_loss(view: PairView, target: MemberStatus) -> str:
     for check in (is_a_member(target), above_the_floor(view, target)):
         if not check.ok:
             return f"everything that it did not copy, an unknown amount: {check.fact}"
-    if kept.settled.master == kept.store_id:
+    if kept.established.master == kept.store_id:
         return f"nothing, unless the lost hosts had failed over unseen by {label(target)}"
-    if kept.settled.min == 1:
+    if kept.established.min == 1:
         return f"what the asynchronous slave {label(target)} had not copied, an unknown amount"
     return f"nothing, unless the lost master had run degraded unseen by {label(target)}"
 
 
 def _majority_is_lost(view: PairView) -> PairSafetyCheck:
     """Require that `--fenced` is needed, since a majority of the nameservers is the safer way."""
-    is_lost = view.knowing < majority(view.witness_count)
-    fact = f"{view.knowing} of {view.witness_count} nameservers responded"
+    is_lost = view.knowing < majority(view.nameserver_count)
+    fact = f"{view.knowing} of {view.nameserver_count} nameservers responded"
     if not is_lost:
         fact = f"--fenced is not needed: {fact}, which is a majority"
     return PairSafetyCheck("no majority of the nameservers responds", is_lost, fact)
@@ -311,13 +317,15 @@ def plan_degrade(view: PairView, target: MemberStatus) -> PairPlan:
     kept = kept_of(target)
     proposes = _proposes(kept, members=1)
     checks = [not_fenced(target), is_the_master(target, *proposes), nameservers_reached(view)]
-    already = target.state in LEADING and len(kept.settled.members) == 1 and kept.settled.min == 1
+    already = (
+        target.state in LEADING and len(kept.established.members) == 1 and kept.established.min == 1
+    )
     text = f"{label(target)} acknowledges with one copy until a slave is in sync"
     steps = [_step(view, target, "degrade", text, PairState.MASTER, members=1)]
     notes = [
         "if it fails before a slave is in sync, promoting the other replica needs --accept-loss"
     ]
-    if target.follower and target.level:
+    if target.follower and target.is_follower_caught_up:
         notes.append("a slave has caught up: it will count as in sync again automatically")
     return _plan("degrade", view, target, checks, steps, notes=notes, already=already)
 
@@ -329,12 +337,12 @@ def plan_restore(view: PairView, target: MemberStatus) -> PairPlan:
     checks = [not_fenced(target), is_the_master(target, *proposes), nameservers_reached(view)]
     awaits_slave = bool(target.follower) and not refusal_of(checks)
     checks.append(_slave_has_caught_up(view, target))
-    already = target.state in LEADING and len(kept.settled.members) == 2
+    already = target.state in LEADING and len(kept.established.members) == 2
     action = PairAction(
-        broker_name=view.broker_name, verb="restore", above=view.above, follower=target.follower
+        broker_name=view.broker_name, kind="restore", above=view.above, follower=target.follower
     )
     text = f"{label(target)} counts {view.name_store(target.follower)} as in sync again"
-    steps = [PairOrder(text, target.address, action, PairState.MASTER, 2)]
+    steps = [PairStep(text, target.address, action, PairState.MASTER, 2)]
     plan = _plan("restore", view, target, checks, steps, already=already)
     return _add_wait(plan, ACK_S) if awaits_slave else plan
 
@@ -343,19 +351,21 @@ def _slave_has_caught_up(view: PairView, master: MemberStatus) -> PairSafetyChec
     """Require an attached slave that lacks little, or else sends would wait for it."""
     if not master.follower:
         fact = f"no slave is attached to {label(master)}"
-    elif master.level:
+    elif master.is_follower_caught_up:
         fact = f"the slave {view.name_store(master.follower)} is attached"
     else:
         fact = (
             f"the slave {view.name_store(master.follower)} has not caught up with {label(master)}"
         )
-    return PairSafetyCheck("a slave has caught up", bool(master.follower) and master.level, fact)
+    return PairSafetyCheck(
+        "a slave has caught up", bool(master.follower) and master.is_follower_caught_up, fact
+    )
 
 
 def _proposes(kept: DurableState, *, members: int) -> tuple[PairState, ...]:
     """Return PROPOSING as an allowed state if the same command was interrupted before."""
     proposed = kept.proposed
-    mine = proposed is not None and kept.settled.master == kept.store_id
+    mine = proposed is not None and kept.established.master == kept.store_id
     if proposed is not None and mine and len(proposed.members) == members:
         return (PairState.PROPOSING,)
     return ()
@@ -364,13 +374,13 @@ def _proposes(kept: DurableState, *, members: int) -> tuple[PairState, ...]:
 def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) -> PairPlan:
     """Plan that a healthy master pauses, and its slave takes over exactly at its log end."""
     to = kept_of(target)
-    may_step_in = source.has_third_replica and source.mode == "sync" and source.takeover is not None
+    may_step_in = source.has_third_replica and source.mode == "sync" and source.failover is not None
     if may_step_in and target.state is PairState.LEARNER:
         return _plan_switchover_to_learner(view, source, target)
     # `unfinished` is the record that the slave made in an interrupted switchover. That switchover
     # `resumes` if the master has written nothing since. Otherwise the record is outdated, and the
     # advice is to cancel it by promoting the master again.
-    unfinished = to.proposed if to.proposed is not None and to.proposed.handover else None
+    unfinished = to.proposed if to.proposed is not None and to.proposed.is_switchover else None
     resumes = unfinished is not None and unfinished.start == source.log_end
     checks = [not_fenced(target), _master_may_write(source), is_a_member(target)]
     # The master runs, but neither its slave nor most nameservers can connect to it.
@@ -386,7 +396,7 @@ def plan_switchover(view: PairView, source: MemberStatus, target: MemberStatus) 
         _slave_replicates(source, target, resumes=resumes),
         _slave_is_in_sync(source, target, resumes=resumes),
     ]
-    already = target.state in LEADING and to.settled.master == to.store_id
+    already = target.state in LEADING and to.established.master == to.store_id
     steps = _list_switchover_steps(view, source, target)
     next_ = f"broker-trio pair status {quote(view.broker_name)}"
     if unfinished is not None and not resumes:
@@ -412,20 +422,20 @@ def _plan_switchover_to_learner(
     ]
     learner = kept_of(target).store_id
     action = PairAction(
-        broker_name=view.broker_name, verb="replace", above=view.above, follower=learner
+        broker_name=view.broker_name, kind="replace", above=view.above, follower=learner
     )
     text = f"{label(target)} takes the place of the slave, which becomes the learner"
-    steps = [PairOrder(text, source.address, action), *_list_switchover_steps(view, source, target)]
+    steps = [PairStep(text, source.address, action), *_list_switchover_steps(view, source, target)]
     return _plan("switchover", view, target, checks, steps)
 
 
 def _list_switchover_steps(
     view: PairView, source: MemberStatus, target: MemberStatus
-) -> list[PairOrder]:
+) -> list[PairStep]:
     pause = f"{label(source)} refuses writes for at most 10 s"
     take = f"{label(target)} takes over at the end of {label(source)}, which then follows it"
     return [
-        PairOrder(pause, source.address, PairAction(broker_name=view.broker_name, verb="pause")),
+        PairStep(pause, source.address, PairAction(broker_name=view.broker_name, kind="pause")),
         _step(view, target, "handover", take, PairState.MASTER),
     ]
 
@@ -441,7 +451,7 @@ def _check_room(view: PairView, master: MemberStatus, slave: MemberStatus) -> li
     Automatic failover would switch back, and groups may skip messages in between.
     """
     reason = why_other_should_lead(slave.disk, master.disk)
-    is_paused = any(one.takeover is not None and one.takeover.paused_ms for one in (master, slave))
+    is_paused = any(one.failover is not None and one.failover.paused_ms for one in (master, slave))
     if not reason or not view.is_automatic or is_paused:
         return []
     fact = (
@@ -464,11 +474,11 @@ def _slave_replicates(
     name = "the slave replicates from it"
     if resumes:
         return PairSafetyCheck(name, True, "an interrupted switchover is resumed")
-    epoch = kept_of(slave).settled.epoch
-    ok = slave.state == PairState.SLAVE and epoch == kept_of(master).settled.epoch
+    epoch = kept_of(slave).established.epoch
+    ok = slave.state == PairState.SLAVE and epoch == kept_of(master).established.epoch
     fact = f"{role_text(slave)} in epoch {epoch.counter}"
     if not ok:
-        current = kept_of(master).settled.epoch
+        current = kept_of(master).established.epoch
         fact += f", and not yet a slave of {label(master)} in epoch {current.counter}"
     return PairSafetyCheck(name, ok, fact)
 
@@ -477,7 +487,7 @@ def _slave_is_in_sync(
     master: MemberStatus, slave: MemberStatus, *, resumes: bool
 ) -> PairSafetyCheck:
     """Require a slave that lacks little, because sends pause until it has copied the rest."""
-    ok = master.level or resumes
+    ok = master.is_follower_caught_up or resumes
     lag = max(master.log_end - slave.durable_end, 0)
     if ok:
         fact = f"{label(slave)} lacks {size_text(lag)}"
@@ -492,22 +502,22 @@ def plan_fence(view: PairView, target: MemberStatus, *, fenced: bool) -> PairPla
     """Plan to set or lift a fence. A fence only restricts a replica, so there are no checks."""
     rejoin = f"broker-trio pair rejoin {quote(label(target))}"
     notes = [f"until {rejoin}, even across restarts"] if fenced else []
-    if fenced and target is view.owner:
+    if fenced and target is view.master:
         notes.append(
             f"it is the master: {view.broker_name} accepts no sends until another replica is "
             "promoted"
         )
-    verb: Verb = "fence" if fenced else "rejoin"
+    kind: PairActionKind = "fence" if fenced else "rejoin"
     text = (
         f"{label(target)} cannot be master until it rejoins"
         if fenced
         else "it may become master again"
     )
-    action = PairAction(broker_name=view.broker_name, verb=verb)
+    action = PairAction(broker_name=view.broker_name, kind=kind)
     then = PairState.FENCED if fenced else PairState.NONE
-    steps = [PairOrder(text, target.address, action, then)]
+    steps = [PairStep(text, target.address, action, then)]
     already = kept_of(target).fenced is fenced
-    return _plan(verb, view, target, [], steps, notes=notes, already=already)
+    return _plan(kind, view, target, [], steps, notes=notes, already=already)
 
 
 def plan_classic(
@@ -524,7 +534,7 @@ def plan_classic(
     checks = [] if risk is not None else apache_checks(target, following)
     if following.settings and risk is None and not accept_settings:
         checks.append(settings_check(following))
-    action = PairAction(broker_name=view.broker_name, verb="promote", risk=risk)
+    action = PairAction(broker_name=view.broker_name, kind="promote", risk=risk)
     text = f"{label(target)} stops following, accepts writes and registers as the master"
     notes = [*_describe_pending_work(target), *map(str, following.settings)]
     if risk is not None:
@@ -536,8 +546,8 @@ def plan_classic(
         command="promote",
         broker_name=view.broker_name,
         target=label(target),
-        guards=checks,
-        steps=[] if idle else [PairOrder(text, target.address, action, PairState.MASTER)],
+        safety_checks=checks,
+        steps=[] if idle else [PairStep(text, target.address, action, PairState.MASTER)],
         loss=apache_loss(target, following),
         notes=notes,
         already=following.promoted,
@@ -573,14 +583,14 @@ def _advise_on_refused_classic(target: MemberStatus, following: Following) -> st
 def _step(
     view: PairView,
     target: MemberStatus,
-    verb: Verb,
+    kind: PairActionKind,
     text: str,
     then: PairState,
     *,
     members: int = 0,
-) -> PairOrder:
-    action = PairAction(broker_name=view.broker_name, verb=verb, above=view.above)
-    return PairOrder(text, target.address, action, then, members)
+) -> PairStep:
+    action = PairAction(broker_name=view.broker_name, kind=kind, above=view.above)
+    return PairStep(text, target.address, action, then, members)
 
 
 def _plan(
@@ -588,7 +598,7 @@ def _plan(
     view: PairView,
     target: MemberStatus,
     checks: list[PairSafetyCheck],
-    steps: list[PairOrder],
+    steps: list[PairStep],
     *,
     loss: str = "nothing",
     notes: list[str] | None = None,
@@ -605,7 +615,7 @@ def _plan(
         command=command,
         broker_name=view.broker_name,
         target=label(target),
-        guards=checks,
+        safety_checks=checks,
         steps=[] if idle else steps,
         loss=loss,
         notes=notes or [],

@@ -2,7 +2,7 @@
 
 The Ansible playbooks run that command on a host of the cluster, because only such a host can reach
 the pair. During an upgrade that host has another release, whose rules may differ. But the command
-also prints the raw statuses of the replicas and nameservers (`witnesses`). `read_view` returns
+also prints the raw statuses of the replicas and nameservers. `read_view` returns
 those as a `PairView`, which the playbooks then judge by the rules of their own release.
 """
 
@@ -28,7 +28,7 @@ class _Report(msgspec.Struct):
 
     broker_name: str
     replicas: dict[str, MemberStatus] = {}
-    witnesses: dict[str, MemberStatus] = {}
+    nameservers: dict[str, MemberStatus] = msgspec.field(default_factory=dict, name="witnesses")
     classic: dict[str, MemberStatus] = {}
     silent: dict[str, str] = {}
     integrity: dict[str, IntegrityReport] = {}
@@ -49,9 +49,9 @@ def read_view(text: str | bytes, hosts: Mapping[str, str] = MappingProxyType({})
     return PairView(
         broker_name=report.broker_name,
         replicas=report.replicas,
-        witnesses=report.witnesses,
+        nameservers=report.nameservers,
         silent=report.silent,
-        witness_count=report.nameserver_count,
+        nameserver_count=report.nameserver_count,
         classic=report.classic,
         integrity=report.integrity,
         tls_refused=report.tls_refused,

@@ -9,7 +9,7 @@ This is the I/O behind `mq.admin.pairs`. A replica that is not registered is fou
 status, or by an address that the caller gives. A server that gives no status raises no error: it is
 listed in the view's `silent` with the reason, because safety checks must know who is missing.
 
-Nameservers (`witnesses` in identifiers) are asked too, because they keep each pair's epoch record.
+Nameservers are asked too, because they keep each pair's epoch record.
 """
 
 from collections.abc import Iterable
@@ -132,17 +132,17 @@ async def ask_pair(
     members = {a: s for a, s in sorted(found.items()) if s.kept is not None}
     # Ask the nameservers that the replicas use, since their majority is the one that counts. The
     # caller's list serves only if no replica has named any.
-    known = {address for status in members.values() for address in status.witnesses}
+    known = {address for status in members.values() for address in status.nameservers}
     known = known or set(nameservers)
     nameserver_statuses = await ask(sorted(known))
     return PairView(
         broker_name=name,
         replicas=members,
-        witnesses={a: s for a, s in nameserver_statuses.items() if s.witness},
+        nameservers={a: s for a, s in nameserver_statuses.items() if s.is_nameserver},
         silent=silent,
         tls_refused=frozenset(tls_refused),
         timed_out=frozenset(timed_out),
-        witness_count=len(known),
+        nameserver_count=len(known),
         classic={a: s for a, s in sorted(found.items()) if s.classic is not None},
     )
 

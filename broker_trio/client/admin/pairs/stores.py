@@ -12,7 +12,7 @@ from broker_trio.model.pair import MemberStatus, is_member
 
 def has_epoch_record(view: PairView) -> bool:
     """Return whether any nameserver has an epoch record of the pair."""
-    return any(one.record is not None for one in view.witnesses.values())
+    return any(one.record is not None for one in view.nameservers.values())
 
 
 def is_unknown_to_nameservers(view: PairView) -> bool:
@@ -23,9 +23,9 @@ def is_unknown_to_nameservers(view: PairView) -> bool:
 def has_new_store(view: PairView, replica: MemberStatus) -> bool:
     """Return whether a replica has nothing, while nameservers remember other stores of its pair."""
     kept = kept_of(replica)
-    if replica.log_end or kept.settled.members:
+    if replica.log_end or kept.established.members:
         return False
-    records = [one.record for one in view.witnesses.values() if one.record is not None]
+    records = [one.record for one in view.nameservers.values() if one.record is not None]
     return bool(records) and not any(is_member(kept.store_id, record) for record in records)
 
 
@@ -37,7 +37,7 @@ def find_replaced(
     A silent replica is among them only if it is in `empty`, because its host was seen to have no
     store. A degraded master counts on no other store, and no master on a learner's.
     """
-    established = kept_of(master).settled
+    established = kept_of(master).established
     if len(established.members) < 2:
         return []
 
@@ -56,11 +56,11 @@ def find_replaced(
 
 def find_complete_copy(view: PairView) -> MemberStatus | None:
     """Return the master, even one that was interrupted while it began to run degraded."""
-    if view.owner is not None:
-        return view.owner
+    if view.master is not None:
+        return view.master
     for replica in view.replicas.values():
         kept = kept_of(replica)
-        was_master = kept.settled.master == kept.store_id and not kept.fenced
+        was_master = kept.established.master == kept.store_id and not kept.fenced
         if was_master and kept.proposed is not None and kept.proposed.members == (kept.store_id,):
             return replica
     return None
@@ -75,7 +75,7 @@ def is_silent_replica_heard(view: PairView) -> bool:
     responding = {kept_of(one).store_id for one in view.replicas.values()}
     return any(one.follower for one in view.replicas.values()) or any(
         store not in responding and heard.closed_ms < 0 and heard.asked_ms <= HEARD_MS_MAX
-        for nameserver in view.witnesses.values()
+        for nameserver in view.nameservers.values()
         if nameserver.hearing is not None
-        for store, heard in nameserver.hearing.owners.items()
+        for store, heard in nameserver.hearing.masters.items()
     )

@@ -1,7 +1,7 @@
 """Judges a pair from the statuses of its replicas and nameservers: master, problem, next command.
 
 A `PairView` holds the statuses that were just polled. The CLI, `up`, `doctor`, the console, drills,
-the simulator and the playbooks all read this one verdict, and the runbooks explain it. Its `verb`
+the simulator and the playbooks all read this one verdict, and the runbooks explain it. Its `kind`
 says what an operator should do now:
 
 ok       nothing, or nothing urgent             promote  there is no master, and a replica can be it
@@ -76,19 +76,19 @@ class Instruction(NamedTuple):
     `replica` is NAME/ID of the replica that the command would make create an epoch record.
     """
 
-    verb: str
+    kind: str
     text: str
     command: str = ""
     replica: str = ""
 
     @property
     def heading(self) -> str:
-        """The verb as it is shown: "repair" for "restore", which is also a playbook's name."""
-        return "repair" if self.verb == "restore" else self.verb
+        """The kind as it is shown: "repair" for "restore", which is also a playbook's name."""
+        return "repair" if self.kind == "restore" else self.kind
 
     @property
     def is_urgent(self) -> bool:
-        return self.verb not in {"ok", "drained"}
+        return self.kind not in {"ok", "drained"}
 
     @property
     def is_slave_in_sync(self) -> bool:
@@ -98,37 +98,37 @@ class Instruction(NamedTuple):
         would block the playbook that shortens the retention, and damage would block an upgrade or a
         rebuild.
         """
-        return self.verb in {"ok", "free", "verify", "blocked", "drained", "apply", "reconnect"}
+        return self.kind in {"ok", "free", "verify", "blocked", "drained", "apply", "reconnect"}
 
 
 def _advise(
-    verb: str, text: str, word: str, replica: MemberStatus, option: str = ""
+    kind: str, text: str, word: str, replica: MemberStatus, option: str = ""
 ) -> Instruction:
     """Advise the command `word`, which makes a replica create an epoch record."""
     name = label(replica)
-    return Instruction(verb, text, f"broker-trio {word} {quote(name)}{option}", name)
+    return Instruction(kind, text, f"broker-trio {word} {quote(name)}{option}", name)
 
 
-def _advise_accepting_loss(verb: str, text: str, replica: MemberStatus) -> Instruction:
+def _advise_accepting_loss(kind: str, text: str, replica: MemberStatus) -> Instruction:
     """Advise a forced promotion. It has no reason, so a script that runs any advice is refused."""
     text = f"{text}; add your --reason to the command"
-    return _advise(verb, text, "promote", replica, " --accept-loss")
+    return _advise(kind, text, "promote", replica, " --accept-loss")
 
 
 class PairVerdict(NamedTuple):
     """The status of a pair, and what to do about it.
 
-    `owner` is NAME/ID of the master that has a lease, or "".
+    `master` is NAME/ID of the master that has a lease, or "".
 
     `problem` says why the pair is not healthy, and is "" if it is.
     """
 
-    owner: str
+    master: str
     problem: str
     instruction: Instruction
 
     @property
-    def whole(self) -> bool:
+    def is_healthy(self) -> bool:
         """Whether the pair is healthy: it takes sends, and its in-sync slave could take over."""
         return not self.problem
 
@@ -144,26 +144,28 @@ def verdict(view: PairView) -> PairVerdict:
     if not damage:
         return found
     todo = found.instruction._replace(text=f"{found.instruction.text}; {damage}")
-    if todo.verb in {"ok", "apply"}:  # Degrading could leave the damaged copy as the only member.
+    if todo.kind in {"ok", "apply"}:  # Degrading could leave the damaged copy as the only member.
         todo = Instruction(
             "verify", todo.text, f"broker-trio verify {quote(view.broker_name)} --last"
         )
-    return PairVerdict(found.owner, found.problem or "its stores need attention", todo)
+    return PairVerdict(found.master, found.problem or "its stores need attention", todo)
 
 
 def _judge_connections(view: PairView) -> PairVerdict | None:
     """Judge a master that is cut off from most nameservers, even if it responds to us."""
-    owner = "" if view.owner is None else label(view.owner)
+    master = "" if view.master is None else label(view.master)
     if is_master_shut_off(view) and (fact := who_cannot_hear(view)):
-        return PairVerdict(owner, UNHEARD, _advise_on_cut_off_master(view, fact))
+        return PairVerdict(master, UNHEARD, _advise_on_cut_off_master(view, fact))
     fact = who_cannot_connect(view)
     if not fact:
         return None
     if not is_master_shut_off(view):
         text = f"{fact}; its slave still replicates: {REPAIR}, or switch over from there"
-        return PairVerdict(owner, PORT_UNREACHABLE, Instruction("blocked", text))
+        return PairVerdict(master, PORT_UNREACHABLE, Instruction("blocked", text))
     return PairVerdict(
-        owner, PORT_UNREACHABLE, _advise_on_cut_off_master(view, f"{fact}, and no slave replicates")
+        master,
+        PORT_UNREACHABLE,
+        _advise_on_cut_off_master(view, f"{fact}, and no slave replicates"),
     )
 
 
@@ -171,24 +173,24 @@ def _name_cut(view: PairView, found: PairVerdict) -> PairVerdict:
     """Add the cuts of the network to a verdict, and drop a command that they would defeat."""
     problem = found.problem
     todo = found.instruction
-    if todo.verb == "ok" and (routeless := list_routeless(view)):
+    if todo.kind == "ok" and (routeless := list_routeless(view)):
         problem = problem or "a nameserver has no route to it"
         text = f"{todo.text}; clients that ask {', '.join(routeless)} lose their route to it"
-        todo = todo._replace(verb="reconnect", text=text)
-    if todo.verb in {"ok", "reconnect"} and (cut_off := list_cut_off(view)):
+        todo = todo._replace(kind="reconnect", text=text)
+    if todo.kind in {"ok", "reconnect"} and (cut_off := list_cut_off(view)):
         names = " and ".join(map(view.locate, cut_off))
         problem = problem or "it could not fail over"
         text = f"{todo.text}; a failover would not work, because most nameservers miss {names}"
-        todo = todo._replace(verb="reconnect", text=text)
+        todo = todo._replace(kind="reconnect", text=text)
     is_doomed = any(
         label(one) == todo.replica and is_unheard(view, one) for one in view.replicas.values()
     )
-    if todo.verb in {"promote", "finish", "degrade"} and is_doomed:
+    if todo.kind in {"promote", "finish", "degrade"} and is_doomed:
         futile = Instruction("wait", f"{problem}, and no command helps without the nameservers")
         todo = _advise_on_replacing(view, f"{problem}: wait for a repair") or futile
     if cut := describe_cut(view):
         todo = todo._replace(text=f"{todo.text}; repair the network: {cut}")
-    return PairVerdict(found.owner, problem, todo)
+    return PairVerdict(found.master, problem, todo)
 
 
 def _judge_roles(view: PairView) -> PairVerdict:
@@ -204,24 +206,24 @@ def _judge_roles(view: PairView) -> PairVerdict:
 
     A disk that is getting short, and trouble with the pair's shared address, only add to the text.
     """
-    master = view.owner
+    master = view.master
     if master is not None:
         problem, todo = _judge_pair_with_master(view, master)
-        if todo.verb == "ok" and master.disk is not None and master.disk.send_headroom < 0:
+        if todo.kind == "ok" and master.disk is not None and master.disk.send_headroom < 0:
             problem = "the master's disk is full"
             todo = _advise_on_full_master(view, master)
-        elif todo.verb == "ok" and (full := _find_exhausted(view)):
+        elif todo.kind == "ok" and (full := _find_exhausted(view)):
             problem = "the slave's disk is full"
             todo = Instruction("free", f"{view.describe(full)} has no room for further messages")
-        elif todo.verb == "ok" and (obstacle := _find_obstacle_to_sends(view, master)):
+        elif todo.kind == "ok" and (obstacle := _find_obstacle_to_sends(view, master)):
             problem = problem or "it takes no sends"
             todo = obstacle
         elif not problem and (advice := _advise_on_changed_mode(view, master)):
             problem = "its replication mode is not in effect"
             todo = advice
-        elif todo.verb in {"degrade", "restore"} and _is_majority_silent(view):
+        elif todo.kind in {"degrade", "restore"} and _is_majority_silent(view):
             todo = _recover(view, todo.text)
-        elif todo.verb in {"restore", "wait"} and master.refusal:
+        elif todo.kind in {"restore", "wait"} and master.refusal:
             todo = todo._replace(text=f"{todo.text}; sends fail: {master.refusal}")
         if shortages := _describe_shortages(view):
             todo = todo._replace(text=f"{todo.text}; {shortages}")
@@ -246,7 +248,7 @@ def balancer_problem(view: PairView) -> str:
                 f"{view.describe(replica)} "
                 "(it must ask for /master on the HTTP port, from an address in balancer.sources)"
             )
-    master = view.owner
+    master = view.master
     if master is not None and master.balancer is not None and master.balancer.withheld:
         return (
             f"routes omit the load balancer {master.balancer.address}, because no probe reaches "
@@ -261,13 +263,13 @@ def floating_problem(view: PairView) -> str:
     The pair is healthy without it, since routes then name the master's own address. After a
     switchover the former master keeps it for as long as it forwards requests.
     """
-    master = view.owner
+    master = view.master
     if master is None or master.floating is None or master.floating.held:
         return ""
     # The master lacks the address. That is normal while the former master holds it and forwards
-    # sends (`passing`).
+    # sends.
     for one in view.replicas.values():
-        if one.floating and one.floating.held and one.takeover and one.takeover.passing:
+        if one.floating and one.floating.held and one.failover and one.failover.is_forwarding:
             return ""
     unit = f"broker-trio-address@{master.broker_name}-{master.replica_id}"
     return (
@@ -290,7 +292,7 @@ def _judge_pair_with_master(view: PairView, master: MemberStatus) -> tuple[str, 
                 f"{view.describe(master)} create a higher epoch record"
             )
             return "a command was interrupted halfway", _advise("finish", text, "promote", master)
-    if len(kept.settled.members) == 2:
+    if len(kept.established.members) == 2:
         return _judge_two_members(view, master)
     degraded = f"{view.describe(master)} runs degraded"
     if master.follower:
@@ -307,7 +309,7 @@ def _judge_pair_with_master(view: PairView, master: MemberStatus) -> tuple[str, 
 
 def _judge_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instruction]:
     """Judge a pair whose epoch record has two members."""
-    member = kept_of(master).settled.other(kept_of(master).store_id)
+    member = kept_of(master).established.other(kept_of(master).store_id)
     # The slave on record is not connected: there is either no slave, or one with another store.
     if master.follower != member:
         problem = "the in-sync slave is not attached"
@@ -352,7 +354,7 @@ def _judge_two_members(view: PairView, master: MemberStatus) -> tuple[str, Instr
 
 def _advise_on_changed_mode(view: PairView, master: MemberStatus) -> Instruction | None:
     """Advise on a master whose epoch record of two members was made in the other mode."""
-    copies = kept_of(master).settled.min
+    copies = kept_of(master).established.min
     if master.mode == "sync" and copies == 1:
         text = (
             f'{view.describe(master)} is changing to replication.mode = "sync": it '
@@ -372,7 +374,7 @@ def _advise_on_changed_mode(view: PairView, master: MemberStatus) -> Instruction
 def _advise_on_missing_slave(view: PairView, master: MemberStatus) -> Instruction:
     """Advise on a master whose other member is away or too far behind."""
     text = f"{view.describe(master)} has no slave in sync"
-    if kept_of(master).settled.min == 1:
+    if kept_of(master).established.min == 1:
         return Instruction("wait", f"{text}; it keeps acknowledging with one copy")
     return _advise("degrade", f"{text}: sends are refused until one is in sync", "degrade", master)
 
@@ -403,10 +405,10 @@ def _find_obstacle_to_sends(view: PairView, master: MemberStatus) -> Instruction
         return Instruction("blocked", f"{name} is paused for a switchover, at most 10 s")
     if master.refusal:
         return Instruction("blocked", f"sends to {name} fail: {master.refusal}")
-    if view.witness_count and all(one.lacks_master for one in view.witnesses.values()):
+    if view.nameserver_count and all(one.lacks_master for one in view.nameservers.values()):
         text = f"no nameserver that responds has a route to {name}, so new clients cannot send"
         return Instruction("blocked", text + _list_unreached(master), "broker-trio doctor")
-    if drained := [address for address, one in view.witnesses.items() if one.is_drained]:
+    if drained := [address for address, one in view.nameservers.items() if one.is_drained]:
         text = f"{name} is the master, but has no write permission at {', '.join(drained)}"
         return Instruction(
             "drained", text, f"broker-trio cluster undrain {quote(view.broker_name)}"
@@ -432,7 +434,7 @@ def _advise_on_full_master(view: PairView, master: MemberStatus) -> Instruction:
 
 def _find_exhausted(view: PairView) -> MemberStatus | None:
     """Return the master or its slave, if its disk takes no more writes."""
-    master = view.owner
+    master = view.master
     names = set() if master is None else {label(master), label_of_peer(master)}
     for one in view.replicas.values():
         if label(one) in names and one.disk is not None and one.disk.is_exhausted:
@@ -465,11 +467,11 @@ def _advise_on_cut_off_master(view: PairView, fact: str) -> Instruction:
     """
     if promotion := _advise_on_replacing(view, f"{fact}: {REPAIR}"):
         return promotion
-    master = view.owner
-    if master is not None and kept_of(master).settled.min == 2 and not is_unheard(view, master):
+    master = view.master
+    if master is not None and kept_of(master).established.min == 2 and not is_unheard(view, master):
         text = f"{fact}; no replica can replace it: {REPAIR}, or let it run degraded"
         return _advise("degrade", text, "degrade", master)
-    held = [one.record for one in view.witnesses.values() if one.record is not None]
+    held = [one.record for one in view.nameservers.values() if one.record is not None]
     is_degraded = bool(held) and len(max(held, key=lambda record: record.epoch).members) == 1
     why = "it runs degraded, so no replica" if is_degraded else "no replica that responds"
     return Instruction("wait", f"{fact}; {why} can replace it: {REPAIR}")
@@ -496,7 +498,7 @@ def _find_replacement(view: PairView) -> MemberStatus | None:
 
 def _build_promote_command(slave: MemberStatus) -> str:
     """Return the command that lets a slave acknowledge sends without its master."""
-    option = " --one-copy" if kept_of(slave).settled.min == 2 else ""
+    option = " --one-copy" if kept_of(slave).established.min == 2 else ""
     return f"broker-trio promote {quote(label(slave))}{option}"
 
 
@@ -555,7 +557,7 @@ def _explain_missing_replicas(view: PairView) -> str:
         return f"{text}; but the nameservers hear {running}: open its ports, or start the other one"
     if view.silent:
         return text
-    if all(one.record is None for one in view.witnesses.values()):
+    if all(one.record is None for one in view.nameservers.values()):
         return "no replica is registered, and no nameserver has its epoch record: check the name"
     return (
         "no replica is registered: the pair is down, or it was decommissioned and needs nothing; "
@@ -565,8 +567,8 @@ def _explain_missing_replicas(view: PairView) -> str:
 
 def _advise_on_missing_lease(view: PairView, status: MemberStatus) -> Instruction:
     fact = nameservers_reached(view).fact
-    established = kept_of(status).settled
-    for nameserver in view.witnesses.values():
+    established = kept_of(status).established
+    for nameserver in view.nameservers.values():
         held = nameserver.record
         if (
             held is not None
@@ -584,13 +586,13 @@ def _advise_on_missing_lease(view: PairView, status: MemberStatus) -> Instructio
 
 def _is_majority_silent(view: PairView) -> bool:
     """Whether fewer than a majority of the nameservers responded; False if none was asked."""
-    return view.witness_count > 0 and len(view.witnesses) < majority(view.witness_count)
+    return view.nameserver_count > 0 and len(view.nameservers) < majority(view.nameserver_count)
 
 
 def _recover(view: PairView, situation: str) -> Instruction:
     """Advise on a silent majority. No command is given: it may be stopped, or lost for good."""
-    listed = {address for one in view.replicas.values() for address in one.witnesses}
-    silent = ", ".join(sorted(listed - view.witnesses.keys())) or "the others"
+    listed = {address for one in view.replicas.values() for address in one.nameservers}
+    silent = ", ".join(sorted(listed - view.nameservers.keys())) or "the others"
     text = (
         f"{situation}; {nameservers_reached(view).fact}: start or reconnect {silent}; only if "
         "their hosts are lost for good, run the playbook recover_majority"
@@ -610,8 +612,8 @@ def _advise_on_new_stores(view: PairView) -> Instruction:
 
 def too_many_forgot(view: PairView) -> bool:
     """Return whether too many nameservers lost their epoch records to leave a majority."""
-    forgot = sum(one.forgot for one in view.witnesses.values())
-    return forgot > view.witness_count - majority(view.witness_count)
+    forgot = sum(one.forgot for one in view.nameservers.values())
+    return forgot > view.nameserver_count - majority(view.nameserver_count)
 
 
 def _adopt(view: PairView) -> Instruction:
@@ -631,24 +633,24 @@ def _advise_on_unfinished_command(view: PairView, status: MemberStatus) -> Instr
     kept = kept_of(status)
     proposed = kept.proposed
     assert proposed is not None
-    if kept.settled.master == kept.store_id and not proposed.forced:
-        verb = "degrade" if len(proposed.members) == 1 else "promote"
-        verb = "undegrade" if len(proposed.members) > len(kept.settled.members) else verb
+    if kept.established.master == kept.store_id and not proposed.forced:
+        kind = "degrade" if len(proposed.members) == 1 else "promote"
+        kind = "undegrade" if len(proposed.members) > len(kept.established.members) else kind
     else:
-        verb = "promote"
+        kind = "promote"
     # A nameserver refuses the record if it holds a higher epoch, or one which shows that the
     # replica may lack acknowledged messages. If that leaves no majority, repeating the command is
     # futile.
     refusing = [
         address
-        for address, nameserver in view.witnesses.items()
+        for address, nameserver in view.nameservers.items()
         if nameserver.record is not None
         and nameserver.record.epoch != proposed.epoch
         and (
             nameserver.record.epoch > proposed.epoch or not meets_floor(proposed, nameserver.record)
         )
     ]
-    if len(refusing) > view.witness_count - majority(view.witness_count):
+    if len(refusing) > view.nameserver_count - majority(view.nameserver_count):
         return _advise_on_promotion(view)
     text = (
         f"{view.describe(status)} proposed epoch {proposed.epoch.counter}, which is not in effect: "
@@ -656,13 +658,13 @@ def _advise_on_unfinished_command(view: PairView, status: MemberStatus) -> Instr
     )
     if proposed.forced:
         return _advise_accepting_loss("finish", text, status)
-    return _advise("finish", text, verb, status)
+    return _advise("finish", text, kind, status)
 
 
 def _describe_copy(view: PairView, status: MemberStatus) -> str:
     """Say how complete the log of a replica is that may be promoted."""
     kept = kept_of(status)
-    is_asynchronous_slave = kept.settled.min < 2 and kept.settled.master != kept.store_id
+    is_asynchronous_slave = kept.established.min < 2 and kept.established.master != kept.store_id
     if is_asynchronous_slave:
         return f"{view.describe(status)} may lack the last acknowledged messages (asynchronous)"
     return f"{view.describe(status)} holds everything acknowledged"
@@ -675,7 +677,7 @@ def _advise_on_promotion(view: PairView) -> Instruction:
     if not against_promoting(view, best):
         # The other replica is silent and sends need two copies, so they would fail without
         # --one-copy.
-        is_alone = len(view.replicas) == 1 and kept_of(best).settled.min == 2
+        is_alone = len(view.replicas) == 1 and kept_of(best).established.min == 2
         option = " --one-copy" if is_alone else ""
         return _advise("promote", _describe_copy(view, best), "promote", best, option)
     # The best replica is refused. One that fails only because of its fence just has to rejoin.

@@ -7,7 +7,7 @@ A store that stopped at an epoch below an epoch record's `floor` may lack acknow
 NAME/ID is a replica's name, as `broker-a/1`.
 
 A nameserver *hears* a master whose requests for a lease arrive and report it healthy
-(`hearing.owners`, by store id). It also probes whether it can connect to that master.
+(`hearing.masters`, by store id). It also probes whether it can connect to that master.
 
 A safety check explains a precondition to the operator. Safety does not depend on it: replicas and
 nameservers apply docs/internals/failover-rules.md even if every safety check is skipped.
@@ -44,7 +44,7 @@ UNREACHED_S: Final = 1.0  # A master that restarts refuses a probe or two.
 
 
 class PairView(NamedTuple):
-    """The statuses of a pair's replicas and nameservers (`witnesses`), by address.
+    """The statuses of a pair's replicas and nameservers, by address.
 
     `silent` says why other addresses gave no status. `classic` holds the slaves of an Apache
     master, which have no epoch records. `integrity` is filled by `Stores.add_reports`. No safety
@@ -54,9 +54,9 @@ class PairView(NamedTuple):
 
     broker_name: str
     replicas: dict[str, MemberStatus]
-    witnesses: dict[str, MemberStatus]
+    nameservers: dict[str, MemberStatus]
     silent: dict[str, str]
-    witness_count: int
+    nameserver_count: int
     classic: Mapping[str, MemberStatus] = MappingProxyType({})
     integrity: Mapping[str, IntegrityReport] = MappingProxyType({})
     tls_refused: frozenset[str] = frozenset()  # silent addresses at which the handshake failed
@@ -71,9 +71,9 @@ class PairView(NamedTuple):
     @property
     def records(self) -> list[EpochRecord]:
         """Return all established and proposed epoch records of the replicas and nameservers."""
-        found = [status.record for status in self.witnesses.values() if status.record is not None]
+        found = [status.record for status in self.nameservers.values() if status.record is not None]
         for kept in self._kept:
-            found.append(kept.settled)
+            found.append(kept.established)
             if kept.proposed is not None:
                 found.append(kept.proposed)
         return found
@@ -94,36 +94,36 @@ class PairView(NamedTuple):
         Records that this store made as the master do not count (rule 1), unless an operator forced
         them and so accepted a loss.
         """
-        held = [status.record for status in self.witnesses.values() if status.record is not None]
-        held += [kept.settled for kept in self._kept]
+        held = [status.record for status in self.nameservers.values() if status.record is not None]
+        held += [kept.established for kept in self._kept]
         floors = (one.floor for one in held if one.forced or one.master != store_id)
         return max(floors, default=NO_EPOCH)
 
     @property
     def knowing(self) -> int:
         """Count the nameservers that responded and still have their epoch records."""
-        return sum(not status.forgot for status in self.witnesses.values())
+        return sum(not status.forgot for status in self.nameservers.values())
 
     @property
-    def owner(self) -> MemberStatus | None:
+    def master(self) -> MemberStatus | None:
         """Return the master that has a lease; of two, that of the newer epoch."""
         leading = [status for status in self.replicas.values() if status.state in LEADING]
-        return max(leading, key=lambda status: kept_of(status).settled.epoch, default=None)
+        return max(leading, key=lambda status: kept_of(status).established.epoch, default=None)
 
     @property
     def last_master(self) -> MemberStatus | None:
         """Return the master or, if there is none, one that has lost its lease."""
         masters = [one for one in self.replicas.values() if one.state in MASTER_STATES]
-        return self.owner or max(masters, key=rank, default=None)
+        return self.master or max(masters, key=rank, default=None)
 
     @property
     def is_automatic(self) -> bool:
         """Return whether both replicas run with `takeover = "auto"`, as far as they know."""
         # A third replica with manual failover stays a learner, and does not make its pair manual.
         pair = [
-            status.takeover
+            status.failover
             for status in self.replicas.values()
-            if status.replica_id <= PAIR_IDS_MAX or status.takeover is not None
+            if status.replica_id <= PAIR_IDS_MAX or status.failover is not None
         ]
         return bool(pair) and all(one is not None and one.peer_is_auto for one in pair)
 
@@ -181,7 +181,7 @@ def kept_of(status: MemberStatus) -> DurableState:
 def is_lost(status: MemberStatus) -> bool:
     """Return whether this replica knows that a recovery from lost hosts declared its store lost."""
     kept = kept_of(status)
-    return is_declared_lost(kept.store_id, established=kept.settled.epoch, newest=kept.promised)
+    return is_declared_lost(kept.store_id, established=kept.established.epoch, newest=kept.promised)
 
 
 def list_unanswered(view: PairView, replica: MemberStatus) -> set[str]:
@@ -190,12 +190,12 @@ def list_unanswered(view: PairView, replica: MemberStatus) -> set[str]:
     A manual master reports each single failure and each refusal, so its word counts only for a
     nameserver that misses it too. A manual slave makes no requests.
     """
-    if replica.takeover is not None:
-        return set(replica.takeover.unanswered)
+    if replica.failover is not None:
+        return set(replica.failover.unanswered)
     store_id = kept_of(replica).store_id
     return {
         address
-        for address, nameserver in view.witnesses.items()
+        for address, nameserver in view.nameservers.items()
         if address in replica.unanswered
         and not nameserver.forgot
         and not _is_asked_by(nameserver, store_id)
@@ -203,23 +203,23 @@ def list_unanswered(view: PairView, replica: MemberStatus) -> set[str]:
 
 
 def _is_asked_by(nameserver: MemberStatus, store_id: StoreId) -> bool:
-    heard = None if nameserver.hearing is None else nameserver.hearing.owners.get(store_id)
+    heard = None if nameserver.hearing is None else nameserver.hearing.masters.get(store_id)
     return heard is not None and heard.asked_ms <= HEARD_MS_MAX
 
 
 def is_unheard(view: PairView, replica: MemberStatus) -> bool:
     """Return whether a cut keeps a replica from a majority of the nameservers."""
-    missed = list_unanswered(view, replica) & view.witnesses.keys()
-    return bool(missed) and view.witness_count - len(missed) < majority(view.witness_count)
+    missed = list_unanswered(view, replica) & view.nameservers.keys()
+    return bool(missed) and view.nameserver_count - len(missed) < majority(view.nameserver_count)
 
 
 def nameservers_reached(view: PairView) -> PairSafetyCheck:
     """Require a majority of the nameservers, without which one replica cannot get a lease."""
-    need = majority(view.witness_count)
-    fact = f"{view.knowing} of {view.witness_count} nameservers responded, {need} are needed"
+    need = majority(view.nameserver_count)
+    fact = f"{view.knowing} of {view.nameserver_count} nameservers responded, {need} are needed"
     if view.knowing < need:
         fact = f"only {fact}"
-    forgot = [address for address, status in view.witnesses.items() if status.forgot]
+    forgot = [address for address, status in view.nameservers.items() if status.forgot]
     if forgot:
         fact += f"; {', '.join(forgot)} lost their epoch records"
     return PairSafetyCheck("a majority of the nameservers responds", view.knowing >= need, fact)
@@ -228,12 +228,12 @@ def nameservers_reached(view: PairView) -> PairSafetyCheck:
 def is_a_member(target: MemberStatus) -> PairSafetyCheck:
     """Require a member, since learners and new stores may lack any message."""
     kept = kept_of(target)
-    ok = is_member(kept.store_id, kept.settled)
+    ok = is_member(kept.store_id, kept.established)
     if ok:
-        fact = f"{label(target)} is a member of epoch {kept.settled.epoch.counter}"
+        fact = f"{label(target)} is a member of epoch {kept.established.epoch.counter}"
     else:
         fact = (
-            f"{label(target)} was not in sync in epoch {kept.settled.epoch.counter}, so it may "
+            f"{label(target)} was not in sync in epoch {kept.established.epoch.counter}, so it may "
             "lack acknowledged messages"
         )
     return PairSafetyCheck("it was in sync", ok, fact)
@@ -241,7 +241,7 @@ def is_a_member(target: MemberStatus) -> PairSafetyCheck:
 
 def above_the_floor(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     """Require an epoch that is not below the floor, so no acknowledged message is missing."""
-    established = kept_of(target).settled.epoch
+    established = kept_of(target).established.epoch
     floor = view.floor_for(kept_of(target).store_id)
     if established >= floor:
         fact = (
@@ -264,18 +264,18 @@ def most_advanced(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     never acknowledged what the target lacks: one that is unheard, or shut off
     (`is_master_shut_off`).
     """
-    is_sync = kept_of(target).settled.min == 2
+    is_sync = kept_of(target).established.min == 2
     shut_off = view.last_master if is_sync and is_master_shut_off(view) else None
     mine = rank(target)
     proposed = kept_of(target).proposed
     others = [
         status
         for status in view.replicas.values()
-        if is_member(kept_of(status).store_id, kept_of(status).settled)
+        if is_member(kept_of(status).store_id, kept_of(status).established)
         and status is not target
         and status is not shut_off
         and not (is_sync and is_unheard(view, status))
-        and (proposed is None or kept_of(status).settled.epoch != proposed.epoch)
+        and (proposed is None or kept_of(status).established.epoch != proposed.epoch)
     ]
     best = max(others, key=rank, default=None)
     ok = best is None or rank(best) <= mine
@@ -289,24 +289,24 @@ def most_advanced(view: PairView, target: MemberStatus) -> PairSafetyCheck:
 
 def rank(status: MemberStatus) -> tuple[Epoch, int]:
     """Return the key that sorts replicas by how much they hold: by epoch, then by log end."""
-    return (kept_of(status).settled.epoch, status.log_end)
+    return (kept_of(status).established.epoch, status.log_end)
 
 
 def who_cannot_connect(view: PairView) -> str:
     """Describe a master that most nameservers hear from but cannot connect to, or return ""."""
     found = [
         one.probes.master
-        for one in view.witnesses.values()
+        for one in view.nameservers.values()
         if one.probes is not None
         and one.probes.master.is_lost
         and one.probes.master.failing_ms >= UNREACHED_S * 1_000
         and _hears_master(one)
     ]
-    if len(found) < majority(view.witness_count):
+    if len(found) < majority(view.nameserver_count):
         return ""
     return (
-        f"the master runs, but {len(found)} of {view.witness_count} nameservers cannot connect to "
-        f"it ({found[0].address}: {found[0].problem})"
+        f"the master runs, but {len(found)} of {view.nameserver_count} nameservers cannot "
+        f"connect to it ({found[0].address}: {found[0].problem})"
     )
 
 
@@ -326,7 +326,7 @@ def is_master_shut_off(view: PairView) -> bool:
     """Return whether the master runs, but can work neither with most nameservers nor its slave."""
     is_followed = any(map(_is_following, view.replicas.values()))
     if who_cannot_hear(view):
-        return view.owner is None or not is_followed
+        return view.master is None or not is_followed
     return bool(who_cannot_connect(view)) and not is_followed
 
 
@@ -341,10 +341,10 @@ def who_sees_master(view: PairView) -> str:
         for status in view.replicas.values()
         if status.peer in view.silent and _is_following(status)
     ]
-    hearing = sum(_hears_silent_master(view, status) for status in view.witnesses.values())
+    hearing = sum(_hears_silent_master(view, status) for status in view.nameservers.values())
     # A minority grants no lease, so it counts only if no other nameserver responds.
-    if hearing and hearing >= min(majority(view.witness_count), len(view.witnesses)):
-        found.append(f"{hearing} of {view.witness_count} nameservers see it")
+    if hearing and hearing >= min(majority(view.nameserver_count), len(view.nameservers)):
+        found.append(f"{hearing} of {view.nameserver_count} nameservers see it")
     return ", and ".join(found)
 
 
@@ -357,7 +357,7 @@ def _hears_silent_master(view: PairView, nameserver: MemberStatus) -> bool:
 def _hears_master(nameserver: MemberStatus) -> bool:
     if nameserver.record is None or nameserver.hearing is None:
         return False
-    heard = nameserver.hearing.owners.get(nameserver.record.master)
+    heard = nameserver.hearing.masters.get(nameserver.record.master)
     return heard is not None and heard.closed_ms < 0 and heard.silent_ms <= HEARD_MS_MAX
 
 
@@ -373,7 +373,7 @@ def master_is_gone(view: PairView, target: MemberStatus) -> PairSafetyCheck:
     """
     if seen := who_sees_master(view):
         return PairSafetyCheck("the master is unreachable from here", True, f"but {seen}")
-    master = view.owner
+    master = view.master
     if master is not target and is_master_shut_off(view):
         fact = who_cannot_connect(view) or who_cannot_hear(view)
         return PairSafetyCheck("the master is unreachable", True, fact)

@@ -58,7 +58,7 @@ def build_origin(state: DurableState | None, created_ms: int) -> BackupOrigin:
     """
     stores = {f"created-{created_ms}"} if created_ms else set()
     if state is not None:
-        stores |= {state.store_id, *state.settled.members}
+        stores |= {state.store_id, *state.established.members}
         stores |= {entry.epoch.master for entry in state.epochs}
     return BackupOrigin(sorted(stores - {""}), created_ms)
 

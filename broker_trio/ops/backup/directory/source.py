@@ -43,11 +43,11 @@ class CopiedReplica(NamedTuple):
                 f"broker-trio pair status {shlex.quote(self.broker)}",
             )
         end = own.durable_end
-        if view.owner is not None:
-            end = min(end, view.owner.confirm_offset)
+        if view.master is not None:
+            end = min(end, view.master.confirm_offset)
         kept = kept_of(own)
-        status = msgspec.to_builtins({"replicas": view.replicas, "witnesses": view.witnesses})
-        return ConfirmedEnd(end, kept.store_id, tuple(kept.settled.epoch), status)
+        status = msgspec.to_builtins({"replicas": view.replicas, "witnesses": view.nameservers})
+        return ConfirmedEnd(end, kept.store_id, tuple(kept.established.epoch), status)
 
     def verify(self, offset: int) -> ReplicaResult:
         """Have the log verified and repaired from this offset on."""

@@ -137,7 +137,7 @@ class Observer:
 
     def is_barred(self) -> bool:
         """Whether the cooldown after an automatic failover, as in the last drill, still runs."""
-        return any(one.takeover and one.takeover.barred_ms for one in self._statuses.values())
+        return any(one.failover and one.failover.barred_ms for one in self._statuses.values())
 
     def quiet_s(self) -> float:
         """The seconds for which all sends have succeeded; 0 if the last one failed."""
@@ -242,8 +242,7 @@ class Observer:
             if isinstance(status, MemberStatus):
                 self._statuses[who] = status
                 self._note(self._sample_of(who, status))
-                # `takeover` is the state of automatic failover, and `orders` its latest actions.
-                actions = status.takeover.orders if status.takeover else ()
+                actions = status.failover.actions if status.failover else ()
                 for mark in watch.marks(actions, asked, self.clock.wall_ms()):
                     self.marks.append(mark)
             else:
@@ -253,13 +252,13 @@ class Observer:
     def _sample_of(self, who: str, status: MemberStatus) -> StatusSample:
         at_ms = self.clock.wall_ms()
         # The replica's state on disk. `promised` is the highest epoch that it has accepted, and
-        # `settled` the epoch record in force, whose members are the replicas in sync.
+        # `established` the epoch record in force, whose members are the replicas in sync.
         kept = status.kept
         figures: dict[str, Any] = {
             "end": status.log_end,
             "durable": status.durable_end,
             "lease_ms": status.lease_ms,
-            "obstacle": status.takeover.obstacle if status.takeover else "",
+            "obstacle": status.failover.obstacle if status.failover else "",
         }
         if kept is None:
             return StatusSample(at_ms=at_ms, who=who, state=status.state, **figures)
@@ -268,7 +267,7 @@ class Observer:
         self._epochs[who] = epochs
         return StatusSample(
             at_ms=at_ms, who=who, state=status.state, epoch=kept.promised.counter,
-            members=len(kept.settled.members), min=kept.settled.min, epochs=new, **figures,
+            members=len(kept.established.members), min=kept.established.min, epochs=new, **figures,
         )  # fmt: skip
 
     async def _watch_nameserver(self, cluster: Cluster, address: str) -> None:

@@ -30,7 +30,7 @@ async def paused(
 
     If this process is killed, the pause expires by itself, after the fault has been reverted.
     """
-    if run.takeover != "paused":
+    if run.failover_mode != "paused":
         yield
         return
     # Long enough for the wait for steady sends, and then until a timer reverts the fault.

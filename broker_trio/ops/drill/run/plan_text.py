@@ -47,7 +47,7 @@ def show_plan(
     hosts = ", ".join(f"{who} on {address}" for who, address in run.replicas.items())
     say(f"  hosts     {hosts}; nameservers {', '.join(run.nameservers)}")
     say(f"  master    {run.master or 'none'}, {run.mode} replication, {run.flush}")
-    say(f"  failover  {IN_WORDS[run.takeover]}")
+    say(f"  failover  {IN_WORDS[run.failover_mode]}")
     others = f"a flood to {FLOOD_TOPIC}" if what.floods else "no other topic"
     say(f"  load      {run.rate:g} sends/s to topic {run.topic} on {run.pair}, and {others}")
     if run.proxies:

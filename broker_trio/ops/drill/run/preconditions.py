@@ -88,7 +88,6 @@ async def before(
     """Read the cluster's state and run the safety checks, changing nothing. Raises `Failure`."""
     pair = asked.pair or await only_pair(cluster)
     # Unlike a failover, a drill has the time to wait for a slow replica.
-    # The view has the statuses of the replicas, and of the nameservers (`witnesses`).
     view = await cluster.admin.pairs.look(pair, within_s=cluster.calls.timeout_s)
     if not view.replicas:
         raise NobodyReached(f"no replica of {pair} responds", "broker-trio pair status " + pair)
@@ -97,7 +96,7 @@ async def before(
     alerts = await alerts_of(asked.prometheus, name)
     seen = StateBefore(
         cluster=name, replicas=replicas, nameservers=shown,
-        forgot=[address for address, status in view.witnesses.items() if status.forgot],
+        forgot=[address for address, status in view.nameservers.items() if status.forgot],
         alerts=alerts, running=asked.running, freeze=asked.freeze, now_ms=RealClock().wall_ms(),
         ledger_host=asked.ledger_host, pair_address=asked.pair_address,
         proxies=await proxies_of(cluster, asked.nameservers) if drill.uses_proxies else (),
@@ -112,9 +111,9 @@ async def before(
         beside=await beside(cluster, drill, run),
         # A refused drill needs no clocks, and an unhealthy replica must not hide the refusal.
         clocks={} if refused_by(checks) else await measure_clocks(cluster, run.replicas),
-        takeover=mode_of(drill, view, human=asked.human),
-        goes_on_alone=view.is_automatic
-        and all(one.takeover.goes_on_alone for one in replicas.values() if one.takeover),
+        failover_mode=mode_of(drill, view, human=asked.human),
+        may_degrade=view.is_automatic
+        and all(one.failover.may_degrade for one in replicas.values() if one.failover),
     )
     return msgspec.structs.replace(run, steps=drill_of(run).steps), checks
 
@@ -225,7 +224,7 @@ async def run_of(
         mode="" if status is None else status.mode, flush=flush,
         versions=versions, config=config, rate=asked.rate, timeout_s=asked.timeout_s,
         attempts=drill.attempts, steady_s=asked.steady_s, human=asked.human,
-        lost_max=asked.lost_max, guards=checks, revert_s=seconds_until_revert(drill, asked),
+        lost_max=asked.lost_max, safety_checks=checks, revert_s=seconds_until_revert(drill, asked),
     )  # fmt: skip
 
 

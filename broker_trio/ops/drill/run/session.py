@@ -89,9 +89,8 @@ def found_here(
 
     Raises `Failure` where none runs, `SafetyRefusal` for a fault that needs root.
     """
-    # `laptop` is the reason why the drill cannot run on a local cluster, or "".
-    if what.laptop:
-        raise SafetyRefusal(f"{what.title}: {what.laptop}", "broker-trio drill list")
+    if what.why_not_local:
+        raise SafetyRefusal(f"{what.title}: {what.why_not_local}", "broker-trio drill list")
     home = local_cluster.find_home(directory, target.nameservers)
     found = [
         c for c in local_cluster.children() if c.directory.parent == home and c.kind == "nameserver"

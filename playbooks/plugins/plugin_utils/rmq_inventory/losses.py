@@ -199,11 +199,11 @@ def advise_on_brokers(seen: Observations) -> Advice | None:
 
 
 def advise_on_replica(seen: Observations, view: PairView, instance: Instance) -> Advice | None:
-    """Advise on a replica beside a pair's master (`view.owner`).
+    """Advise on a replica beside a pair's master (`view.master`).
 
     A pair without a master gets no advice here, because its own line in the status has it.
     """
-    master = view.owner
+    master = view.master
     replica = instance["replica"]
     if master is None or replica == label(master):
         return None

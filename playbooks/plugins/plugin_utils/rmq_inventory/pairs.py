@@ -12,7 +12,7 @@ replicas and the nameservers report. The hosts may run another release. So only 
 statuses are taken from that output, as a `PairView`, and the controller's own broker_trio package
 judges them.
 
-A store is known by a random store id. The nameservers (`witnesses` in a view) keep each pair's
+A store is known by a random store id. The nameservers keep each pair's
 epoch record, which names the master by its store id.
 
 `verdict(view)` gives three things: the master's name, the pair's problem, and an instruction for
@@ -146,7 +146,7 @@ def master_state(text: str, replica: str) -> str:
         return ""
     if mine.state in MASTER_STATES:
         return "own"
-    masters = {each.record.master for each in view.witnesses.values() if each.record}
+    masters = {each.record.master for each in view.nameservers.values() if each.record}
     # `kept_of` gives the state that a replica keeps on disk, which includes its store id.
     return "other" if masters and kept_of(mine).store_id not in masters else ""
 
@@ -206,7 +206,7 @@ def failback_plan(
 
 
 def _is_unready_learner(view: PairView, replica: str) -> bool:
-    master = view.owner
+    master = view.master
     return bool(master and master.learner_problem and replica != label_of_peer(master))
 
 

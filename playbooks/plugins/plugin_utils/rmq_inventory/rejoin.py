@@ -86,9 +86,9 @@ def rejoin_plan(
     replaced = find_replaced(view, source, others, without_store(members, hostvars, rebuild))
     if not replaced:
         return plan
-    # `settled` is the master's durable record of the two stores that are in sync. The one that is
+    # The master's established record has the two stores that are in sync. The one that is
     # not its own is the old store.
-    lost = view.name_store(kept_of(source).settled.other(kept_of(source).store_id))
+    lost = view.name_store(kept_of(source).established.other(kept_of(source).store_id))
     if rebuild not in replaced:
         problem = (
             f"{view.locate(replaced[0])} has an empty or new store, and the in-sync replica is "

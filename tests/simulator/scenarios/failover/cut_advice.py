@@ -19,7 +19,7 @@ INVARIANT: Final = "I61"
 async def check_not_ok(run: Unattended, sender: RoutedSender, nameserver: str) -> None:
     """After a failed send, raise `Violation` if the verdict is ok and sends still fail."""
     advice = verdict(await run.base.operator.poll()).instruction
-    if advice.verb == "ok":
+    if advice.kind == "ok":
         problem = await sender.send_through(nameserver)
         text = f"sends via {nameserver} fail ({problem}), and the advice is {advice}"
         run.claim(not problem, text, INVARIANT)
@@ -32,11 +32,11 @@ async def check_advice(run: Unattended, sender: RoutedSender, cut: Cut) -> None:
     found = verdict(view)
     advice = found.instruction
     text = f"sends via {failing} fail, and the advice is {advice}"
-    run.claim(not failing or advice.verb != "ok", text, INVARIANT)
+    run.claim(not failing or advice.kind != "ok", text, INVARIANT)
     named = list_blocked(view)
     is_named = named == _list_observable(run, cut) and describe_cut(view) in advice.text
     run.claim(is_named, f"the cut is given as {named}, in {advice}", INVARIANT)
-    _check_ticket(run, is_healthy=found.whole)
+    _check_ticket(run, is_healthy=found.is_healthy)
     if len(failing) == len(NAMESERVERS):
         await _check_command(run, sender)
 
@@ -70,7 +70,7 @@ async def _check_command(run: Unattended, sender: RoutedSender) -> None:
     can_help = any(map(run.watch.may_own, BROKERS))
     run.watch.has_operator = True
     advice = (await run.base.operator.follow()).instruction
-    changes_roles = advice.verb in {"promote", "finish", "degrade"}
+    changes_roles = advice.kind in {"promote", "finish", "degrade"}
     run.claim(changes_roles == can_help, f"a command can help: {can_help}; {advice}", INVARIANT)
     if can_help:
         master = run.pair.master_name()

@@ -270,7 +270,7 @@ async def beside_a_manual_replica(run: Unattended) -> None:
     run.pair.node(MASTER).disk.inodes_max = 1
     run.claim(not await until(lambda: run.changes, DECIDED_S), "a manual pair has acted", "I22")
     todo = verdict(await run.base.operator.poll()).instruction
-    run.claim(todo.verb == "free" and "switchover" in todo.command, f"the advice is {todo}")
+    run.claim(todo.kind == "free" and "switchover" in todo.command, f"the advice is {todo}")
     await run.base.operator.switchover(MASTER)
     await run.serves(SLAVE)
     free_disk(run, MASTER)

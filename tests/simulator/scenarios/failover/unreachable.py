@@ -61,7 +61,7 @@ async def replaced(
     run.check_causes(MASTER)
     # The part of a broker that decides; `orders` are its actions.
     pilot = run.watch.autopilot(SLAVE)
-    cause = pilot and pilot.status().orders[0].cause
+    cause = pilot and pilot.status().actions[0].cause
     run.claim(cause == why, f"the failover is put down to {cause}", "I22")
 
 
@@ -257,7 +257,7 @@ async def blocked_slave_is_named(run: Unattended) -> None:
     run.block(SLAVE)
     await run.stays(MASTER)
     advice = verdict(await run.base.operator.poll()).instruction
-    run.claim(advice.verb == "reconnect", f"the advice is {advice}", "I61")
+    run.claim(advice.kind == "reconnect", f"the advice is {advice}", "I61")
 
 
 # ---- no evidence against the slave

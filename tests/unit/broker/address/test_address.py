@@ -25,7 +25,7 @@ from tests.unit.broker.registrar_kit import Kit
 
 def status(state=PairState.MASTER, lease_ms=6_000, **vitals):
     failover = FailoverStatus(vitals=Vitals(**vitals)) if vitals else None
-    return MemberStatus(broker_name="b", state=state, lease_ms=lease_ms, takeover=failover)
+    return MemberStatus(broker_name="b", state=state, lease_ms=lease_ms, failover=failover)
 
 
 class Host:
@@ -116,9 +116,11 @@ async def test_former_master_keeps_the_address_while_clients_use_it(
 ):
     """It drops the address when they have left, or when every route has been renewed."""
     await host.after(1.05, status())
-    used = replace(status(PairState.SLAVE), takeover=FailoverStatus(passing=True))
+    used = replace(status(PairState.SLAVE), failover=FailoverStatus(is_forwarding=True))
     assert await host.after(DRAIN_S_MAX - 3, used)
-    assert not await host.after(within_s, replace(used, takeover=FailoverStatus(passing=passing)))
+    assert not await host.after(
+        within_s, replace(used, failover=FailoverStatus(is_forwarding=passing))
+    )
 
 
 @pytest.mark.parametrize("handover", [False, True])
@@ -126,8 +128,10 @@ async def test_new_master_waits_for_the_address_only_after_a_switchover(
     host, autojump_clock, handover
 ):
     """After a failover the former master serves no client, even if its kernel responds."""
-    kept = DurableState(store_id="1" * 16, settled=replace(NO_EPOCH_RECORD, handover=handover))
-    master = replace(status(), kept=kept, takeover=FailoverStatus(peer_is_auto=True))
+    kept = DurableState(
+        store_id="1" * 16, established=replace(NO_EPOCH_RECORD, is_switchover=handover)
+    )
+    master = replace(status(), kept=kept, failover=FailoverStatus(peer_is_auto=True))
     host.is_at_peer = True
     assert await host.after(5, master) != handover
     host.is_at_peer = False
@@ -151,7 +155,7 @@ def test_a_grant_ends_with_the_lease_and_before_a_failover():
     unheard = FailoverStatus(vitals=Vitals(lease_ms=2_750))
     grant.answered(
         10.0,
-        MemberStatus(broker_name="b", state=PairState.MASTER, lease_ms=3_250, takeover=unheard),
+        MemberStatus(broker_name="b", state=PairState.MASTER, lease_ms=3_250, failover=unheard),
     )
     assert grant.until == 10.25
 

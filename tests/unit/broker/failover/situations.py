@@ -30,19 +30,21 @@ def state(
     store: str, established: EpochRecord = BOTH, proposed: EpochRecord | None = None
 ) -> DurableState:
     promised = (proposed or established).epoch
-    return DurableState(store_id=store, settled=established, proposed=proposed, promised=promised)
+    return DurableState(
+        store_id=store, established=established, proposed=proposed, promised=promised
+    )
 
 
 def nameserver(
     asked_ms: int, closed_ms: int = -1, *, up_ms: int = 3_000, of: str = A, **vitals: int
 ) -> MemberStatus:
     hearing = Hearing(up_ms, {of: HeardMaster(asked_ms, closed_ms, Vitals(**vitals))})
-    return MemberStatus(broker_name="p", witness=True, record=BOTH, hearing=hearing)
+    return MemberStatus(broker_name="p", is_nameserver=True, record=BOTH, hearing=hearing)
 
 
 def peer(kept: DurableState, vitals: Vitals | None = None) -> MemberStatus:
     failover = FailoverStatus(vitals=vitals, disk_ms=vitals.disk_ms if vitals else 0)
-    return MemberStatus(broker_name="p", kept=kept, takeover=failover)
+    return MemberStatus(broker_name="p", kept=kept, failover=failover)
 
 
 def check(expected: str, obstacle: str) -> None:

@@ -66,7 +66,7 @@ def test_probe_from_before_the_fault_proves_nothing(second, expected):
 
 
 def saying(verdict, store=A):
-    return replace(peer(state(store)), takeover=FailoverStatus(fitness=verdict))
+    return replace(peer(state(store)), failover=FailoverStatus(fitness=verdict))
 
 
 WAS_ABLE = response(fitness=Fitness.ABLE, heard_ms=2_000, able_ms=2_000, age_s=1.0)
@@ -84,7 +84,7 @@ WAS_ABLE = response(fitness=Fitness.ABLE, heard_ms=2_000, able_ms=2_000, age_s=1
         (saying(Fitness.UNHEARD), [WAS_ABLE], Rival(Fitness.UNHEARD, inf)),
         (saying(Fitness.NO_DISK), [WAS_ABLE], Rival(Fitness.NO_DISK, 3.0)),
         (saying(Fitness.ABLE, store=B), [], Rival(Fitness.UNKNOWN, inf)),
-        (replace(saying(Fitness.ABLE), takeover=None), [], Rival(Fitness.UNKNOWN, inf)),
+        (replace(saying(Fitness.ABLE), failover=None), [], Rival(Fitness.UNKNOWN, inf)),
     ],
 )
 def test_latest_word_of_a_rival_counts(status, responses, expected):

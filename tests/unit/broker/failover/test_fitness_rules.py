@@ -149,7 +149,7 @@ def test_lag_of_an_unheard_master_is_taken_from_itself():
 )
 def test_when_a_master_that_is_cut_off_hands_over(change, expected):
     intent = rules.choose_action(BEHIND._replace(**change))
-    assert (intent.verb, intent.cause) == ("handover", "master_cut_off")
+    assert (intent.kind, intent.cause) == ("handover", "master_cut_off")
     check(expected, intent.obstacle)
 
 

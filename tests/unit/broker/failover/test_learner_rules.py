@@ -16,7 +16,7 @@ THIRD = MemberStatus(
     replica_id=3,
     peer="one",
     replica_set=ReplicaSet({"one": 1, "two": 2}),
-    takeover=FailoverStatus(),
+    failover=FailoverStatus(),
 )
 READY = MASTER._replace(learners=(Learner(THIRD, keeps_up=True),))
 ATTACHING = MASTER._replace(learners=(Learner(THIRD),), epoch_s=0.0)
@@ -25,7 +25,7 @@ FULL = DiskStatus(headroom=-1.0, send_headroom=-1.0, is_exhausted=True)
 
 def next_action(situation):
     intent = rules.choose_action(situation)
-    return "" if intent.obstacle else intent.verb
+    return "" if intent.obstacle else intent.kind
 
 
 @pytest.mark.parametrize(
@@ -64,10 +64,10 @@ def test_a_master_with_a_ready_learner_neither_replaces_without_cause_nor_degrad
     [
         (Learner(THIRD), "replica 3 has not caught up"),
         (Learner(THIRD, True, probation_s=7.0), "must keep up for 7 s more"),
-        (Learner(replace(THIRD, takeover=FailoverStatus(stopping=True)), True), "is stopping"),
-        (Learner(replace(THIRD, takeover=FailoverStatus(disk_ms=2_000)), True), "disk hangs"),
+        (Learner(replace(THIRD, failover=FailoverStatus(stopping=True)), True), "is stopping"),
+        (Learner(replace(THIRD, failover=FailoverStatus(disk_ms=2_000)), True), "disk hangs"),
         (Learner(replace(THIRD, disk=FULL), True), "disk is full"),
-        (Learner(replace(THIRD, takeover=None), True), 'takeover = "auto"'),
+        (Learner(replace(THIRD, failover=None), True), 'takeover = "auto"'),
         (Learner(replace(THIRD, replica_set=UNSET), True), "needs replication.others"),
         (None, "none responds"),
     ],

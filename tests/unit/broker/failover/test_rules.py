@@ -99,7 +99,7 @@ ANNOUNCE: list[Row] = [
 def test_when_a_slave_takes_over(change: dict[str, Any], expected: str) -> None:
     """T1, T3, T7 and T9."""
     found = rules.choose_action(SLAVE._replace(**change))
-    assert found.verb == "takeover"
+    assert found.kind == "takeover"
     check(expected, found.obstacle)
 
 
@@ -107,7 +107,7 @@ def test_when_a_slave_takes_over(change: dict[str, Any], expected: str) -> None:
 def test_when_a_master_degrades(change: dict[str, Any], expected: str) -> None:
     """T5 and T9."""
     found = rules.choose_action(MASTER._replace(**change))
-    assert found.verb == "degrade"
+    assert found.kind == "degrade"
     check(expected, found.obstacle)
 
 

@@ -76,8 +76,8 @@ def test_no_two_disks_send_the_role_back_and_forth():
         ({"paused_s": 5.0}, "paused", "WAITING"),
         ({"is_confirmed": False}, "no majority", "WAITING"),
         ({"switchover_barred_s": 9.0}, "another for 9 s", "WAITING"),
-        ({"peer": slave(ROOMY, takeover=FailoverStatus(stopping=True))}, "stopping", "WAITING"),
-        ({"peer": slave(ROOMY, takeover=FailoverStatus(disk_ms=2_000))}, "not in sync", "WAITING"),
+        ({"peer": slave(ROOMY, failover=FailoverStatus(stopping=True))}, "stopping", "WAITING"),
+        ({"peer": slave(ROOMY, failover=FailoverStatus(disk_ms=2_000))}, "not in sync", "WAITING"),
         ({"peer": slave(ROOMY, kept=replace(state(B), fenced=True))}, "fenced", "WAITING"),
         ({"peer": slave(disk(0.91))}, "no room either", "MASTER"),
         ({"peer": slave(None)}, "does not report", "MASTER"),  # It runs 0.9.0.
@@ -87,7 +87,7 @@ def test_no_two_disks_send_the_role_back_and_forth():
 def test_full_master_hands_over_or_says_why_not(change, obstacle, policy):
     situation = FULL_MASTER._replace(**change)
     intent = rules.choose_action(situation)
-    assert (intent.verb, intent.cause) == ("handover", "master_full")
+    assert (intent.kind, intent.cause) == ("handover", "master_full")
     check(obstacle, intent.obstacle)
     assert rules.choose_space_policy(situation) is SpacePolicy[policy]
 

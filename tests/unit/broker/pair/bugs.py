@@ -114,7 +114,7 @@ class ConfirmsOld(Machine):
     """Confirms what it established although it promised something higher."""
 
     def confirms(self, epoch: Epoch) -> bool:
-        return self.state.settled.epoch == epoch and self.is_member
+        return self.state.established.epoch == epoch and self.is_member
 
 
 def epochs_without_a_master(patch: pytest.MonkeyPatch) -> None:

@@ -263,7 +263,7 @@ class Pair:
         role.followed(store_id, end)
 
     async def send_action(self, node: Node, verb: str, **members: Any) -> MemberStatus:
-        action = bodies.PairAction(broker_name=NAME, verb=verb, **members)  # type: ignore[arg-type]
+        action = bodies.PairAction(broker_name=NAME, kind=verb, **members)  # type: ignore[arg-type]
         return await self.give(node.address, action)
 
     async def give(self, address: str, action: bodies.PairAction) -> MemberStatus:

@@ -145,7 +145,7 @@ class Search:
         record = EpochRecord(
             epoch=first, members=(A, B), min=2, floor=first, prev=NO_EPOCH, start=0
         )
-        members = [DurableState(store_id=one, settled=record, promised=first) for one in (A, B)]
+        members = [DurableState(store_id=one, established=record, promised=first) for one in (A, B)]
         replicas = Replicas(tuple(map(Replica, (*members, DurableState(store_id=C)))))
         start = (self._number(replicas), (Held(1, A),) * len(self._names))
         self._before[start] = None
@@ -220,7 +220,7 @@ class Search:
             for machine, text in self._propose(replicas, replica):
                 steps = self._play_epoch(replicas, index, machine, text)
                 found.append((machine.current, list(steps)))
-            if self._rules.may_empty_disks and replica.state.settled.epoch != NO_EPOCH:
+            if self._rules.may_empty_disks and replica.state.established.epoch != NO_EPOCH:
                 found.append((None, [empty_disk(replicas, index)]))
         return [
             (record, [(self._number(one.after), one) for one in steps]) for record, steps in found
@@ -248,7 +248,7 @@ class Search:
         orders += [("restore", one) for one in (A, B, C) if one != state.store_id]
         if rules.may_degrade:
             orders.append(("degrade", ""))
-        if state.settled.min == len(state.settled.members) == 2:
+        if state.established.min == len(state.established.members) == 2:
             orders.append(("drop", ""))
         if rules.may_force and not replicas.was_forced:
             orders.append(("force", ""))
@@ -407,7 +407,7 @@ def empty_disk(replicas: Replicas, index: int) -> Step:
 
 def rename(replicas: Replicas, emptied: StoreId = "") -> tuple[Replicas, Renaming]:
     """Return the same replicas with the smallest epoch counters that keep their order."""
-    counters = {one.state.settled.epoch.counter for one in replicas.each} - {0}
+    counters = {one.state.established.epoch.counter for one in replicas.each} - {0}
     renaming = Renaming(tuple(sorted(counters)), emptied)
     each = tuple(
         Replica(rename_state(one.state, renaming), one.has_message) for one in replicas.each
@@ -445,7 +445,7 @@ def rename_state(state: DurableState, renaming: Renaming) -> DurableState:
             min=record.min,
         )
 
-    established = state.settled
+    established = state.established
     if established.epoch != NO_EPOCH:
         floor = Epoch(rename_floor(established.floor.counter, renaming), "")
         counter = rename_floor(established.epoch.counter, renaming)
@@ -455,5 +455,5 @@ def rename_state(state: DurableState, renaming: Renaming) -> DurableState:
     leads = state.promised.master == state.store_id
     promised = (proposed or established).epoch if leads else Epoch(top, "")
     return DurableState(
-        store_id=state.store_id, settled=established, proposed=proposed, promised=promised
+        store_id=state.store_id, established=established, proposed=proposed, promised=promised
     )

@@ -24,7 +24,7 @@ async def test_each_action_is_a_line_before_and_after(autojump_clock, found, cas
     plan = case.plan(found, await seen(found))
     with structlog.testing.capture_logs() as logs:
         await carry_out(found, plan)
-    wanted = [step.order.verb for step in plan.steps]
+    wanted = [step.action.kind for step in plan.steps]
     assert lines(logs, "pair.order") == lines(logs, "pair.ordered") == wanted
     for one in logs:
         if one["event"] == "pair.order":

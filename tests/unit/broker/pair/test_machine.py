@@ -27,7 +27,9 @@ ALONE = EpochRecord(epoch=Epoch(2, A), members=(A,), min=1, floor=Epoch(2, A), p
 
 def machine(store: str, established: EpochRecord = PAIR, **kept: object) -> Machine:
     kept.setdefault("promised", established.epoch)
-    return Machine(DurableState(store_id=store, settled=established, **kept), Timing(), NAMESERVERS)
+    return Machine(
+        DurableState(store_id=store, established=established, **kept), Timing(), NAMESERVERS
+    )
 
 
 def master(established: EpochRecord = PAIR, now: float = 0.0) -> Machine:
@@ -154,7 +156,7 @@ def test_only_durable_state_gives_rights():
     save(found)
     assert found.may_announce()
     lease(found, 0.0)
-    assert found.state.settled.epoch == Epoch(2, B)
+    assert found.state.established.epoch == Epoch(2, B)
     assert found.may_write(0.1) is not None  # established in memory only
     save(found, 0.1)
     assert found.may_write(0.1) is None
@@ -236,10 +238,10 @@ def test_a_store_that_never_made_it_refuses_its_own_record():
 )
 def test_a_lost_tail_is_another_store(early, clean, cache, same):
     """Rule 9: acks before the fsync, no clean stop, another page cache."""
-    kept = DurableState(store_id=A, settled=PAIR, promised=E1, cache="boot-1")
+    kept = DurableState(store_id=A, established=PAIR, promised=E1, cache="boot-1")
     found = at_start(kept, C, cache=cache, log_end=5, early=early, clean=clean)
     assert (found.store_id == A) is same
-    assert (found.settled, found.promised) == (PAIR, E1)
+    assert (found.established, found.promised) == (PAIR, E1)
 
 
 def test_log_from_before_the_pair_has_its_own_epoch():

@@ -7,7 +7,7 @@ from broker_trio.model.pair import NO_EPOCH, DurableState, Epoch, EpochRecord, M
 def state_of(store_id, *members):
     epoch = Epoch(3, members[0])
     record = EpochRecord(epoch=epoch, members=members, min=2, floor=epoch, prev=NO_EPOCH, start=0)
-    return DurableState(store_id=store_id, settled=record, promised=epoch)
+    return DurableState(store_id=store_id, established=record, promised=epoch)
 
 
 def peers_of_a(**stores):

@@ -255,7 +255,7 @@ async def test_accepted_loss_is_recorded_and_waits(autojump_clock, found):
     await found.until(found.b, "owner")
     assert trio.current_time() - began > 6
     kept = load_state(found.b.disk)
-    assert (kept.settled.risk.operator, kept.settled.members) == (
+    assert (kept.established.risk.operator, kept.established.members) == (
         "me", (found.b.replica.store_id,),
     )  # fmt: skip
 

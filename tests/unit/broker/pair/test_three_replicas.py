@@ -126,7 +126,7 @@ def test_dropping_the_slave_raises_the_floor_above_its_epoch():
     both = pair.EpochRecord(
         epoch=epoch, members=(master, slave), min=2, floor=epoch, prev=pair.NO_EPOCH, start=0
     )
-    state = pair.DurableState(store_id=master, settled=both, promised=epoch)
+    state = pair.DurableState(store_id=master, established=both, promised=epoch)
     machine = Machine(state, Timing(), ("nameserver",), has_learner=True)
     machine.must_renew = False
     dropped = machine.propose(EpochRequest("drop", above=1), log_end=0)

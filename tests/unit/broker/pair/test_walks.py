@@ -42,5 +42,5 @@ def test_walks_of_a_pair_that_becomes_synchronous_break_no_promise():
         rng = random.Random(seed)
         world = World("async", lazy=rng if seed % 2 else None, force=False, becomes_sync=True)
         walk(world, rng, 140)
-        synchronous += any(one.machine.state.settled.min == 2 for one in world.replicas)
+        synchronous += any(one.machine.state.established.min == 2 for one in world.replicas)
     assert synchronous > 100

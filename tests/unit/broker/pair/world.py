@@ -112,7 +112,8 @@ class World:
         )
         self.replicas = [
             Replica(
-                i, self._machine(DurableState(store_id=f"{i}.0", settled=record, promised=first))
+                i,
+                self._machine(DurableState(store_id=f"{i}.0", established=record, promised=first)),
             )
             for i in (0, 1)
         ]
@@ -304,7 +305,7 @@ class World:
         at = next((x for x, (_, uid) in enumerate(r.log) if uid not in self.acked), None)
         if at is None or at >= held:
             return None
-        if r.machine.state.settled.min == 1:
+        if r.machine.state.established.min == 1:
             return at if r.machine.may_ack_with_one_copy(r.clock) else None
         epoch, store_id, match = r.match
         if epoch != r.current.epoch or match <= at or not r.machine.counted(store_id):
@@ -322,7 +323,7 @@ class World:
         there = {one for _, one in self.replicas[who].log}
         if epoch < newest and self.mode != "async" and uid not in there:
             raise Bad(f"P1/P2: stale {r.index} answers m{uid} in {show(epoch)}")
-        if r.machine.state.settled.min == 1 and epoch < newest:
+        if r.machine.state.established.min == 1 and epoch < newest:
             raise Bad(f"P2: {r.index} answers alone in {show(epoch)} after {show(newest)}")
         self.acked.add(uid)
         self.newest = max(self.newest, (epoch, r.index))
@@ -378,8 +379,8 @@ class World:
         follower = q.machine.store_id
         risk = Risk("walk", "", 0) if want == "force" else None
         least = 1 if self.mode == "async" and not self.becomes_sync else 2
-        is_async = self.mode == "async" and machine.state.settled.min == 1
-        changes = machine.state.settled.master != machine.store_id
+        is_async = self.mode == "async" and machine.state.established.min == 1
+        changes = machine.state.established.master != machine.store_id
         try:
             machine.propose(EpochRequest(want, above, follower, least, risk), log_end=len(r.log))
         except Refused:

@@ -109,7 +109,11 @@ def test_a_busy_slave_is_in_sync_although_it_is_behind(run, pair: Asked) -> None
 
     def busy(address: str, *, table: bool = False) -> MemberStatus | Table:
         status = reported(address, table=table)
-        return status if isinstance(status, Table) else msgspec.structs.replace(status, level=False)
+        return (
+            status
+            if isinstance(status, Table)
+            else msgspec.structs.replace(status, is_follower_caught_up=False)
+        )
 
     pair.status = busy  # type: ignore[method-assign]
     (finding,) = found(run)

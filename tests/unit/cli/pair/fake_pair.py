@@ -42,7 +42,7 @@ class FakePair:
         )
         self.machines = {
             store: Machine(
-                DurableState(store_id=store, settled=record, promised=FIRST), Timing(), ("n",)
+                DurableState(store_id=store, established=record, promised=FIRST), Timing(), ("n",)
             )
             for store in (A, B)
         }
@@ -96,7 +96,7 @@ class FakePair:
         if nameserver is not None:
             record = nameserver.record(NAME)
             return MemberStatus(
-                broker_name=NAME, witness=True, forgot=nameserver.forgot, record=record
+                broker_name=NAME, is_nameserver=True, forgot=nameserver.forgot, record=record
             )
         store = next(one for one, location in ADDRESSES.items() if location == address)
         machine = self.machines[store]
@@ -107,7 +107,7 @@ class FakePair:
             replica_id=1 if store == A else 2,
             address=address,
             peer=ADDRESSES[B if store == A else A],
-            witnesses=NAMESERVERS,
+            nameservers=NAMESERVERS,
             mode="sync",
             state=machine.state_now(0.0),
             lease_ms=6_000 if machine.leads else 0,
@@ -120,19 +120,19 @@ class FakePair:
         )
 
     def act(self, address: str, action: bodies.PairAction) -> Command:
-        self.orders.append(action.verb)
+        self.orders.append(action.kind)
         store = next(one for one, location in ADDRESSES.items() if location == address)
         machine = self.machines[store]
         try:
-            if action.verb == "pause":
+            if action.kind == "pause":
                 machine.pause(0.0)
-            elif action.verb == "resume":
+            elif action.kind == "resume":
                 machine.resume()
-            elif action.verb in {"fence", "rejoin"}:
-                machine.fence(fenced=action.verb == "fence")
+            elif action.kind in {"fence", "rejoin"}:
+                machine.fence(fenced=action.kind == "fence")
                 machine.saved(machine.state)
             else:
-                wish = EpochRequest(action.verb, action.above, action.follower, 2, action.risk)
+                wish = EpochRequest(action.kind, action.above, action.follower, 2, action.risk)
                 machine.propose(wish, log_end=100)
                 machine.saved(machine.state)
         except Refused as refusal:

@@ -171,7 +171,7 @@ def test_a_failed_second_step_names_the_first(run, pair: FakePair, monkeypatch, 
     send_action = pairs.send_action
 
     async def fail_to_degrade(calls, address, action):
-        if action.verb != "degrade":
+        if action.kind != "degrade":
             return await send_action(calls, address, action)
         raise Unreachable(address, "cut", sent=False) if is_cut else BrokerRefused(address, 1, "no")
 

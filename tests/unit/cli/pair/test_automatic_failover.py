@@ -18,21 +18,21 @@ __all__ = ["run"]  # a fixture
 class Automatic(Asked):
     def __init__(self):
         super().__init__()
-        both = FailoverStatus(peer_is_auto=True, goes_on_alone=True)
+        both = FailoverStatus(peer_is_auto=True, may_degrade=True)
         actions = (AutomaticAction("takeover", "master_disk", 7, 1_700_000_000_000),)
         self.statuses = {
-            ADDRESSES[A]: replace(both, would="degrade", obstacle="no send waits", orders=actions),
+            ADDRESSES[A]: replace(both, would="degrade", obstacle="no send waits", actions=actions),
             ADDRESSES[B]: replace(both, would="takeover", obstacle="the master is healthy"),
         }
 
     def status(self, address, *, table=False):
         found = super().status(address, table=table)
         return (
-            replace(found, takeover=self.statuses[address]) if address in self.statuses else found
+            replace(found, failover=self.statuses[address]) if address in self.statuses else found
         )
 
     def act(self, address, action):
-        assert action.verb == "suspend"
+        assert action.kind == "suspend"
         self.statuses[address] = replace(self.statuses[address], paused_ms=action.for_ms)
         return yes(bodies.encode(self.status(address)))
 

@@ -52,7 +52,7 @@ def test_promote_shows_its_plan_and_has_nothing_to_do_again(
     done = run("promote", f"{NAME}/1", "--yes", code=0)
     for text in ("accepts writes", "lost     nothing"):
         assert text in done.output
-    assert [action.verb for action in follower.orders] == ["promote"]
+    assert [action.kind for action in follower.orders] == ["promote"]
     again = run("promote", SLAVE, "--name", NAME, "--yes", code=0)
     assert "already" in again.output
     assert len(follower.orders) == 1
@@ -77,4 +77,4 @@ def test_promote_waits_until_apaches_shutdown_has_ended(run: Run, follower: Fake
     follower.later = [stopping, msgspec.structs.replace(stopping, following=False)]
     done = run("promote", f"{NAME}/1", "--yes", code=0)
     assert f"waiting: the old master {MASTER} does not respond, but still replicates" in done.stderr
-    assert [(action.verb, action.risk) for action in follower.orders] == [("promote", None)]
+    assert [(action.kind, action.risk) for action in follower.orders] == [("promote", None)]

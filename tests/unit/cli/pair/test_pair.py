@@ -119,17 +119,17 @@ def test_command_not_in_effect_in_time_exits_with_5(run, pair: FakePair):
     assert "not in effect after 0.2 s: it is proposing" in result.stderr
     pair.slow = False
     assert run("promote", "broker-a/2", "--yes").exit_code == 0
-    assert pair.machines[B].state.settled.epoch == Epoch(2, B)
+    assert pair.machines[B].state.established.epoch == Epoch(2, B)
 
 
 def test_degrade_and_undegrade(run, pair: FakePair):
     """One copy, and two again."""
     pair.down.add(ADDRESSES[B])
     assert run("degrade", "broker-a/1", "--yes").exit_code == 0
-    assert pair.machines[A].state.settled.members == (A,)
+    assert pair.machines[A].state.established.members == (A,)
     pair.down.clear()
     assert run("undegrade", "broker-a/1", "--yes").exit_code == 0
-    assert pair.machines[A].state.settled.members == (A, B)
+    assert pair.machines[A].state.established.members == (A, B)
     assert run("undegrade", "broker-a/1", "--yes").stdout.endswith("already in that state\n")
 
 
@@ -146,7 +146,7 @@ def test_a_risk_needs_a_reason(run, pair: FakePair):
     assert run("promote", "broker-a/2", "--accept-loss", "--yes").exit_code == 2
     words = ("--accept-loss", "--reason", "a burnt", "--operator", "me", "--yes")
     run("promote", "broker-a/2", *words, code=0)
-    risk = pair.machines[B].state.settled.risk
+    risk = pair.machines[B].state.established.risk
     assert (risk.operator, risk.reason) == ("me", "a burnt")
 
 

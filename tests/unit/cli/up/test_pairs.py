@@ -35,7 +35,7 @@ def report(address: str, phase: str) -> MemberStatus | str:
             address=MASTER,
             peer=SLAVE,
             state=PairState.MASTER,
-            kept=DurableState(store_id="A", settled=record, promised=EPOCH),
+            kept=DurableState(store_id="A", established=record, promised=EPOCH),
             follower="B" if is_attached else "",
             slaves=(lag,) if is_attached else (),
         )
@@ -47,7 +47,7 @@ def report(address: str, phase: str) -> MemberStatus | str:
         address=SLAVE,
         peer=MASTER,
         state=PairState.SLAVE if phase == "in sync" else PairState.LEARNER,
-        kept=DurableState(store_id="B", settled=record, promised=EPOCH),
+        kept=DurableState(store_id="B", established=record, promised=EPOCH),
     )
 
 

@@ -211,7 +211,7 @@ def test_the_promise_is_the_one_of_flush_and_replication(child: Callable[..., Ch
 def status_of(state: str, master: str, members: tuple[str, ...], me: str) -> MemberStatus:
     epoch = Epoch(2, master)
     record = EpochRecord(epoch=epoch, members=members, min=2, floor=epoch, prev=epoch, start=0)
-    kept = DurableState(store_id=me, settled=record, promised=epoch)
+    kept = DurableState(store_id=me, established=record, promised=epoch)
     slave = ReplicationLag(replica_id=2, bytes=0, messages=0, ms=0, in_sync=True)
     return MemberStatus(
         broker_name="broker-a",

@@ -41,7 +41,7 @@ def test_least_recently_heard_master_is_dropped() -> None:
     heard = HeardMasters(0.0)
     for now, master in enumerate([*range(MASTERS_MAX), 0, MASTERS_MAX]):
         heard.asked("pair", str(master), WELL, 1, now)
-    assert {*range(MASTERS_MAX + 1)} - {1} == {*map(int, heard.report("pair", 9.0).owners)}
+    assert {*range(MASTERS_MAX + 1)} - {1} == {*map(int, heard.report("pair", 9.0).masters)}
 
 
 def test_the_first_name_is_dropped() -> None:
@@ -49,5 +49,5 @@ def test_the_first_name_is_dropped() -> None:
     heard = HeardMasters(0.0)
     for name in range(NAMES_MAX + 1):
         heard.asked(str(name), "a", WELL, 1, 0.0)
-    assert not heard.report("0", 0.0).owners
-    assert heard.report("1", 0.0).owners
+    assert not heard.report("0", 0.0).masters
+    assert heard.report("1", 0.0).masters

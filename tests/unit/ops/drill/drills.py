@@ -44,7 +44,7 @@ def status_of(number: int, state: str, end: int = 1_000, members: int = 2) -> Me
         epoch=Epoch(1, A), members=(A, B)[:members], min=members, floor=Epoch(0, ""),
         prev=Epoch(0, ""), start=0,
     )  # fmt: skip
-    kept = DurableState(store_id=A if number == 1 else B, settled=record, promised=record.epoch)
+    kept = DurableState(store_id=A if number == 1 else B, established=record, promised=record.epoch)
     slave = ReplicationLag(replica_id=2, bytes=1_000 - end, messages=0, ms=0, in_sync=end == 1_000)
     return MemberStatus(
         broker_name="broker-a", kept=kept, replica_id=number, state=PairState(state), log_end=end,

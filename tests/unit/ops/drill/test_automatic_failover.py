@@ -34,7 +34,7 @@ from tests.unit.ops.drill.drills import (
 )
 from tests.unit.ops.ledger.ledgers import wall
 
-ARMED = FailoverStatus(peer_is_auto=True, goes_on_alone=True)
+ARMED = FailoverStatus(peer_is_auto=True, may_degrade=True)
 FAILOVER = DrillMark(
     at_ms=wall(FAULT_S + 2.5), name="automatic", text="takeover", who=TWO, cause="master_silent"
 )
@@ -44,13 +44,13 @@ def replicas(
     one: FailoverStatus | None, two: FailoverStatus | None, mode: str = "sync"
 ) -> dict[str, MemberStatus]:
     return {
-        ONE: msgspec.structs.replace(status_of(1, "owner"), takeover=one, mode=mode),
-        TWO: msgspec.structs.replace(status_of(2, "slave"), takeover=two, mode=mode),
+        ONE: msgspec.structs.replace(status_of(1, "owner"), failover=one, mode=mode),
+        TWO: msgspec.structs.replace(status_of(2, "slave"), failover=two, mode=mode),
     }
 
 
 def automatic(name: str, *marks: DrillMark) -> Made:
-    made = Made(run_of(name, takeover="auto", goes_on_alone=True))
+    made = Made(run_of(name, failover_mode="auto", may_degrade=True))
     made.marks = [*(m for m in made.marks if m.name not in {"decided", "promoted"}), *marks]
     return made
 
@@ -76,7 +76,7 @@ def test_the_mode_follows_from_the_pairs_status(
 def test_under_auto_no_drill_runs_a_failover_command() -> None:
     """The faults stay, and in the other modes every step does."""
     for drill in DRILLS:
-        assert drill_of(run_of(drill.name, takeover="paused")).steps == drill.steps
+        assert drill_of(run_of(drill.name, failover_mode="paused")).steps == drill.steps
         fitted = drill_of(automatic(drill.name).run)
         actions = {step.do for step in fitted.steps} & {"promote", "switchover", "degrade"}
         assert drill.by_hand or not actions, drill.name
@@ -85,7 +85,7 @@ def test_under_auto_no_drill_runs_a_failover_command() -> None:
 
 def test_a_pair_that_refuses_to_degrade_is_timed_from_the_healing() -> None:
     """It still takes over, and is not expected to degrade."""
-    fitted = (drill_of(run_of(name, takeover="auto")) for name in ("kill_master", "cut_pair"))
+    fitted = (drill_of(run_of(name, failover_mode="auto")) for name in ("kill_master", "cut_pair"))
     found = [(one.automatic, one.rto_max_s, one.after_heal_max_s) for one in fitted]
     assert found == [("takeover", None, 60), (None, None, 30)]
 
@@ -158,7 +158,7 @@ def test_a_playbooks_command_is_shown_without_paths_and_addresses() -> None:
     """It reads as it does on a local cluster."""
     text = "/opt/broker-trio/current/bin/broker-trio promote broker-a/2 --replica a;b -n c --yes"
     (found,) = decisions_in(run_of(), [DrillMark(at_ms=1, name="decided", text=text)])
-    assert (found.who, found.order) == ("the drill", "promote broker-a/2")
+    assert (found.who, found.action) == ("the drill", "promote broker-a/2")
 
 
 def test_a_run_of_a_release_without_automatic_failover_is_a_manual_one() -> None:
@@ -206,7 +206,7 @@ async def test_a_pause_outlasts_the_fault_and_ends_with_an_interrupted_drill() -
     cluster: Any = SimpleNamespace(admin=admin, calls=SimpleNamespace(timeout_s=7))
     for mode in ("auto", "paused"):
         with trio.CancelScope() as scope:
-            async with paused(cluster, run_of(takeover=mode, revert_s=200), pytest.fail):
+            async with paused(cluster, run_of(failover_mode=mode, revert_s=200), pytest.fail):
                 scope.cancel()
                 await trio.sleep_forever()
     assert asked == [350, 0]

@@ -496,7 +496,7 @@ def test_the_catalogue_can_be_carried_out() -> None:
         assert verbs.index("heal") > next(n for n, do in enumerate(verbs) if do in BREAKS)
         assert verbs[-1] == "whole"
         assert fault_seconds(drill) > seconds_of(drill, 0)
-        assert not drill.laptop or drill.name in drill.laptop
+        assert not drill.why_not_local or drill.name in drill.why_not_local
         wants = {drill.rto_max_s, drill.after_heal_max_s, drill.gap_max_s, drill.errors_max}
         assert wants != {None}, f"{drill.name} demands nothing"
     assert find("no-such-drill") is None
@@ -584,7 +584,7 @@ def test_no_text_of_a_run_becomes_markup_in_the_page() -> None:
         versions={evil: evil},
         config={evil: evil},
         proxies=[evil],
-        guards=[DrillSafetyCheck(evil, ok=False, fact=evil)],
+        safety_checks=[DrillSafetyCheck(evil, ok=False, fact=evil)],
     )
     made = Made(run=run)
     made.marks.append(DrillMark(at_ms=wall(FAULT_S + 1), name="aborted", text=evil))
@@ -672,7 +672,7 @@ def test_alerts_are_reported_with_their_seconds() -> None:
         made.run, directory.samples, directory.evidence, wall(FAULT_S), [fired, ended]
     ).bands[-1]
     assert band.spans == [(7.5, 9.0, "BrokerMasterDown")]
-    asked = run_of(guards=[DrillSafetyCheck("no alert fires", ok=True, fact="none does")])
+    asked = run_of(safety_checks=[DrillSafetyCheck("no alert fires", ok=True, fact="none does")])
     assert "No alert fired" in page(asked, Made().outcome(), None, [])
     assert "Alerts were not watched" in page(made.run, Made().outcome(), None, [])
     silent = Made()

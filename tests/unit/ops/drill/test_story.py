@@ -100,7 +100,7 @@ def test_every_step_and_every_check_has_its_words():
     marks = [DrillMark(at_ms=1, name="fault"), DrillMark(at_ms=2, name="healed")]
     marks.append(DrillMark(at_ms=3, name="aborted", text="interrupted"))
     evidence = sound().evidence()
-    runs = [run_of(drill, takeover="auto", goes_on_alone=True) for drill in BY_NAME]
-    runs.append(run_of("kill_two_masters", takeover="auto", learner="broker-a/3"))
+    runs = [run_of(drill, failover_mode="auto", may_degrade=True) for drill in BY_NAME]
+    runs.append(run_of("kill_two_masters", failover_mode="auto", learner="broker-a/3"))
     outcomes = [outcome_of(Directory(run, marks, [], evidence)) for run in runs]
     assert {check.name for outcome in outcomes for check in outcome.checks} == set(CHECK_TEXTS)

@@ -18,17 +18,17 @@ SECOND_FAULT_S = 26
 FOR_PAIRS = {"cut_pair", "slave_behind", "wrong_key"}
 
 
-def run_of_three(name: str, *, goes_on_alone: bool = True) -> DrillRun:
+def run_of_three(name: str, *, may_degrade: bool = True) -> DrillRun:
     replicas = ADDRESSES | {THREE: ADDRESS}
     return run_of(
-        name, takeover="auto", goes_on_alone=goes_on_alone, learner=THREE, replicas=replicas
+        name, failover_mode="auto", may_degrade=may_degrade, learner=THREE, replicas=replicas
     )
 
 
 def statuses(**of_master: object) -> dict[str, MemberStatus]:
     known = ReplicaSet({ADDRESSES[TWO]: 2, ADDRESS: 3})
     master = replace(
-        status_of(1, "owner"), mode="sync", takeover=FailoverStatus(), replica_set=known
+        status_of(1, "owner"), mode="sync", failover=FailoverStatus(), replica_set=known
     )
     slave = status_of(2, "slave")
     learner = replace(slave, replica_id=3, address=ADDRESS, state=PairState.LEARNER)
@@ -40,7 +40,7 @@ def statuses(**of_master: object) -> dict[str, MemberStatus]:
     [
         (statuses(), FOR_PAIRS),
         (statuses(mode="async"), {"kill_two_masters"}),
-        (statuses(takeover=None), {"kill_two_masters"}),
+        (statuses(failover=None), {"kill_two_masters"}),
         ({ONE: status_of(1, "owner"), TWO: status_of(2, "slave")}, {"kill_two_masters"}),
     ],
 )
@@ -67,8 +67,8 @@ def test_a_rolling_restart_begins_with_the_learner_and_ends_with_it_as_the_maste
 
 
 def test_alone_refuse_stops_sends_only_after_the_second_loss() -> None:
-    first = drill_of(run_of_three("kill_master", goes_on_alone=False))
-    second = drill_of(run_of_three("kill_two_masters", goes_on_alone=False))
+    first = drill_of(run_of_three("kill_master", may_degrade=False))
+    second = drill_of(run_of_three("kill_two_masters", may_degrade=False))
     assert (first.rto_max_s, first.after_heal_max_s) == (15, None)
     assert (second.gap_max_s, second.after_heal_max_s) == (None, 60)
 

@@ -137,9 +137,9 @@ class PairOperator:
         """Run the advised command. Accept a loss only where ASYNC_FLUSH can explain one."""
         view = await self._desk.admin.pairs.look(broker, self._list_replicas(broker))
         instruction = verdict(view).instruction
-        self._cluster.world.log("instruction", instruction.verb, instruction.command)
+        self._cluster.world.log("instruction", instruction.kind, instruction.command)
         if (
-            instruction.verb not in ("promote", "finish", "degrade")
+            instruction.kind not in ("promote", "finish", "degrade")
             and "--accept-loss" not in instruction.command
         ):
             return

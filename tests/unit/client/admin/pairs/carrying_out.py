@@ -2,7 +2,7 @@
 
 import msgspec
 
-from broker_trio.client.admin.pairs.plans import PairOrder, PairPlan
+from broker_trio.client.admin.pairs.plans import PairPlan, PairStep
 from broker_trio.client.admin.pairs.view import PairView
 from broker_trio.model.pair import MemberStatus
 from broker_trio.wire.bodies import pair as bodies
@@ -17,7 +17,7 @@ async def seen(found: Pair) -> PairView:
     nameservers = {
         w.address: MemberStatus(
             broker_name=NAME,
-            witness=True,
+            is_nameserver=True,
             forgot=w.service.epoch_table.forgot,
             record=w.service.epoch_table.record(NAME),
         )
@@ -33,11 +33,11 @@ def of(view: PairView, node: Node) -> MemberStatus:
     return view.replicas[node.address]
 
 
-def action_of(step: PairOrder, before: MemberStatus | None) -> bodies.PairAction:
+def action_of(step: PairStep, before: MemberStatus | None) -> bodies.PairAction:
     """A switchover begins where the log ended at the step before."""
-    if step.order.verb == "handover":
-        return msgspec.structs.replace(step.order, end=before.log_end)
-    return step.order
+    if step.action.kind == "handover":
+        return msgspec.structs.replace(step.action, end=before.log_end)
+    return step.action
 
 
 async def carry_out(found: Pair, plan: PairPlan, steps: int | None = None) -> MemberStatus | None:

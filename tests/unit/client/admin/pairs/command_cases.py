@@ -50,7 +50,7 @@ async def slave_back(found: Pair) -> None:
     found.b.kill()
     await carry_out(found, commands.plan_degrade(view := await seen(found), of(view, found.a)))
     found.b.start(found.nursery)
-    await wait_for(lambda: bool(found.a.replica.status().level))
+    await wait_for(lambda: bool(found.a.replica.status().is_follower_caught_up))
 
 
 async def fenced(found: Pair) -> None:

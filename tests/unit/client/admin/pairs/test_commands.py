@@ -14,13 +14,13 @@ from tests.unit.client.admin.pairs.carrying_out import carry_out, of, seen
 
 def refused(plan: PairPlan) -> list[str]:
     assert plan.steps == []
-    return [check.name for check in plan.guards if not check.ok]
+    return [check.name for check in plan.safety_checks if not check.ok]
 
 
 async def test_a_healthy_pair_needs_nothing(autojump_clock, found):
     """Its instruction is ok, and a promotion of the slave is refused with the better command."""
     view = await seen(found)
-    assert verdict(view).instruction.verb == "ok"
+    assert verdict(view).instruction.kind == "ok"
     plan = commands.plan_promote(view, of(view, found.b))
     assert refused(plan) == ["the master is gone"]
     assert plan.next == "broker-trio switchover broker-a/1 broker-a/2"
@@ -34,21 +34,21 @@ async def test_a_dead_master_is_replaced_and_comes_back(autojump_clock, found):
     found.a.kill()
     view = await seen(found)
     reported = verdict(view).instruction
-    assert (reported.verb, reported.command) == (
+    assert (reported.kind, reported.command) == (
         "promote",
         "broker-trio promote broker-a/2 --one-copy",
     )
     plan = commands.plan_promote(view, of(view, found.b), one_copy=True)
-    assert [step.order.verb for step in plan.steps] == ["promote", "degrade"]
+    assert [step.action.kind for step in plan.steps] == ["promote", "degrade"]
     assert plan.loss == "nothing that was acknowledged with two copies"
     await carry_out(found, plan)
     assert found.b.replica.may_ack_with_one_copy(trio.current_time())
     view = await seen(found)
-    assert verdict(view).instruction.verb == "restore"
+    assert verdict(view).instruction.kind == "restore"
     assert commands.plan_promote(view, of(view, found.b), one_copy=True).already
     found.a.start(found.nursery)
     await wait_for(lambda: found.a.state == "slave" and len(found.b.replica.members) == 2)
-    assert verdict(await seen(found)).instruction.verb == "ok"
+    assert verdict(await seen(found)).instruction.kind == "ok"
 
 
 async def test_a_dead_slave_is_named_with_its_command(autojump_clock, found):
@@ -68,7 +68,7 @@ async def test_a_dead_slave_is_named_with_its_command(autojump_clock, found):
     plan = commands.plan_promote(view, of(view, found.b))
     assert refused(plan) == ["nothing acknowledged is missing"]
     reported = verdict(view).instruction
-    assert (reported.verb, "bring back" in reported.text) == ("wait", True)
+    assert (reported.kind, "bring back" in reported.text) == ("wait", True)
     risk = Risk("me", "a burnt", 0)
     await carry_out(found, commands.plan_force(view, of(view, found.b), risk))
     assert found.b.state == "owner"
@@ -86,7 +86,7 @@ async def test_too_few_nameservers_refuse_promote_and_degrade(autojump_clock, fo
     plan = commands.plan_promote(view, of(view, found.b))
     assert refused(plan) == ["a majority of the nameservers responds"]
     assert "--fenced HOST" in plan.next
-    assert verdict(view).instruction.verb == "recover"
+    assert verdict(view).instruction.kind == "recover"
     forced = commands.plan_force(view, of(view, found.b), risk, fenced_host="a")
     assert "split brain" in forced.notes[-1]
     await carry_out(found, forced)
@@ -96,7 +96,7 @@ async def test_too_few_nameservers_refuse_promote_and_degrade(autojump_clock, fo
 async def test_switchover_and_back(autojump_clock, found):
     """Both ways, by plan; a repeat has nothing to do."""
     for source, target in ((found.a, found.b), (found.b, found.a)):
-        await wait_for(lambda source=source: source.replica.status().level)
+        await wait_for(lambda source=source: source.replica.status().is_follower_caught_up)
         view = await seen(found)
         plan = commands.plan_switchover(view, of(view, source), of(view, target))
         await carry_out(found, plan)
@@ -124,7 +124,7 @@ async def test_an_interrupted_promote_is_finished_by_running_it_again(
     if cut_after == "persist":
         view = await seen(found)
         reported = verdict(view).instruction
-        assert (reported.verb, reported.command) == ("finish", "broker-trio promote broker-a/2")
+        assert (reported.kind, reported.command) == ("finish", "broker-trio promote broker-a/2")
         plan = commands.plan_promote(view, of(view, found.b))
         await carry_out(found, plan)
     await found.until(found.b, "owner")
@@ -142,10 +142,10 @@ async def test_a_promise_left_behind_is_lifted_over(autojump_clock, found):
     await trio.sleep(2)
     view = await seen(found)
     reported = verdict(view).instruction
-    assert (reported.verb, reported.command) == ("finish", "broker-trio promote broker-a/1")
+    assert (reported.kind, reported.command) == ("finish", "broker-trio promote broker-a/1")
     await carry_out(found, commands.plan_promote(view, of(view, found.a)))
     await found.until(found.b, "slave")
-    assert verdict(await seen(found)).instruction.verb == "ok"
+    assert verdict(await seen(found)).instruction.kind == "ok"
 
 
 async def test_nameservers_that_forgot_are_named(autojump_clock, found):
@@ -156,13 +156,13 @@ async def test_nameservers_that_forgot_are_named(autojump_clock, found):
         nameserver.service.epoch_table.state = nameserver.service.epoch_table.kept = None
     await trio.sleep(8)
     reported = verdict(await seen(found)).instruction
-    assert (reported.verb, reported.command) == ("adopt", "broker-trio pair adopt")
+    assert (reported.kind, reported.command) == ("adopt", "broker-trio pair adopt")
     found.a.kill()
-    assert verdict(await seen(found)).instruction.verb == "adopt"
+    assert verdict(await seen(found)).instruction.kind == "adopt"
 
 
 def test_commands_round_trip_on_the_wire():
     action = bodies.PairAction(
-        broker_name=NAME, verb="force", above=7, risk=Risk("me", "why", 5), unleased=True
+        broker_name=NAME, kind="force", above=7, risk=Risk("me", "why", 5), unleased=True
     )
     assert bodies.decode(bodies.encode(action), bodies.PairAction) == action

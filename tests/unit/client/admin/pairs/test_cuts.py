@@ -75,13 +75,13 @@ def test_no_cut_is_claimed_without_evidence(seen):
 
 def test_harmless_cut_is_ok_and_named():
     found = verdict(view(followed_master(unanswered={FIRST: "late"}), slave()))
-    assert (found.whole, found.instruction.verb) == (True, "ok")
+    assert (found.is_healthy, found.instruction.kind) == (True, "ok")
     assert found.instruction.text.endswith(f"broker-a/1 cannot connect to {FIRST}")
 
 
 def test_slave_that_could_not_take_over_is_not_ok():
     found = verdict(view(followed_master(), slave(**missing(is_cut_off=True))))
-    assert (found.problem, found.instruction.verb) == ("it could not fail over", "reconnect")
+    assert (found.problem, found.instruction.kind) == ("it could not fail over", "reconnect")
     assert "most nameservers miss broker-a/2 on mq-2" in found.instruction.text
     assert found.instruction.is_slave_in_sync
 
@@ -93,7 +93,7 @@ def test_slave_that_could_not_take_over_is_not_ok():
 def test_slave_that_is_closed_to_us_too_is_judged_by_its_reports(own, heard_ms, verb):
     seen = view(followed_master(**missing(fitness=own)), sightings=sighted(heard_ms=heard_ms))
     advice = verdict(seen).instruction
-    assert advice.verb == verb
+    assert advice.kind == verb
     assert ("cannot connect to broker-a/2" in advice.text) == (heard_ms == 0)
 
 
@@ -104,11 +104,11 @@ def test_closed_replica_is_not_taken_for_dead():
 
 def test_nameserver_without_the_route_is_not_ok():
     healthy = view(followed_master(), slave())
-    routeless = replace(healthy.witnesses[FIRST], lacks_master=True)
+    routeless = replace(healthy.nameservers[FIRST], lacks_master=True)
     deaf = view(followed_master(**missing(FIRST)), slave(**missing(FIRST, SECOND)))
-    for seen in (healthy._replace(witnesses=healthy.witnesses | {FIRST: routeless}), deaf):
+    for seen in (healthy._replace(nameservers=healthy.nameservers | {FIRST: routeless}), deaf):
         found = verdict(seen)
-        assert (found.whole, found.instruction.verb) == (False, "reconnect")
+        assert (found.is_healthy, found.instruction.kind) == (False, "reconnect")
         assert f"clients that ask {FIRST} lose" in found.instruction.text
 
 
@@ -139,7 +139,7 @@ PROMOTE = "broker-trio promote broker-a/2 --one-copy"
 )
 def test_command_is_for_a_replica_that_the_nameservers_hear(seen, verb, command):
     advice = verdict(seen).instruction
-    assert (advice.verb, advice.command) == (verb, command)
+    assert (advice.kind, advice.command) == (verb, command)
 
 
 @pytest.mark.parametrize("is_slave_unanswered", [False, True])
@@ -149,7 +149,7 @@ def test_lost_data_is_blamed_only_if_the_slave_gets_no_response_either(is_slave_
     advice = verdict(seen._replace(timed_out=frozenset({ADDRESSES[1]}))).instruction
     assert ("MTU" in advice.text, PROMOTE in advice.text) == (is_slave_unanswered,) * 2
     assert ("do not promote" in advice.text) != is_slave_unanswered
-    assert advice.verb == "wait", "the master may be serving its clients"
+    assert advice.kind == "wait", "the master may be serving its clients"
 
 
 @pytest.mark.parametrize(
@@ -171,7 +171,7 @@ def test_data_is_lost_only_if_most_handshakes_succeed(master, nameserver_count, 
 def test_futile_command_is_dropped_however_it_is_worded(named, verb):
     seen = view(followed_master(**missing(*NAMESERVERS)), hearing=UNHEARD)
     advice = Instruction("degrade", "why", "the command, in other words", replica=named)
-    assert _name_cut(seen, PairVerdict("", "a problem", advice)).instruction.verb == verb
+    assert _name_cut(seen, PairVerdict("", "a problem", advice)).instruction.kind == verb
 
 
 @pytest.mark.parametrize(

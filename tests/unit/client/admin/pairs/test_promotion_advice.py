@@ -12,8 +12,8 @@ class AsynchronousPair(FakePair):
         status = super().status(address, table=table)
         if status.kept is None:
             return status
-        established = msgspec.structs.replace(status.kept.settled, min=1)
-        kept = msgspec.structs.replace(status.kept, settled=established)
+        established = msgspec.structs.replace(status.kept.established, min=1)
+        kept = msgspec.structs.replace(status.kept, established=established)
         return msgspec.structs.replace(status, kept=kept, mode="async")
 
 

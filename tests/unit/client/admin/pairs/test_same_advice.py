@@ -124,7 +124,7 @@ STATES = {
 
 def connect_to(seen: PairView) -> Connect:
     """A network whose servers give these statuses. The nameservers still show both replicas."""
-    servers = {**seen.replicas, **seen.witnesses}
+    servers = {**seen.replicas, **seen.nameservers}
     data = BrokerData("DefaultCluster", NAME, {0: ADDRESSES[1], 1: ADDRESSES[2]})
     registered = ClusterInfo({NAME: data}, {"DefaultCluster": [NAME]})
 
@@ -212,7 +212,7 @@ def test_failover_promotes_the_replica_that_the_verdict_names(name: str) -> None
 
 def test_failover_replaces_a_master_with_a_lease_that_nobody_can_connect_to() -> None:
     paused = FailoverStatus(peer_is_auto=True, paused_ms=60_000)
-    replicas = replica(1, MASTER, takeover=paused), replica(2, DETACHED, takeover=paused)
+    replicas = replica(1, MASTER, failover=paused), replica(2, DETACHED, failover=paused)
     plan = plan_failover(view(*replicas, **SHUT_OFF))
     assert (plan.outcome, plan.to) == (FailoverOutcome.PROMOTE, "broker-a/2")
 

@@ -58,7 +58,7 @@ def replica(
 ) -> MemberStatus:
     kept = DurableState(
         store_id=store or (A if number == 1 else B),
-        settled=established,
+        established=established,
         promised=established.epoch,
         proposed=proposed,
         fenced=state == PairState.FENCED,
@@ -69,7 +69,7 @@ def replica(
         replica_id=number,
         address=ADDRESSES[number],
         peer=ADDRESSES[3 - number],
-        witnesses=NAMESERVERS,
+        nameservers=NAMESERVERS,
         mode="sync",
         state=state,
         log_end=log_end,
@@ -99,7 +99,9 @@ def view(
     **nameserver_fields: Any,
 ) -> PairView:
     """These replicas and the first nameservers respond, and all others are silent."""
-    nameserver = MemberStatus(broker_name=NAME, witness=True, record=held, **nameserver_fields)
+    nameserver = MemberStatus(
+        broker_name=NAME, is_nameserver=True, record=held, **nameserver_fields
+    )
     nameservers = dict.fromkeys(NAMESERVERS[:nameserver_count], nameserver)
     responding = {one.address: one for one in replicas}
     others = {*ADDRESSES.values(), *NAMESERVERS} - responding.keys() - nameservers.keys()
@@ -112,8 +114,8 @@ def printed(seen: PairView) -> str:
     document = {
         "broker_name": seen.broker_name,
         "replicas": seen.replicas,
-        "witnesses": seen.witnesses,
-        "nameserver_count": seen.witness_count,
+        "witnesses": seen.nameservers,
+        "nameserver_count": seen.nameserver_count,
         "silent": seen.silent,
         "instruction": {"verb": "ok", "text": "old advice", "command": "old command"},
     }

@@ -46,7 +46,7 @@ class Site:
             ids = tuple(one * 32 for one in members)
             record = EpochRecord(epoch=epoch, members=ids, min=2, floor=epoch, prev=epoch, start=0)
             epochs = tuple(EpochStart(Epoch(at, one * 32), at) for at, one in enumerate(masters))
-            state = DurableState(store_id=name * 32, settled=record, epochs=epochs)
+            state = DurableState(store_id=name * 32, established=record, epochs=epochs)
             (data / STATE_PATH).write_bytes(snapshot.encode(state))
 
     def take(self, name, hour, keep=None):

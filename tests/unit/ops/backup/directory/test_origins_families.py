@@ -46,7 +46,7 @@ def test_store_is_a_successor_only_if_it_was_created_after_the_last_backup():
 def test_origin_names_every_store_that_has_had_the_log():
     state = DurableState(
         store_id="own",
-        settled=replace(NO_EPOCH_RECORD, members=("peer", "")),
+        established=replace(NO_EPOCH_RECORD, members=("peer", "")),
         epochs=(EpochStart(Epoch(1, "former"), 0),),
     )
     assert origins.build_origin(state, 7).stores == ["created-7", "former", "own", "peer"]

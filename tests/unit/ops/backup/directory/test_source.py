@@ -19,7 +19,7 @@ RECORD = EpochRecord(
 
 
 def make_status(address, store_id, state, **fields):
-    kept = DurableState(store_id=store_id, settled=RECORD, promised=EPOCH)
+    kept = DurableState(store_id=store_id, established=RECORD, promised=EPOCH)
     return MemberStatus(broker_name="b", address=address, kept=kept, state=state, **fields)
 
 
