@@ -19,11 +19,12 @@ from typing import Final, NamedTuple
 
 import trio
 
+import broker_trio
 from broker_trio.sim.time import until
 from broker_trio.sim.world import Node, World
 from tests.simulator.checkers.verdict import Violation
 
-PACKAGE: Final = Path(__file__).parents[2]
+PACKAGE: Final = Path(broker_trio.__file__).parent
 # The longest that a server holds a request whose client has vanished without closing.
 DRAIN_S: Final = 90.0
 LOWERED: Final = re.compile(r"(\w+)\.(\w+)(?:\[.*\])? (?:-=|\+= (?:change|step)\b)")
