@@ -23,7 +23,7 @@ from broker_trio.wire.bodies import pair as bodies
 from tests.fuzz.mutate import forge, survives
 from tests.seeds import short_and_long
 from tests.simulator.cluster.cluster import sound
-from tests.simulator.cluster.pair import LEARNER
+from tests.simulator.cluster.pair import LEARNER, TWO_DISKS
 from tests.simulator.cluster.pair_operator import RISK
 from tests.simulator.scenarios.catalogue import silence
 from tests.simulator.scenarios.failover import three
@@ -55,7 +55,8 @@ def views():
         await run.up(SLAVE)
 
     with silence():
-        simulate(0, lambda world: perform(world, sound, [Play(script, "D")], replicas=3))
+        play = Play(script, (TWO_DISKS,))
+        simulate(0, lambda world: perform(world, sound, [play], replicas=3))
     return found
 
 

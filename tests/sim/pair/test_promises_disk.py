@@ -125,14 +125,14 @@ class Tap:
         match message:
             case Attach():
                 self._need(
-                    node, "attach established", Epoch(*message.settled), kept.established.epoch
+                    node, "attach established", Epoch(*message.established), kept.established.epoch
                 )
                 self._need(node, "attach promised", Epoch(*message.promised), kept.promised)
             case Attached():
                 self._need(node, "attached", Epoch(*message.epoch), kept.promised)
             case Chunk() if message.data:
                 self._need(node, "bytes", Epoch(*message.epoch), kept.promised)
-            case Ack() if message.settled:
+            case Ack() if message.established:
                 self._need(node, "ack", Epoch(*message.epoch), kept.established.epoch)
 
     def _of_command(self, node: Node, stream: SimStream, command: Command) -> None:

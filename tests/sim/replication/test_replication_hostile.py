@@ -69,8 +69,8 @@ def hello_as(who: Who, key: bytes = KEY) -> Callable[[ReplicationConnection], Aw
 
 def attach_of(**changes: object) -> Attach:
     fields: dict[str, object] = {
-        "settled": (0, ""), "promised": (0, ""), "epochs": [], "written_end": 0, "fsynced_end": 0,
-        "segment_bytes": 4096, "crc_from": 0, "crc": 0,
+        "established": (0, ""), "promised": (0, ""), "epochs": [], "written_end": 0,
+        "fsynced_end": 0, "segment_bytes": 4096, "crc_from": 0, "crc": 0,
     }  # fmt: skip
     return Attach(**(fields | changes))  # type: ignore[arg-type]
 

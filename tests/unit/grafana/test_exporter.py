@@ -4,7 +4,7 @@ from prometheus_client.utils import floatToGoString
 
 from broker_trio.runtime.histogram import PUT_SECONDS
 from grafana.src.exporter import EXPORTED, OMITTED
-from grafana.src.exporter_cases import BUCKETS, SAYS
+from grafana.src.exporter_cases import BUCKETS, EXPECTED
 
 OTHERS = """
 broker_commitlog_diff broker_qps broker_tps client_consume_fail_msg_count
@@ -42,7 +42,7 @@ def test_each_name_is_one_that_the_exporter_writes_and_has_its_case() -> None:
     """A name that nobody asks for helps no dashboard."""
     recorded = {rule.name for rule in EXPORTED}
     assert recorded <= WRITTEN
-    assert recorded == SAYS.keys()
+    assert recorded == EXPECTED.keys()
 
 
 def test_a_name_that_is_not_there_has_its_reason() -> None:

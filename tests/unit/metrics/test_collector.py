@@ -227,7 +227,7 @@ def test_what_alerts_read_ranks_before_what_only_dashboards_read() -> None:
     ("wrong", "message"),
     [
         (Sample("brokertrio_made_up_total", 1), "not in the catalogue"),
-        (Sample("brokertrio_ns_topics", 1), "not in the catalogue of this program"),
+        (Sample("brokertrio_ns_topics", 1), "not in the catalogue of this process"),
         (Sample(IN, 1, ("only one",)), "labels"),
         (Sample("rocketmq_pop_revive_lag_milliseconds", 1, ("t",)), "not in the catalogue"),
     ],

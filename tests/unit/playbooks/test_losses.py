@@ -97,12 +97,12 @@ class Site:
             broker_name=f"broker-{letter}",
             is_nameserver=True,
             record=held if self.has_records else None,
-            hearing=Hearing(up_ms=60_000, owners={members[0]: heard}),
+            hearing=Hearing(up_ms=60_000, masters={members[0]: heard}),
         )
         nameservers = {
             self.address(each): nameserver for each in filter(self.responds, self.listed)
         }
-        text = printed(PairView(f"broker-{letter}", replicas, nameservers, {}, 0))
+        text = printed(PairView(f"broker-{letter}", replicas, nameservers, {}, len(self.listed)))
         return {"pair_name": f"broker-{letter}", "stdout": text if replicas or nameservers else ""}
 
     def row(self, host: str, key: str) -> dict[str, str]:

@@ -116,7 +116,7 @@ class FakePair:
             lag=None if store == A or ADDRESSES[A] in self.down else lag,
             slaves=self.slaves if store == A else (),
             follower=B if store == A and ADDRESSES[B] not in self.down else "",
-            level=store == A,
+            is_follower_caught_up=store == A,
         )
 
     def act(self, address: str, action: bodies.PairAction) -> Command:

@@ -39,7 +39,7 @@ LOST = replace(REACHED, failing_ms=1_000)
 
 
 def missing(*addresses, **fields):
-    return {"takeover": FailoverStatus(unanswered=dict.fromkeys(addresses, "late"), **fields)}
+    return {"failover": FailoverStatus(unanswered=dict.fromkeys(addresses, "late"), **fields)}
 
 
 def slave(**fields):
