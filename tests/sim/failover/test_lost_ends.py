@@ -151,7 +151,10 @@ async def test_nobody_skips_after_a_lossy_promotion_and_a_switchover(world, mode
     paused = await command(pair, "b", "pause")
     await command(pair, "a", "handover", end=paused.log_end)
     await pair.writable("a")
-    await assert_each_gets_all_new(pair, members)
+    world.network.heal_all()
+    # A member that pulls on a second connection before its heartbeat is moved back again, since
+    # the master cannot tell it from another member. So some messages may come twice.
+    await until(lambda: all(set(NEW) <= set(member.bodies) for member in members), 120)
 
 
 @pytest.mark.slow
