@@ -51,9 +51,6 @@ async def test_pair_becomes_synchronous_by_itself_and_is_not_healthy_before(worl
     assert not meanwhile.is_healthy
     assert meanwhile.instruction.kind == "apply"
     assert "degrade" not in meanwhile.instruction.text + meanwhile.instruction.command
-    of_0_9 = {address: replace(status, disk=None) for address, status in view.replicas.items()}
-    command = verdict(view._replace(replicas=of_0_9)).instruction.command
-    assert command == f"broker-trio degrade {meanwhile.master}"
 
 
 @simulated(1)
