@@ -17,6 +17,7 @@ import click
 from click.core import ParameterSource
 
 from broker_trio.cli.common.amounts import Amount
+from broker_trio.cli.common.omissions import reporting_omissions
 from broker_trio.cli.common.output import json_option
 from broker_trio.cli.common.param_type import ParamType
 from broker_trio.model.addresses import NAMESERVER_PORT
@@ -156,7 +157,8 @@ def cluster_options(command: F, *, as_host: bool = True) -> F:
             del values[name]
         target = target_of(click.get_current_context(), timeout_s, as_host=as_host)
         try:
-            return command(*args, target=target, **values)
+            with reporting_omissions(as_json=bool(values.get("as_json"))):
+                return command(*args, target=target, **values)
         except Failure as failure:
             # Pasted without -n, the hint would go to the default cluster, which may be another.
             is_named = nameserver_option(target) in failure.advice

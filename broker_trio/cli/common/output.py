@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import click
 import msgspec
 
+from broker_trio.cli.common.omissions import with_omissions
 from broker_trio.cli.common.widths import fit, total, widths_of
 from broker_trio.ops.text import escape_controls, one_line
 
@@ -59,7 +60,7 @@ def print_result(data: Any, *parts: str | Callable[[], object], as_json: bool) -
     A part is a line, or a function that prints something longer.
     """
     if as_json:
-        print_json(data)
+        print_json(with_omissions(data))
         return
     for part in parts:
         if isinstance(part, str):

@@ -1,8 +1,9 @@
 """Sends one request to many brokers or nameservers, and collects the responses and the failures.
 
     ask_each({"broker-a": "10.0.0.1:10911", …}, request) ──▶ Asked(answers, problems)
-                                                                  .some()   for reading
-                                                                  .done()   for changes
+                                                                  .all()       or raises
+                                                                  .partial()   for reading
+                                                                  .done()      for changes
 
 The admin client sends such requests through `ask_each`. Operators often inspect a cluster because
 something in it is broken, so a broker that is down must not hide the responses of the others. At
@@ -14,6 +15,7 @@ from typing import Final, Generic, NamedTuple, TypeVar
 
 import anyio
 
+from broker_trio.client.admin.partial import report_problems
 from broker_trio.client.admin.problems import DoneInPart
 from broker_trio.client.errors import ClientError, NoAnswer
 from broker_trio.remoting.client import Unreachable
@@ -46,6 +48,16 @@ class Asked(NamedTuple, Generic[K, T]):
     def all(self) -> dict[K, T]:
         """All responses. Raises the first problem if there is any."""
         self.raise_first_error()
+        return self.answers
+
+    def partial(self) -> dict[K, T]:
+        """The responses that came, after reporting the others as omissions (partial.py).
+
+        Raises the first problem if none came, and `PartialAnswer` outside `allow_partial`.
+        """
+        if not self.answers:
+            return self.all()
+        report_problems({str(key): problem for key, problem in self.problems.items()})
         return self.answers
 
     def some(self) -> dict[K, T]:

@@ -3,21 +3,34 @@
 nameserver ── cluster_info ──▶ replicas            every registered address
                                masters             for changes (broker id 0)
                                readable            for reading: the master, else a slave
+           ── key queues   ──▶ absent              those that should be registered, and are not
+
+`Brokers.expected` names the brokers that a whole answer needs, and `read_each` asks them.
+
+Nameservers keep the key queues of a broker that has left the routes, also over their restart, until
+an operator drains it. Every broker has a topic named after its cluster, so that topic's key queues
+name the absent brokers. Nameservers of Apache and of 0.13.0 keep none, and so name none.
 """
 
-from collections.abc import Collection, Iterable
-from typing import NamedTuple, final
+from collections.abc import Awaitable, Callable, Collection, Iterable
+from typing import NamedTuple, TypeVar, final
 
 import anyio
 
-from broker_trio.client.admin.problems import NoSuchBroker
+from broker_trio.client.admin.asking import Asked, ask_each
+from broker_trio.client.admin.partial import report_problems
+from broker_trio.client.admin.problems import BrokerAbsent, NoSuchBroker
 from broker_trio.client.admin.replica_names import find_replica
 from broker_trio.client.arguments import with_plain_arguments
-from broker_trio.client.errors import NoRoute
+from broker_trio.client.errors import ClientError, NoRoute, NotAllowed
 from broker_trio.client.routes.nameservers import Nameservers, masters, readable_address
 from broker_trio.model.addresses import host_of, port_of
+from broker_trio.model.key_queues import has_key_queues
 from broker_trio.model.parse.addresses import is_ip
-from broker_trio.model.route import MASTER_ID, TopicRouteData
+from broker_trio.model.route import MASTER_ID, BrokerData, TopicRouteData
+from broker_trio.wire.bodies.route import ClusterInfo
+
+T = TypeVar("T")
 
 
 class Replica(NamedTuple):
@@ -32,6 +45,27 @@ class Replica(NamedTuple):
     def role(self) -> str:
         """Either "master" or "slave"."""
         return "master" if self.broker_id == MASTER_ID else "slave"
+
+
+class ExpectedBrokers(NamedTuple):
+    """The brokers that a whole answer needs, by name: each has an address or an error."""
+
+    addresses: dict[str, str]
+    missing: dict[str, ClientError]
+
+
+def _choose_addresses(
+    registered: Iterable[BrokerData], absent: Iterable[str], *, needs_master: bool
+) -> ExpectedBrokers:
+    found = {
+        data.broker_name: data.master if needs_master else readable_address(data)
+        for data in registered
+    }
+    no_master = _report_no_master(name for name, address in found.items() if not address)
+    return ExpectedBrokers(
+        {name: address for name, address in sorted(found.items()) if address},
+        {**no_master, **{name: BrokerAbsent(name) for name in absent if name not in found}},
+    )
 
 
 def headless(route: TopicRouteData) -> dict[str, NoRoute]:
@@ -77,6 +111,68 @@ class Brokers:
             for name, data in sorted(info.broker_addr_table.items())
             for broker_id, address in sorted(data.broker_addrs.items())
         ]
+
+    async def absent(self, info: ClusterInfo | None = None) -> list[str]:
+        """The brokers that have left the routes without being drained, sorted.
+
+        Pass `info` if you have just read it.
+        """
+        info = info or await self._nameservers.cluster_info()
+        known: set[str] = set()
+        for cluster in info.cluster_addr_table:
+            try:
+                counts = (await self._nameservers.route(cluster)).key_queues or {}
+            except (NoRoute, NotAllowed):  # Only a nameserver that keeps no key queues refuses.
+                continue
+            known |= {name for name, count in counts.items() if count}
+        return sorted(known - info.broker_addr_table.keys())
+
+    async def expected(self, topic: str = "", *, needs_master: bool = False) -> ExpectedBrokers:
+        """The brokers that should be asked about the cluster, or about one topic.
+
+        A slave stands in for a missing master, unless the request `needs_master`. Raises
+        `NoSuchBroker` if no broker is registered, and `NoRoute` if none has the topic.
+        """
+        if topic:
+            return await self._expected_for_topic(topic, needs_master=needs_master)
+        info = await self._nameservers.cluster_info()
+        if not info.broker_addr_table:
+            raise NoSuchBroker("no broker is registered", ())
+        registered = info.broker_addr_table.values()
+        return _choose_addresses(registered, await self.absent(info), needs_master=needs_master)
+
+    async def _expected_for_topic(self, topic: str, *, needs_master: bool) -> ExpectedBrokers:
+        # Nameservers do not remember who had a topic of retries, of dead letters or of the system.
+        is_remembered = has_key_queues(topic)
+        try:
+            route = await self._nameservers.route(topic)
+        except NoRoute:
+            if not is_remembered:  # Callers take such a topic without a route for an empty one.
+                report_problems({name: BrokerAbsent(name) for name in await self.absent()})
+            raise
+        unregistered = set(route.key_queues or ()) - {one.broker_name for one in route.broker_datas}
+        absent = await self.absent() if unregistered or not is_remembered else []
+        if is_remembered:
+            absent = [name for name in absent if name in unregistered]
+        return _choose_addresses(route.broker_datas, absent, needs_master=needs_master)
+
+    async def read_each(
+        self,
+        request: Callable[[str], Awaitable[T]],
+        topic: str = "",
+        *,
+        needs_master: bool = False,
+    ) -> Asked[str, T]:
+        """Await `request(address)` for each `expected` broker, and report those that are missed.
+
+        Raises the first problem if no broker answers, and `PartialAnswer` outside `allow_partial`
+        if only some do. So the result's `answers` never lack a broker unnoticed.
+        """
+        addresses, missing = await self.expected(topic, needs_master=needs_master)
+        asked = await ask_each(addresses, request)
+        asked.problems.update(missing)
+        asked.partial()
+        return asked
 
     async def replica_at(self, store_host: str) -> Replica | None:
         """The replica at the `ip:port` of a message id, which may have registered a host name."""

@@ -1,9 +1,10 @@
 """The errors of the admin client: unknown names, and changes that only some brokers made."""
 
 from collections.abc import Iterable, Mapping
+from shlex import quote
 from typing import Final
 
-from broker_trio.client.errors import ClientError
+from broker_trio.client.errors import ClientError, NoRoute
 
 NAMED_MAX: Final = 12
 
@@ -29,6 +30,16 @@ class NoSuchBroker(ClientError):
     def __init__(self, wanted: str, known: Iterable[str]) -> None:
         self.known = sorted(known)
         super().__init__(f"{wanted}; brokers known: {listed(self.known)}")
+
+
+class BrokerAbsent(NoRoute):
+    """A broker has left the routes without being drained first, so it may have messages."""
+
+    def __init__(self, name: str) -> None:
+        drain = f"broker-trio cluster drain {quote(name)} --yes"
+        super().__init__(
+            "", f"no replica of {name} is registered (if it is gone for good: {drain})"
+        )
 
 
 class NoSuchGroup(ClientError):

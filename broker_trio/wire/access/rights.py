@@ -163,11 +163,15 @@ def send_reply(_command: Command, cluster: str) -> list[Need]:
     return [on_topic(PUB, reply_topic(cluster))]
 
 
-@rule("`Pub`, `Sub` or `Get` on the topic; any account for `TBW102`")
-def find_route(command: Command, _cluster: str) -> list[Need]:
-    """Require a right on the topic, except on `TBW102`, which every Java client asks for."""
+@rule("`Pub`, `Sub` or `Get` on the topic; any account for `TBW102` and the cluster's topic")
+def find_route(command: Command, cluster: str) -> list[Need]:
+    """Require a right on the topic, with two exceptions.
+
+    Every Java client asks for `TBW102`. The route of the topic that is named after the cluster
+    tells an admin client which brokers are absent.
+    """
     topic = str(command.ext.get("topic", ""))
-    return [] if topic == TBW102 else [to_find_route(topic)]
+    return [] if topic in (TBW102, cluster) else [to_find_route(topic)]
 
 
 @rule("`Get` on the topic; for all topics, on the cluster to count and an administrator to list")
