@@ -100,9 +100,11 @@ class PendingTimer(msgspec.Struct, frozen=True, rename="camel"):
 class TimerList(msgspec.Struct, frozen=True, rename="camel"):
     """Response to LIST_TIMERS.
 
-    `pending` counts by topic; `late_ms` is how far delivery is behind.
+    `pending` counts by topic; `late_ms` is how far delivery is behind. `is_cut`: a search by key
+    has ended at a limit, so more timers may have the key.
     """
 
     timers: list[PendingTimer] = []
     pending: dict[str, int] = {}
     late_ms: int = 0
+    is_cut: bool = False

@@ -78,13 +78,16 @@ class Query:
         key = f"{header.index_type}#{header.key}" if is_typed else header.key
 
         async def later() -> Response:
-            records = await self._store.reader.query_by_key(
-                header.topic, key, count, header.begin_timestamp, header.end_timestamp
+            times = (header.begin_timestamp, header.end_timestamp)
+            records, next_below, is_cut = await self._store.reader.page_by_key(
+                header.topic, key, count, *times, below=header.below
             )
             fields = to_ext(
                 QueryMessageResponseHeader(
                     index_last_update_timestamp=self._store.index.end_ms,
                     index_last_update_phyoffset=self._store.index.indexed_offset,
+                    next_below=None if header.below is None else next_below,
+                    is_cut=(header.below is not None and is_cut) or None,
                 )
             )
             if not records:

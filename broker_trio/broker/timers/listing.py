@@ -31,6 +31,7 @@ from broker_trio.wire.timers import (
 )
 
 LISTED_MAX: Final = 100  # in one response
+KEY_PAGES_MAX: Final = 16  # of the key index, for one request
 SCANNED_AT_ONCE: Final = 1_024
 
 
@@ -59,14 +60,17 @@ class TimerListing:
         """LIST_TIMERS (26311): list the next pending timers, or those with a given key."""
         await self._timers.catch_up()
         most = min(header.count, LISTED_MAX)
+        is_cut = False
         if most <= 0:
             found = []
         elif header.key is None:
             found = await self._list_next_timers(header, most)
         else:
-            found = (await self._find_timers_by_key(header.topic, header.key))[:most]
+            found, is_cut = await self._find_timers_by_key(header.topic, header.key)
+            is_cut |= most < min(len(found), header.count)
+            found = found[:most]
         counts = {one: n for one, n in self._counts().items() if header.topic in {None, one}}
-        response = TimerList(found, counts, self._timers.late_ms)
+        response = TimerList(found, counts, self._timers.late_ms, is_cut)
         return Response(body=encode_body(response, request.command.serialize))
 
     async def _list_next_timers(
@@ -87,16 +91,27 @@ class TimerListing:
             await trio.lowlevel.checkpoint()
         return found
 
-    async def _find_timers_by_key(self, topic: str | None, key: str) -> list[PendingTimer]:
+    async def _find_timers_by_key(
+        self, topic: str | None, key: str
+    ) -> tuple[list[PendingTimer], bool]:
+        """The pending timers with this key, the first due first, and whether there may be more."""
         most = self._config.store.query_count_max
-        stored = await self._store.reader.query_by_key(TIMER_TOPIC, key, most, 0, 2**62)
-        return [
-            self._describe_timer(timer)
-            for timer in filter(None, map(timer_of, stored))
-            if timer.offset in self._timers.tracker.pending
-            and not timer.is_recall
-            and topic in {None, timer.topic}
-        ]
+        found = list[PendingTimer]()
+        below = None
+        for _ in range(KEY_PAGES_MAX):
+            stored, below, is_cut = await self._store.reader.page_by_key(
+                TIMER_TOPIC, key, most, 0, 2**62, below=below
+            )
+            found += [
+                self._describe_timer(timer)
+                for timer in filter(None, map(timer_of, stored))
+                if timer.offset in self._timers.tracker.pending
+                and not timer.is_recall
+                and topic in {None, timer.topic}
+            ]
+            if not below:
+                break
+        return sorted(found, key=lambda one: (one.due_ms, one.offset)), is_cut or bool(below)
 
     def _describe_timer(self, timer: Timer) -> PendingTimer:
         message = decode_record(timer.data)

@@ -48,7 +48,7 @@ from broker_trio.store.index.file import HEADER, INDEX_DIRECTORY, IndexFile
 from broker_trio.store.index.journal import INDEX_JOURNAL_PATH, IndexJournal, journal_file
 from broker_trio.store.index.key_hash import topic_key_hash
 from broker_trio.store.index.opening import IndexStart
-from broker_trio.store.index.query import OFFSET_MAX, KeyQuery, find
+from broker_trio.store.index.query import OFFSET_MAX, KeyOffsets, KeyQuery, find
 from broker_trio.store.index.rows import ROW, ROW_BYTES, rows_of
 from broker_trio.store.open_files import OpenFiles, Pause, no_pause
 
@@ -470,7 +470,7 @@ class Index:
         *,
         below: int = OFFSET_MAX,
         steps_max: int | None = None,
-    ) -> list[int]:
+    ) -> KeyOffsets:
         """Physical offsets of the newest `count_max` records that may carry the key, ascending.
 
         Some may have another key with the same hash. Times are store times, inclusive, with a
@@ -491,7 +491,7 @@ class Index:
             elif (found := await self._find_unless_changed(key_hash, window)) is not None:
                 return found
 
-    async def _find_unless_changed(self, key_hash: int, window: KeyQuery) -> list[int] | None:
+    async def _find_unless_changed(self, key_hash: int, window: KeyQuery) -> KeyOffsets | None:
         generation = self.generation
         try:
             found = await find(self._files, key_hash, window)

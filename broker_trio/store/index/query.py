@@ -42,7 +42,24 @@ class KeyQuery(NamedTuple):
         return in_time and item.physical_offset < self.below
 
 
-async def find(files: Sequence[IndexFile], key_hash: int, window: KeyQuery) -> list[int]:
+class KeyOffsets(list[int]):
+    """The result of a query. `is_cut`: it ran out of steps, and may have missed older records."""
+
+    is_cut = False
+
+
+class KeyPage(NamedTuple):
+    """Some records with a key, oldest first. Older ones may lie before the offset `next_below`.
+
+    That is 0 at the end of the search. `is_cut` is as in `KeyOffsets`.
+    """
+
+    records: list[bytes]
+    next_below: int
+    is_cut: bool = False
+
+
+async def find(files: Sequence[IndexFile], key_hash: int, window: KeyQuery) -> KeyOffsets:
     """Physical offsets of the newest records in the window with this hash, ascending.
 
     Raises `IndexDamagedError`, also if a file expires or is cut meanwhile.
@@ -54,7 +71,9 @@ async def find(files: Sequence[IndexFile], key_hash: int, window: KeyQuery) -> l
             steps = await _follow(file, key_hash, window, found, steps)
         if len(found) >= window.count_max or steps <= 0 or file.header.begin_ms < window.begin_ms:
             break
-    return sorted(found)
+    offsets = KeyOffsets(sorted(found))
+    offsets.is_cut = steps <= 0 and len(found) < window.count_max
+    return offsets
 
 
 async def _follow(

@@ -34,6 +34,7 @@ import trio
 from broker_trio.model.message import MessageExt
 from broker_trio.store.config import StoreConfig
 from broker_trio.store.index.index import Index
+from broker_trio.store.index.query import KeyPage
 from broker_trio.store.index.rows import TAGS_KEY
 from broker_trio.store.log.commit_log import CommitLog
 from broker_trio.store.log.placeholders import is_placeholder
@@ -549,10 +550,24 @@ class StoreReader:
         keys with the same hash are left out. Returns at most `query_count_max` records and 8 MiB,
         but at least one record if there is any. Raises `OSError`.
         """
+        return (await self.page_by_key(topic, key, count_max, begin_ms, end_ms)).records
+
+    async def page_by_key(
+        self,
+        topic: str,
+        key: str,
+        count_max: int,
+        begin_ms: int,
+        end_ms: int,
+        *,
+        below: int | None = None,
+    ) -> KeyPage:
+        """As `query_by_key`, for records before the offset `below`, and with where to continue."""
         found: dict[int, bytes] = {}
         wanted = key.encode("utf-8", "replace")
-        below = self.visible_end()
+        below = self.visible_end() if below is None else min(below, self.visible_end())
         total = 0
+        is_cut = False
         # The index knows only hashes, so some of its offsets are those of other keys. If too few
         # records are left, the next round asks for older ones.
         for _ in range(QUERY_ROUNDS_MAX):
@@ -565,11 +580,14 @@ class StoreReader:
                     continue
                 total += len(record[0])
                 if found and total > self._query_bytes_max:
-                    return [found[at] for at in sorted(found)]
+                    return KeyPage([found[at] for at in sorted(found)], offset + 1)
                 found[offset] = record[0]
+            if not offsets:
+                below = 0
+                is_cut = offsets.is_cut
             if not offsets or len(found) >= count_max:
                 break
-        return [found[at] for at in sorted(found)]
+        return KeyPage([found[at] for at in sorted(found)], below, is_cut)
 
 
 def _take_run(

@@ -10,6 +10,7 @@ class QueryMessageRequestHeader(Header, frozen=True, kw_only=True):
 
     `unique_key_query`: at most 32 messages are answered, whatever `max_num` says.
     `index_type`: K, U or none for a word of KEYS or the unique key, T for tags.
+    `below` (ours): only records before this commit-log offset; the response then has `next_below`.
     """
 
     topic: str
@@ -19,13 +20,20 @@ class QueryMessageRequestHeader(Header, frozen=True, kw_only=True):
     end_timestamp: I64
     index_type: str | None = None
     unique_key_query: bool = msgspec.field(default=False, name="_UNIQUE_KEY_QUERY")
+    below: I64 | None = None
 
 
 class QueryMessageResponseHeader(Header, frozen=True, kw_only=True):
-    """Response to QUERY_MESSAGE: store time and commit-log offset of the newest indexed message."""
+    """Response to QUERY_MESSAGE: store time and commit-log offset of the newest indexed message.
+
+    The others are ours. `next_below`: the `below` that continues the search, or 0 at its end.
+    `is_cut`: the search has ended at the index's limit of steps, so older records may exist.
+    """
 
     index_last_update_timestamp: I64
     index_last_update_phyoffset: I64
+    next_below: I64 | None = None
+    is_cut: bool | None = None
 
 
 class ViewMessageRequestHeader(Header, frozen=True, kw_only=True):
