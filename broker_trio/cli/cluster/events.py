@@ -9,16 +9,16 @@ from typing import Final
 import click
 
 from broker_trio.cli.common.cluster_options import cluster_command
-from broker_trio.cli.common.output import print_json, print_result
+from broker_trio.cli.common.output import print_result
 from broker_trio.cli.common.times import When
+from broker_trio.client.admin.partial import qualify
 from broker_trio.ops.actions.runs import report_run
 from broker_trio.ops.connection.run import ClusterTarget, run
 from broker_trio.ops.text import one_line, time_text
 from broker_trio.ops.views.events import (
     TimelineRow,
-    list_gaps,
     merge_timelines,
-    read_timelines,
+    read_whole_timelines,
     timeline_to_json,
 )
 from broker_trio.wire.events import EVENT_KINDS, RUN_KINDS, RecordRunRequestHeader
@@ -49,19 +49,15 @@ def events(*, since_ms: int, kinds: tuple[str, ...], target: ClusterTarget, as_j
     Starts and exits, failovers, repairs, deletions for space, runs of playbooks and drills, and
     administrative changes. --json has every value before and after.
     """
-    servers = run(target, lambda cluster: read_timelines(cluster, since_ms))
+    servers = run(target, lambda cluster: read_whole_timelines(cluster, since_ms))
     rows = [row for row in merge_timelines(servers) if not kinds or row.event.kind in kinds]
     if as_json:
-        print_json({"since_ms": since_ms, **timeline_to_json(rows, servers)})
+        print_result({"since_ms": since_ms, **timeline_to_json(rows, servers)}, as_json=True)
         return
     for row in rows:
         _print_row(row)
     if not rows:
-        click.echo("no events in this time")
-    for name, gaps in list_gaps(servers).items():
-        click.echo(one_line(f"incomplete: {name} {gaps}"))
-    if hidden := sum(server.hidden for server in servers):
-        click.echo(f"this account may not see {hidden} of the servers' events")
+        click.echo(qualify("no events in this time"))
 
 
 def _print_row(row: TimelineRow) -> None:

@@ -19,6 +19,8 @@ import msgspec
 from broker_trio.client.admin.accounts.accounts import is_foreign
 from broker_trio.client.admin.asking import ask_each
 from broker_trio.client.admin.cluster import Cluster
+from broker_trio.client.admin.pairs.statuses import status_of
+from broker_trio.client.admin.partial import report_problems, report_right
 from broker_trio.client.errors import ClientError
 from broker_trio.model.addresses import host_of
 from broker_trio.model.codes import RequestCode
@@ -162,15 +164,16 @@ async def read_timelines(
     }
     if look_back_ms:
         await ask_each(nameservers, partial(read, since_ms=since_ms - look_back_ms))
-    departed = find_departed(nameservers.values(), present=servers)
+    departures = list_departures(nameservers.values())
+    left = {name for name, address in departures if address not in servers}
+    sizes = await _count_replicas(cluster, servers.values(), left, within_s=within_s)
+    departed = find_departed(departures, present=servers, sizes=sizes)
     await ask_each(departed, read)
     return [*servers.values(), *departed.values()]
 
 
-def find_departed(
-    nameservers: Iterable[ServerTimeline], *, present: dict[str, ServerTimeline]
-) -> dict[str, ServerTimeline]:
-    """Return the brokers that have left the routes, without those that are back on another port."""
+def list_departures(nameservers: Iterable[ServerTimeline]) -> list[tuple[str, str]]:
+    """The broker name and address of each replica that has left the routes, the latest first."""
     departures = [
         (event.at_ms, change.subject.removeprefix("Broker:"), str(change.before))
         for server in nameservers
@@ -178,21 +181,45 @@ def find_departed(
         for change in event.changes
         if change.name == REGISTERED and change.subject.startswith("Broker:")
     ]
+    return [(name, address) for _, name, address in sorted(departures, reverse=True)]
+
+
+async def _count_replicas(
+    cluster: Cluster, servers: Iterable[ServerTimeline], names: set[str], *, within_s: float | None
+) -> dict[str, int]:
+    """How many replicas each of these brokers has, where one that is running says so."""
+    running = {one.broker_name: one for one in servers if one.state == "recording"}
+
+    async def count(server: ServerTimeline) -> int | None:
+        if server.name == server.broker_name:  # The replica of a pair has its id in its name.
+            return 1
+        status = await status_of(
+            cluster.calls, server.address, server.broker_name, within_s=within_s
+        )
+        return None if isinstance(status, str) else 1 + len(status.peers)
+
+    asked = await ask_each({name: running[name] for name in names & running.keys()}, count)
+    return {name: size for name, size in asked.answers.items() if size is not None}
+
+
+def find_departed(
+    departures: list[tuple[str, str]], *, present: dict[str, ServerTimeline], sizes: dict[str, int]
+) -> dict[str, ServerTimeline]:
+    """Return the brokers that have left the routes, without those that are back on another port."""
     known = dict(present)
-    for _, name, address in sorted(departures, reverse=True):
+    for name, address in departures:
         replicas = [server for server in known.values() if server.broker_name == name]
-        if address not in known and not _is_former_port(address, replicas):
+        if address not in known and not _is_former_port(address, replicas, sizes.get(name)):
             known[address] = _name_broker(name, address)
     return {address: server for address, server in known.items() if address not in present}
 
 
-def _is_former_port(address: str, replicas: list[ServerTimeline]) -> bool:
+def _is_former_port(address: str, replicas: list[ServerTimeline], size: int | None) -> bool:
     """Whether this address is just the old port of a replica that now listens on another.
 
-    That is assumed if all replicas have newer addresses, one of them on the same host.
+    That is assumed if all `size` replicas have newer addresses, one of them on the same host.
     """
-    is_single = any(server.name == server.broker_name for server in replicas)
-    are_all_known = is_single or len(replicas) >= 2
+    are_all_known = size is not None and len(replicas) >= size
     return are_all_known and host_of(address) in {host_of(one.address) for one in replicas}
 
 
@@ -290,6 +317,17 @@ def _belongs_to(row: TimelineRow, server: str, event: ServerEvent, *, follows: b
 def list_gaps(servers: list[ServerTimeline]) -> dict[str, str]:
     """Return what the timeline lacks, by the server's name and host."""
     return {server.label: gaps for server in servers if (gaps := server.describe_gaps())}
+
+
+async def read_whole_timelines(cluster: Cluster, since_ms: int) -> list[ServerTimeline]:
+    """As `read_timelines`, and report everything that they lack as omissions."""
+    info = await cluster.nameservers.cluster_info()
+    servers = await read_timelines(cluster, since_ms, info=info)
+    report_problems(list_gaps(servers))
+    await cluster.admin.brokers.report_absent(info)
+    if hidden := sum(server.hidden for server in servers):
+        report_right("events", f"this account may not see {hidden} of the servers' events")
+    return servers
 
 
 def timeline_to_json(rows: list[TimelineRow], servers: list[ServerTimeline]) -> dict[str, Any]:

@@ -30,8 +30,8 @@ READER = {
 }
 
 
-async def read_json(rocketmq, *words):
-    return json.loads((await command_at(rocketmq, "events", "--json", *words)).stdout)
+async def read_json(rocketmq, *words, code=0):
+    return json.loads((await command_at(rocketmq, "events", "--json", *words, code=code)).stdout)
 
 
 @pytest.mark.rocketmq(brokers=2)
@@ -72,10 +72,11 @@ async def test_dead_old_and_read_only_servers_are_named(rocketmq, cluster, web):
     disk.faults.fail("write", path="events", number=errno.EROFS, times=None)
     await cluster.topic("orders")
     await rocketmq.kill_broker("broker-a")
-    for text in ((await command_at(rocketmq, "events")).output, (await web.get("/events")).text):
+    printed = (await command_at(rocketmq, "events", code=1)).output
+    for text in (printed, (await web.get("/events")).text):
         for part in ("lost broker-a at", "did not respond", "records no events", "cannot save 1 "):
             assert part in text
-    later = await read_json(rocketmq, "--since", str(rocketmq.machines.wall_ms() + 60_000))
+    later = await read_json(rocketmq, "--since", str(rocketmq.machines.wall_ms() + 60_000), code=1)
     states = {one["broker_name"]: one["state"] for one in later["servers"]}
     assert (states["broker-a"], states["broker-b"]) == ("no_response", "not_recording")
 
@@ -84,8 +85,8 @@ async def test_deleted_file_stops_no_start_and_is_counted(rocketmq):
     rocketmq.machines.disk("broker-a").unlink("events/current")
     await rocketmq.restart_broker()
     assert (
-        "broker-a on 127.0.0.1 has lost 1 of its events"
-        in (await command_at(rocketmq, "events")).output
+        "broker-a on 127.0.0.1: has lost 1 of its events"
+        in (await command_at(rocketmq, "events", code=1)).output
     )
 
 
